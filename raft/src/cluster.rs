@@ -100,10 +100,10 @@ impl Cluster {
     pub async fn may_release(
         &self,
         requests: &[&SignRequest],
-        deadline: Duration,
+        timeout: Duration,
         admit: Admit<'_>,
     ) -> Result<Vec<Release>, Unavailable> {
-        may_release(&self.consensus, &self.liveness, requests, deadline, admit).await
+        may_release(&self.consensus, &self.liveness, requests, timeout, admit).await
     }
 
     /// Reads the applied state. Keep `read` short: it holds up `apply`.

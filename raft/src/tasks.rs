@@ -21,9 +21,9 @@ impl Tasks {
 
     /// Runs `task` under [`supervise`] until [`Tasks::cancel`].
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let until = self.cancellation.clone();
+        let cancellation = self.cancellation.clone();
         supervise(name, &self.on_fatal, async move {
-            until.run_until_cancelled(task).await;
+            cancellation.run_until_cancelled(task).await;
         });
     }
 

@@ -100,18 +100,15 @@ impl RowFetcher {
                 upto,
                 max: ROWS_MAX,
             };
-            match combine(
-                self.ask_members(request, answers).await,
-                request,
-                self.consensus.node_id,
-                answers,
-            ) {
+            let replies = self.ask_members(request, answers).await;
+            match combine(replies, request, self.consensus.node_id, answers) {
                 Outcome::Page(page) => match self.first_contradiction(&page).await {
                     None => return Some(page),
-                    Some(index) => page
-                        .nodes
-                        .into_iter()
-                        .for_each(|node| answers.contradicts(node, index)),
+                    Some(index) => {
+                        for node in page.nodes {
+                            answers.contradicts(node, index);
+                        }
+                    }
                 },
                 Outcome::Retry(next) => after = next,
             }
@@ -163,7 +160,9 @@ impl RowFetcher {
         let mut replies = BTreeMap::new();
         for (node, reply) in futures::future::join_all(calls).await {
             answers.0.insert(node, member_status(&reply));
-            replies.extend(reply.map(|rows| (node, rows)));
+            if let Ok(rows) = reply {
+                replies.insert(node, rows);
+            }
         }
 
         replies
@@ -209,26 +208,26 @@ fn combine(
     own_id: u64,
     answers: &mut PeerAnswers,
 ) -> Outcome {
-    let mut next = request.upto;
+    let mut retry_after = request.upto;
     let mut upto = request.upto;
     let mut copies = Vec::new();
 
     for (node, reply) in replies {
         if reply.since > request.after {
-            next = next.min(reply.since);
+            retry_after = retry_after.min(reply.since);
             continue;
         }
 
         match check(&reply, request) {
-            Ok((covered, entries)) => {
-                upto = upto.min(covered);
+            Ok((complete_upto, entries)) => {
+                upto = upto.min(complete_upto);
                 copies.push((node, reply.rows, entries));
             }
-            Err(reason) => drop(
+            Err(reason) => {
                 answers
                     .0
-                    .insert(node, MemberRows::Silent(reason.to_owned())),
-            ),
+                    .insert(node, MemberRows::Silent(reason.to_owned()));
+            }
         }
     }
 
@@ -237,7 +236,7 @@ fn combine(
     let nodes: Vec<u64> = copies.iter().map(|(node, ..)| *node).collect();
     let mut copies = copies.into_iter();
     let Some((reference, rows, mut entries)) = copies.next() else {
-        return Outcome::Retry(next);
+        return Outcome::Retry(retry_after);
     };
 
     let differing: Vec<(u64, u64)> = copies
@@ -261,6 +260,7 @@ fn combine(
         });
     };
 
+    // Without a copy on this node, it is unknown which member is right, so exclude them all.
     if reference != own_id {
         answers.0.extend(
             nodes
@@ -278,16 +278,15 @@ fn combine(
 /// Returns the log index up to which a reply is complete, and its decoded rows; or why it is of no
 /// use.
 fn check(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'static str> {
-    let covered = reply.upto.min(reply.applied).min(request.upto);
-    if covered <= request.after {
+    let complete_upto = reply.upto.min(reply.applied).min(request.upto);
+    if complete_upto <= request.after {
         return Err("it has not applied these entries yet");
     }
 
     let mut entries: Vec<Recorded> = Vec::new();
     for row in &reply.rows {
-        if row.index <= entries.last().map_or(request.after, |last| last.index)
-            || row.index > covered
-        {
+        let previous_index = entries.last().map_or(request.after, |last| last.index);
+        if row.index <= previous_index || row.index > complete_upto {
             return Err("its rows are not in log order");
         }
         entries.push(
@@ -296,7 +295,7 @@ fn check(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'stati
         );
     }
 
-    Ok((covered, entries))
+    Ok((complete_upto, entries))
 }
 
 /// The first log index up to `upto` at which the rows differ, or only one side has a row.

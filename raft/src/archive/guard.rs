@@ -26,7 +26,7 @@ pub(crate) struct OutboxGuard {
     pub(crate) options: OutboxOptions,
     /// Limits concurrent reads for other members.
     pub(crate) answers: Arc<Semaphore>,
-    seen: Mutex<OutboxStatus>,
+    latest: Mutex<OutboxStatus>,
 }
 
 impl OutboxGuard {
@@ -35,36 +35,40 @@ impl OutboxGuard {
         Self {
             options,
             answers,
-            seen: Mutex::default(),
+            latest: Mutex::default(),
         }
     }
 
     /// The outbox's share in bytes; `None` until the disk has been measured.
-    pub(crate) fn limit(&self, disk_total: u64) -> Option<u64> {
-        let limit = u128::from(disk_total) * u128::from(self.options.share_percent) / 100;
-        u64::try_from(limit).ok().filter(|_| disk_total > 0)
+    pub(crate) fn share_bytes(&self, disk_total: u64) -> Option<u64> {
+        if disk_total == 0 {
+            return None;
+        }
+
+        let share = u128::from(disk_total) * u128::from(self.options.share_percent) / 100;
+        u64::try_from(share).ok()
     }
 
     /// Stores a new status and computes its level. Returns the previous and the new level.
     pub(crate) fn record_status(&self, status: OutboxStatus) -> (OutboxLevel, OutboxLevel) {
-        let mut latest = self.seen.lock();
-        let before = latest.level;
-        let level = next(before, status.bytes, status.limit_bytes);
+        let mut latest = self.latest.lock();
+        let previous_level = latest.level;
+        let level = next_level(previous_level, status.bytes, status.limit_bytes);
         *latest = OutboxStatus {
             level,
             healing: latest.healing.take(),
             ..status
         };
 
-        (before, level)
+        (previous_level, level)
     }
 
     pub(crate) fn set_repair_status(&self, healing: Option<RepairStatus>) {
-        self.seen.lock().healing = healing;
+        self.latest.lock().healing = healing;
     }
 
     pub(crate) fn status(&self) -> OutboxStatus {
-        self.seen.lock().clone()
+        self.latest.lock().clone()
     }
 
     /// Rows waiting in the store and in segments, as the keeper last counted them. Cached because
@@ -74,10 +78,10 @@ impl OutboxGuard {
     }
 }
 
-/// The level that follows `before`; unchanged while there is no limit yet.
-fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
+/// The level that follows `previous_level`; unchanged while there is no limit yet.
+fn next_level(previous_level: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
     if limit == 0 {
-        return before;
+        return previous_level;
     }
 
     let percent = u128::from(bytes) * 100 / u128::from(limit);
@@ -89,7 +93,7 @@ fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
 
     let reached = thresholds.into_iter().find(|(level, threshold)| {
         // Hysteresis, so that one entry more or less does not produce a log line.
-        let was_reached = before >= *level;
+        let was_reached = previous_level >= *level;
         if was_reached {
             percent > u128::from(threshold - u64::from(MARGIN))
         } else {
@@ -151,7 +155,11 @@ mod tests {
             ..OutboxOptions::default()
         });
         assert_eq!(
-            (guard.limit(0), guard.limit(1_000), guard.limit(u64::MAX)),
+            (
+                guard.share_bytes(0),
+                guard.share_bytes(1_000),
+                guard.share_bytes(u64::MAX)
+            ),
             (None, Some(200), Some(u64::MAX / 5))
         );
     }

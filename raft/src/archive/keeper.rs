@@ -72,7 +72,7 @@ impl OutboxKeeper {
         let cursor = self.consensus.archive_cursor();
         let applied = self.consensus.applied_index();
         let options = &self.outbox.options;
-        let confirmed = purgeable(&options.mode, cursor, applied);
+        let confirmed_cursor = purgeable(&options.mode, cursor, applied);
         let previous_status = self.outbox.status();
 
         // Keep copies of archived rows only while the disk has room, or while they take less than 1
@@ -84,13 +84,16 @@ impl OutboxKeeper {
             age: options.keep_confirmed,
             bytes: self
                 .outbox
-                .limit(self.disk.status().total_bytes)
+                .share_bytes(self.disk.status().total_bytes)
                 .map(|share| share / 2),
-            settled: settled.index(confirmed.map_or(0, |cursor| cursor.index), Instant::now()),
+            settled: settled.advance(
+                confirmed_cursor.map_or(0, |cursor| cursor.index),
+                Instant::now(),
+            ),
         });
 
         let plan = TidyPlan {
-            confirmed,
+            confirmed: confirmed_cursor,
             keep: keep_policy,
             // A segment is written before its rows are removed, so spilling waits while the disk is
             // nearly full.
@@ -112,7 +115,7 @@ impl OutboxKeeper {
     fn record_outbox_status(&self, measured: OutboxStatus) {
         let guard = &self.outbox;
         let limit_bytes = guard
-            .limit(self.disk.status().total_bytes)
+            .share_bytes(self.disk.status().total_bytes)
             .unwrap_or_default();
         let status = OutboxStatus {
             limit_bytes,
@@ -131,10 +134,10 @@ impl OutboxKeeper {
             );
         }
 
-        let (before, level) = guard.record_status(status);
+        let (previous_level, level) = guard.record_status(status);
         let status = guard.status();
-        if before != level {
-            log_level_change(before, &status);
+        if previous_level != level {
+            log_level_change(previous_level, &status);
         }
 
         publish(&status, now_ms());
@@ -169,7 +172,7 @@ impl Settled {
         }
     }
 
-    fn index(&mut self, cursor: u64, now: Instant) -> u64 {
+    fn advance(&mut self, cursor: u64, now: Instant) -> u64 {
         let (next, seen_at) = self.next;
         if next == self.index || now.duration_since(seen_at) >= SETTLE {
             (self.index, self.next) = (next, (cursor, now));
@@ -205,40 +208,44 @@ impl TidyPlan {
     fn run(self, outbox: &Outbox) -> (OutboxStatus, Option<OutboxError>) {
         let mut errors = FirstError(None);
         if let Some(cursor) = &self.confirmed {
-            errors.note(self.release(outbox, cursor));
+            errors.ok_or_record(self.release(outbox, cursor));
         }
 
         if let Some(limits) = self.spill {
             // One segment per pass, so that a pass stays short.
-            errors.note(outbox.spill(limits, self.spill_upto));
+            errors.ok_or_record(outbox.spill(limits, self.spill_upto));
         }
 
         if let Some(retention) = self.retention {
-            errors.note(outbox.retain(retention, self.now_ms));
+            errors.ok_or_record(outbox.retain(retention, self.now_ms));
         }
 
         let before = self.before;
         let cursor = self.confirmed.map_or(0, |cursor| cursor.index);
-        let oldest = errors.note(outbox.oldest_after(cursor));
+        let (oldest_index, oldest_ms) = match errors.ok_or_record(outbox.oldest_after(cursor)) {
+            Some(oldest) => oldest.unzip(),
+            None => (before.oldest_index, before.oldest_ms),
+        };
         let total = Size {
             rows: outbox.rows(),
             bytes: outbox.bytes(),
             segments: outbox.segments(),
         };
-        let waiting = errors.note(outbox.size_after(cursor)).unwrap_or(total);
+        let unconfirmed = errors
+            .ok_or_record(outbox.size_after(cursor))
+            .unwrap_or(total);
 
         let status = OutboxStatus {
-            rows: waiting.rows,
-            bytes: waiting.bytes,
-            segments: waiting.segments,
-            kept_rows: total.rows.saturating_sub(waiting.rows),
-            kept_bytes: total.bytes.saturating_sub(waiting.bytes),
-            oldest_index: oldest
-                .map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
-            oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
-            since: errors.note(outbox.since()).unwrap_or(before.since),
+            rows: unconfirmed.rows,
+            bytes: unconfirmed.bytes,
+            segments: unconfirmed.segments,
+            kept_rows: total.rows.saturating_sub(unconfirmed.rows),
+            kept_bytes: total.bytes.saturating_sub(unconfirmed.bytes),
+            oldest_index,
+            oldest_ms,
+            since: errors.ok_or_record(outbox.since()).unwrap_or(before.since),
             holes: errors
-                .note(outbox.holes())
+                .ok_or_record(outbox.holes())
                 .map_or(before.holes, |holes| above(cursor, &holes)),
             faults: outbox
                 .faults()
@@ -260,8 +267,8 @@ impl TidyPlan {
         };
 
         // Holes below the cursor are never repaired, so purge up to the cursor and start keeping
-        // rows afresh. Wait until the hole has settled, though: a member that was down may have the
-        // only copy of rows that the database lost.
+        // rows afresh. But first wait until the hole has been below the cursor for `SETTLE`: a
+        // member that was down may have the only copy of rows that the database lost.
         if outbox
             .holes()?
             .iter()
@@ -270,10 +277,12 @@ impl TidyPlan {
             return outbox.purge(cursor).map(drop);
         }
 
-        let waiting = outbox.size_after(cursor.index)?.bytes;
+        let unconfirmed_bytes = outbox.size_after(cursor.index)?.bytes;
         let by_size = Retention {
             age: None,
-            bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)),
+            bytes: keep
+                .bytes
+                .map(|bytes| bytes.saturating_add(unconfirmed_bytes)),
         };
         outbox.retain_upto(cursor.index, by_size, self.now_ms)?;
 
@@ -295,12 +304,12 @@ impl TidyPlan {
 struct FirstError(Option<OutboxError>);
 
 impl FirstError {
-    fn note<T>(&mut self, result: Result<T, OutboxError>) -> Option<T> {
+    fn ok_or_record<T>(&mut self, result: Result<T, OutboxError>) -> Option<T> {
         result.map_err(|error| self.0.get_or_insert(error)).ok()
     }
 }
 
-fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
+fn log_level_change(previous_level: OutboxLevel, status: &OutboxStatus) {
     let OutboxStatus {
         rows,
         bytes,
@@ -311,7 +320,7 @@ fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
     } = *status;
     match level {
         OutboxLevel::Fine => tracing::info!(rows, bytes, limit_bytes, "the outbox has room again"),
-        OutboxLevel::Half | OutboxLevel::High if level < before => {
+        OutboxLevel::Half | OutboxLevel::High if level < previous_level => {
             tracing::info!(rows, bytes, limit_bytes, ?level, "the outbox is shrinking");
         }
         OutboxLevel::Half | OutboxLevel::High => {
@@ -398,15 +407,15 @@ mod tests {
     fn a_cursor_settles_only_after_it_has_stood_a_while() {
         let start = Instant::now();
         let mut settled = Settled::new(start);
-        assert_eq!(settled.index(0, start + SETTLE), 0);
+        assert_eq!(settled.advance(0, start + SETTLE), 0);
         assert_eq!(
-            settled.index(50, start + SETTLE * 2),
+            settled.advance(50, start + SETTLE * 2),
             0,
             "it was just confirmed"
         );
-        assert_eq!(settled.index(70, start + SETTLE * 5 / 2), 0);
-        assert_eq!(settled.index(90, start + SETTLE * 3), 50);
-        assert_eq!(settled.index(90, start + SETTLE * 4), 90);
+        assert_eq!(settled.advance(70, start + SETTLE * 5 / 2), 0);
+        assert_eq!(settled.advance(90, start + SETTLE * 3), 50);
+        assert_eq!(settled.advance(90, start + SETTLE * 4), 90);
     }
 
     const HOUR: Duration = Duration::from_secs(3600);

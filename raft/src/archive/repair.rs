@@ -34,7 +34,7 @@ impl OutboxRepair {
     pub(super) async fn repair_outbox(&self) -> Option<RepairStatus> {
         // The error can be ignored here: housekeeping already reports an unreadable outbox.
         let holes = on_disk(&self.storage, Outbox::holes).await.ok()?;
-        let archived = match self.outbox.options.mode {
+        let archived_index = match self.outbox.options.mode {
             OutboxMode::Archived => self
                 .consensus
                 .archive_cursor()
@@ -46,7 +46,7 @@ impl OutboxRepair {
         let mut answers = PeerAnswers::default();
         let mut first_remaining = None;
 
-        for (mut after, upto) in above(archived, &holes) {
+        for (mut after, upto) in above(archived_index, &holes) {
             if first_remaining.is_some() && Instant::now() >= deadline {
                 break;
             }
@@ -55,12 +55,11 @@ impl OutboxRepair {
             // next pass handles the parts.
             while after < upto
                 && Instant::now() < deadline
-                && let Some(filled) = self
-                    .fill_page(after, upto, &mut answers)
-                    .await
-                    .filter(|filled| filled.0 == after)
+                && let Some((page_after, page_upto)) =
+                    self.fill_page(after, upto, &mut answers).await
+                && page_after == after
             {
-                after = filled.1;
+                after = page_upto;
             }
 
             if after < upto && first_remaining.is_none() {
@@ -85,8 +84,8 @@ impl OutboxRepair {
         answers: &mut PeerAnswers,
     ) -> Option<(u64, u64)> {
         if !self.disk.has_room_for_repair() {
-            // There is no room to store rows. Ask for none, so that the status still shows which
-            // members have them.
+            // There is no room to store rows. Still ask the members, for zero rows, so that the
+            // status shows which of them have the missing ones.
             self.fetcher
                 .ask_members(
                     AskRows {
@@ -102,11 +101,11 @@ impl OutboxRepair {
 
         let page = self.fetcher.fetch_rows(after, upto, answers).await?;
         let rows = page.encoded.len() as u64;
-        match on_disk(&self.storage, move |outbox| {
+        let fill_result = on_disk(&self.storage, move |outbox| {
             outbox.fill(page.after, page.upto, page.encoded)
         })
-        .await
-        {
+        .await;
+        match fill_result {
             Ok(()) => {
                 metrics::counter!("consigner_outbox_healed_rows_total").increment(rows);
                 tracing::info!(

@@ -44,7 +44,7 @@ pub(crate) async fn rows_for_peer(
 }
 
 pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Rows, OutboxError> {
-    let empty = |since| Rows {
+    let empty_response = |since| Rows {
         since,
         applied,
         upto: request.after,
@@ -52,19 +52,19 @@ pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Ro
     };
 
     let Some((since, end)) = outbox.covered_after(request.after)? else {
-        return Ok(empty(u64::MAX));
+        return Ok(empty_response(u64::MAX));
     };
 
-    let max = request.max.min(ROWS_MAX) as usize;
-    if max == 0 || since > request.after {
+    let max_rows = request.max.min(ROWS_MAX) as usize;
+    if max_rows == 0 || since > request.after {
         // The caller only asked where the rows begin, or they begin later; its next request starts
         // there.
-        return Ok(empty(since));
+        return Ok(empty_response(since));
     }
 
     let mut response = Rows {
         upto: request.upto.min(applied).min(end),
-        ..empty(since)
+        ..empty_response(since)
     };
     let mut after = request.after;
     let mut bytes = 0;
@@ -79,7 +79,7 @@ pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Ro
             if index > response.upto {
                 break 'read;
             }
-            if response.rows.len() >= max || bytes >= BYTES_MAX {
+            if response.rows.len() >= max_rows || bytes >= BYTES_MAX {
                 // The answer is complete up to the previous row; this one comes with the next
                 // request.
                 response.upto = after;
@@ -100,8 +100,8 @@ pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Ro
             response.rows.retain(|row| row.index <= response.upto);
             Ok(response)
         }
-        Some((since, _)) => Ok(empty(since)),
-        None => Ok(empty(u64::MAX)),
+        Some((since, _)) => Ok(empty_response(since)),
+        None => Ok(empty_response(u64::MAX)),
     }
 }
 

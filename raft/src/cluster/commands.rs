@@ -12,9 +12,9 @@ impl Cluster {
     pub async fn commit<T>(
         &self,
         proposal: Proposal<T>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Logged<T>, ProposeError> {
-        self.parts.proposer.commit(proposal, deadline).await
+        self.parts.proposer.commit(proposal, timeout).await
     }
 
     /// Proposes commands from any node and waits for the answer to each, in order. After an error,
@@ -22,9 +22,9 @@ impl Cluster {
     pub async fn commit_all<T>(
         &self,
         proposals: Vec<Proposal<T>>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Logged<Result<T, Rejection>>>, ProposeError> {
-        self.parts.proposer.commit_all(proposals, deadline).await
+        self.parts.proposer.commit_all(proposals, timeout).await
     }
 
     /// Proposes commands from any node (forwarded to the leader) and waits for their outcomes, in
@@ -35,9 +35,9 @@ impl Cluster {
     pub async fn propose(
         &self,
         commands: Vec<Command>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Outcome>, ProposeError> {
-        self.parts.proposer.propose(commands, deadline).await
+        self.parts.proposer.propose(commands, timeout).await
     }
 
     /// Like [`Cluster::propose`], but also returns the log index of each outcome.
@@ -47,15 +47,15 @@ impl Cluster {
     pub async fn propose_logged(
         &self,
         commands: Vec<Command>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
-        self.parts.proposer.propose_logged(commands, deadline).await
+        self.parts.proposer.propose_logged(commands, timeout).await
     }
 
     /// Returns once this node has applied everything that was committed when it was called. Fails
     /// if no leader confirms, or this node does not catch up, within the deadline.
-    pub async fn barrier(&self, deadline: Duration) -> Result<(), Unavailable> {
-        self.parts.barriers.barrier(deadline).await
+    pub async fn barrier(&self, timeout: Duration) -> Result<(), Unavailable> {
+        self.parts.barriers.barrier(timeout).await
     }
 
     /// Ids of the members that do not support the given rules version, or that do not answer.

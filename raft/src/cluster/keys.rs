@@ -13,9 +13,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Unavailable`] if no leader confirms, or a member answers but has not settled, within
-    /// `deadline`. The call may overrun `deadline` by one second while it waits for a last answer.
-    pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
-        self.parts.settler.settle(deadline).await
+    /// `timeout`. The call may overrun `timeout` by one second while it waits for a last answer.
+    pub async fn settle(&self, timeout: Duration) -> Result<Settlement, Unavailable> {
+        self.parts.settler.settle(timeout).await
     }
 
     /// Like [`Cluster::settle`], but also waits until the serving leases of unreachable members
@@ -23,9 +23,9 @@ impl Cluster {
     /// committed before this call.
     ///
     /// # Errors
-    /// As [`Cluster::settle`]; also if `deadline` passes before such a lease must have expired.
-    pub async fn settle_strictly(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
-        self.parts.settler.settle_strictly(deadline).await
+    /// As [`Cluster::settle`]; also if `timeout` passes before such a lease must have expired.
+    pub async fn settle_strictly(&self, timeout: Duration) -> Result<Settlement, Unavailable> {
+        self.parts.settler.settle_strictly(timeout).await
     }
 
     /// While this is set on the leader, followers sign for their clients instead of redirecting
@@ -49,8 +49,8 @@ impl Cluster {
     ///
     /// # Errors
     /// The disk has no room for a snapshot, or the node does not catch up and compact its log
-    /// within `deadline`.
-    pub async fn erase_earlier_states(&self, deadline: Duration) -> Result<(), Unavailable> {
-        self.parts.eraser.erase_earlier_states(deadline).await
+    /// within `timeout`.
+    pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
+        self.parts.eraser.erase_earlier_states(timeout).await
     }
 }

@@ -66,15 +66,15 @@ impl Cluster {
     pub async fn hand_over(
         &self,
         to: Option<u64>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<u64, TransferError> {
-        self.parts.handover.hand_over(to, deadline).await
+        self.parts.handover.hand_over(to, timeout).await
     }
 
     /// Prepares this node to stop: it no longer stands for election, and hands over leadership
     /// while it can still serve as a follower.
-    pub async fn step_aside(&self, deadline: Duration) {
-        self.parts.handover.step_aside(deadline).await
+    pub async fn step_aside(&self, timeout: Duration) {
+        self.parts.handover.step_aside(timeout).await
     }
 
     /// What this node waits for before it takes part again; `None` once it does.

@@ -13,14 +13,14 @@ impl Cluster {
     pub async fn backup(
         &self,
         now_ms: u64,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(BackupSummary, Vec<u8>), BackupError> {
         take_backup(
             &self.local,
             &self.consensus,
             &self.parts.barriers,
             now_ms,
-            deadline,
+            timeout,
         )
         .await
     }

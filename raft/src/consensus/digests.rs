@@ -42,14 +42,11 @@ impl RecentDigests {
             digest: there,
         } = batch.checkpoint?;
 
-        let here = self
+        let offset = self
             .0
-            .get(
-                self.0
-                    .binary_search_by_key(&index, |known| known.index)
-                    .ok()?,
-            )?
-            .digest;
+            .binary_search_by_key(&index, |known| known.index)
+            .ok()?;
+        let here = self.0.get(offset)?.digest;
 
         (here != there).then_some(Divergence { index, here, there })
     }

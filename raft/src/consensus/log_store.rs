@@ -75,7 +75,7 @@ impl LogStore {
 
     fn note_time(&self, entry: &Entry) {
         if let (Some(clocks), EntryPayload::Normal(proposal)) = (&self.clocks, &entry.payload) {
-            clocks.stored(proposal.0.proposed_at_ms);
+            clocks.record_stored_entry(proposal.0.proposed_at_ms);
         }
     }
 
@@ -213,8 +213,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let written = written(|done| self.wal.truncate_from(log_id.index, done)).await;
-        written.map_err(|error| StorageIOError::write_logs(&error).into())
+        let result = written(|done| self.wal.truncate_from(log_id.index, done)).await;
+        result.map_err(|error| StorageIOError::write_logs(&error).into())
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {

@@ -100,15 +100,15 @@ impl Consensus {
 
     /// Gives up on a call to a leader as soon as this node follows another one, or none.
     pub async fn unless_deposed<T>(&self, leader: u64, call: impl Future<Output = T>) -> Option<T> {
-        let mut server = self.raft.server_metrics();
+        let mut server_metrics = self.raft.server_metrics();
         tokio::select! {
             output = call => Some(output),
-            _ = server.wait_for(|metrics| metrics.current_leader != Some(leader)) => None,
+            _ = server_metrics.wait_for(|metrics| metrics.current_leader != Some(leader)) => None,
         }
     }
 
     /// This node's newest vote, which may not be on disk yet.
-    pub fn voted(&self) -> Option<Voted> {
+    pub fn latest_vote(&self) -> Option<Voted> {
         let vote = log_store::read_vote(&self.wal).ok().flatten()?;
         Some(Voted {
             vote,
@@ -183,9 +183,9 @@ impl Consensus {
 pub fn leadership(metrics: &Metrics, is_suspended: bool) -> Leadership {
     match metrics.current_leader {
         Some(leader) if leader == metrics.id => {
-            let has_applied_own_term = metrics.last_applied.is_some_and(|has_applied_own_term| {
-                has_applied_own_term.leader_id == *metrics.vote.leader_id()
-            });
+            let has_applied_own_term = metrics
+                .last_applied
+                .is_some_and(|applied| applied.leader_id == *metrics.vote.leader_id());
             if metrics.state == ServerState::Leader && has_applied_own_term && !is_suspended {
                 Leadership::This
             } else {

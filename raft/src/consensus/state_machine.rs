@@ -60,10 +60,10 @@ struct AppliedState {
     /// When a node last left the membership. A restart or an installed snapshot counts too, because
     /// either may hide a removal. `None` if this process has applied the log from its first entry
     /// and has seen no node leave.
-    left: Option<clock::Instant>,
+    node_left_at: Option<clock::Instant>,
     /// Set by `--accept-digest`: up to this index, the local digest is trusted even if it differs
     /// from the one that a proposer wrote.
-    accepted: Option<u64>,
+    accepted_digest_index: Option<u64>,
 }
 
 impl SharedState {
@@ -72,10 +72,10 @@ impl SharedState {
         let (index, _) = watch::channel(applied_meta.applied.as_ref().map(raft_types::position));
         let applied = AppliedState {
             state,
-            left: applied_meta.applied.map(|_| clock::Instant::now()),
+            node_left_at: applied_meta.applied.map(|_| clock::Instant::now()),
             applied_meta,
             digests: RecentDigests::default(),
-            accepted: None,
+            accepted_digest_index: None,
         };
 
         Self {
@@ -84,9 +84,9 @@ impl SharedState {
         }
     }
 
-    /// See [`AppliedState::accepted`].
+    /// See [`AppliedState::accepted_digest_index`].
     pub fn accept_digest(&self, index: Option<u64>) {
-        self.lock_write().accepted = index;
+        self.lock_write().accepted_digest_index = index;
     }
 
     /// Reads the applied state.
@@ -108,7 +108,7 @@ impl SharedState {
     /// Time since a node last left the membership, as far as this node knows.
     pub fn since_a_node_left(&self) -> Duration {
         self.lock_read()
-            .left
+            .node_left_at
             .map_or(Duration::MAX, clock::Instant::elapsed)
     }
 
@@ -126,9 +126,8 @@ impl SharedState {
             ..
         } = &*self.lock_read();
 
-        if self.applied.is_poisoned()
-            || *self.index.borrow() != applied_meta.applied.as_ref().map(raft_types::position)
-        {
+        let applied_position = applied_meta.applied.as_ref().map(raft_types::position);
+        if self.applied.is_poisoned() || *self.index.borrow() != applied_position {
             bail!("the last entry or snapshot was only partly applied");
         }
 
@@ -242,7 +241,7 @@ impl StateMachine {
 
     /// Applies one entry and returns its outcomes.
     fn apply_entry(&self, entry: &Entry) -> Result<Outcomes, StorageError> {
-        let applied = {
+        let apply_result = {
             let mut applied = self.shared.lock_write();
             let step = applied.apply(entry);
             if let Ok(step) = &step {
@@ -259,7 +258,7 @@ impl StateMachine {
             row,
             changes,
             ..
-        } = applied.map_err(|apply_error| {
+        } = apply_result.map_err(|apply_error| {
             self.fatal(
                 &format!("failed to apply log entry {}", entry.log_id),
                 &apply_error,
@@ -280,7 +279,7 @@ impl StateMachine {
         }
 
         Phase::Replay.step();
-        crate::status::telemetry::changes(&changes);
+        crate::status::telemetry::record_changes(&changes);
         self.shared
             .index
             .send_replace(Some(raft_types::position(&entry.log_id)));
@@ -321,14 +320,14 @@ impl StateMachine {
 
         {
             let mut applied = self.shared.lock_write();
-            let left = Some(clock::Instant::now());
-            let accepted = applied.accepted;
+            let node_left_at = Some(clock::Instant::now());
+            let accepted_digest_index = applied.accepted_digest_index;
             *applied = AppliedState {
                 state,
                 applied_meta,
                 digests: RecentDigests::default(),
-                left,
-                accepted,
+                node_left_at,
+                accepted_digest_index,
             };
         }
 
@@ -384,14 +383,14 @@ impl AppliedState {
                     .nodes()
                     .all(|(node, _)| is_still_member(node))
                 {
-                    self.left = Some(clock::Instant::now());
+                    self.node_left_at = Some(clock::Instant::now());
                 }
                 self.applied_meta.membership =
                     StoredMembership::new(Some(entry.log_id), membership.clone());
             }
             EntryPayload::Normal(proposal) => {
                 if let Some(divergence) = self.digests.divergence(&proposal.0)
-                    && Some(divergence.index) > self.accepted
+                    && Some(divergence.index) > self.accepted_digest_index
                 {
                     return Err(ApplyError::Divergence(divergence));
                 }

@@ -29,11 +29,11 @@ pub struct Eraser {
 
 impl Eraser {
     /// See [`crate::Cluster::erase_earlier_states`].
-    pub async fn erase_earlier_states(&self, deadline: Duration) -> Result<(), Unavailable> {
-        let until = Instant::now() + deadline;
+    pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
+        let deadline = Instant::now() + timeout;
         self.disk.takes_proposals()?;
-        self.barriers.barrier_index(until).await?;
-        replace_log_by_snapshot(&self.consensus, until).await?;
+        self.barriers.barrier_index(deadline).await?;
+        replace_log_by_snapshot(&self.consensus, deadline).await?;
 
         let stores = self.storage.read(|recovered| {
             (
@@ -47,9 +47,8 @@ impl Eraser {
         let on_fatal = Arc::clone(&self.tasks.on_fatal);
         let erasing = tokio::task::spawn_blocking(move || -> Result<(), Error> {
             snapshots.keep_only_latest()?;
-            Ok(store
-                .erase_records()
-                .inspect_err(|error| on_fatal(&one_line(error)))?)
+            let erased = store.erase_records();
+            Ok(erased.inspect_err(|error| on_fatal(&one_line(error)))?)
         });
         let erased = erasing.await.unwrap_or_else(|panic| Err(panic.into()));
         erased.map_err(|error| Unavailable::because(error.to_string()))?;
@@ -60,31 +59,34 @@ impl Eraser {
 }
 
 /// Returns once a snapshot covers all entries so far, and no segment file holds any of them.
-async fn replace_log_by_snapshot(consensus: &Consensus, until: Instant) -> Result<(), Unavailable> {
+async fn replace_log_by_snapshot(
+    consensus: &Consensus,
+    deadline: Instant,
+) -> Result<(), Unavailable> {
     let new_segment = log_store::end_segment(&consensus.wal).await;
     let new_segment = new_segment.map_err(|error| Unavailable::because(one_line(&error)))?;
-    let Some(last) = consensus.wal.last().map(|position| position.index) else {
+    let Some(last_index) = consensus.wal.last().map(|position| position.index) else {
         return Ok(());
     };
 
-    consensus.await_applied(Some(last), until).await?;
+    consensus.await_applied(Some(last_index), deadline).await?;
 
     loop {
         let snapshot = consensus.raft.metrics().borrow().snapshot;
-        let pending = if snapshot.is_none_or(|snapshot| snapshot.index < last) {
+        let pending_reason = if snapshot.is_none_or(|snapshot| snapshot.index < last_index) {
             // openraft ignores this request while it is building a snapshot, which may be an older
             // one. So repeat it on every pass.
             consensus.make_snapshot().await;
             "the snapshot is not written yet"
         } else if *consensus.wal.segment_numbers().start() < new_segment {
-            consensus.purge_log(last).await;
+            consensus.purge_log(last_index).await;
             "the log is not purged yet: a member may still be catching up from it"
         } else {
             return Ok(());
         };
 
-        if Instant::now() >= until {
-            return Err(Unavailable::because(pending));
+        if Instant::now() >= deadline {
+            return Err(Unavailable::because(pending_reason));
         }
         tokio::time::sleep(POLL).await;
     }

@@ -111,9 +111,9 @@ impl fmt::Debug for DiskOptions {
 
 impl DiskOptions {
     /// The level after a measurement, given the level before.
-    fn next(&self, previous: DiskLevel, space: &DiskSpace) -> DiskLevel {
+    fn next_level(&self, previous: DiskLevel, space: &DiskSpace) -> DiskLevel {
         let used = space.used_percent();
-        // Hysteresis: leaving a level takes more free space than was left on entering it.
+        // Hysteresis: the disk needs more free space to leave a level than it had on entering it.
         let (margin, min_free_bytes) = if previous == DiskLevel::Stopped {
             (MARGIN, STOP_FREE * 2)
         } else {
@@ -137,13 +137,13 @@ impl DiskOptions {
     }
 }
 
-/// Whether usage has reached `mark` or, with a non-zero `margin`, is less than `margin` points
+/// Whether usage has reached `threshold` or, with a non-zero `margin`, is less than `margin` points
 /// below it.
-const fn is_reached(used: u8, mark: u8, margin: u8) -> bool {
+const fn is_reached(used: u8, threshold: u8, margin: u8) -> bool {
     if margin == 0 {
-        used >= mark
+        used >= threshold
     } else {
-        used > mark.saturating_sub(margin)
+        used > threshold.saturating_sub(margin)
     }
 }
 
@@ -151,7 +151,7 @@ const fn is_reached(used: u8, mark: u8, margin: u8) -> bool {
 pub(crate) struct DiskGuard {
     pub(crate) options: DiskOptions,
     pub(crate) dir: PathBuf,
-    seen: Mutex<DiskStatus>,
+    latest: Mutex<DiskStatus>,
     is_stopped: AtomicBool,
     is_starved: AtomicBool,
 }
@@ -164,7 +164,7 @@ impl DiskGuard {
         Self {
             options,
             dir,
-            seen: Mutex::default(),
+            latest: Mutex::default(),
             is_stopped,
             is_starved,
         }
@@ -177,10 +177,10 @@ impl DiskGuard {
         data: Option<&DataUse>,
         outbox_rows: u64,
     ) -> (DiskLevel, DiskLevel) {
-        let mut status = self.seen.lock();
-        let before = status.level;
+        let mut status = self.latest.lock();
+        let previous_level = status.level;
 
-        status.level = self.options.next(before, space);
+        status.level = self.options.next_level(previous_level, space);
         status.used_percent = space.used_percent();
         status.free_bytes = space.free;
         status.total_bytes = space.total;
@@ -198,12 +198,12 @@ impl DiskGuard {
         self.is_starved
             .store(space.free < STARVED_FREE, Ordering::Relaxed);
 
-        (before, status.level)
+        (previous_level, status.level)
     }
 
     /// The last measurement.
     pub(crate) fn status(&self) -> DiskStatus {
-        self.seen.lock().clone()
+        self.latest.lock().clone()
     }
 
     /// Whether this node leaves leading and proposing to others.
@@ -221,7 +221,7 @@ impl DiskGuard {
     /// no obstacle: the rows would be here anyway had nothing been lost, and a disk that stays at
     /// 85 % would otherwise never be repaired.
     pub(crate) fn has_room_for_repair(&self) -> bool {
-        let status = self.seen.lock();
+        let status = self.latest.lock();
         let is_near_stop = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
         !is_near_stop && (status.total_bytes == 0 || status.free_bytes >= STOP_FREE * 2)
     }
@@ -230,11 +230,11 @@ impl DiskGuard {
     pub(crate) fn refusal(&self) -> Option<String> {
         self.is_stopped().then(|| {
             let disk = self.status();
-            let stop = self.options.stop_percent;
-            let used = disk.used_percent;
-            let free = disk.free_bytes >> 20;
+            let stop_percent = self.options.stop_percent;
+            let used_percent = disk.used_percent;
+            let free_mib = disk.free_bytes >> 20;
             format!(
-                "the disk of this node is {used} % full, {free} MiB are free: at {stop} % or \
+                "the disk of this node is {used_percent} % full, {free_mib} MiB are free: at {stop_percent} % or \
                  more, the node rejects proposals and cannot be the leader"
             )
         })

@@ -14,7 +14,9 @@ use crate::types::Unavailable;
 impl DiskGuard {
     /// Whether this node's disk has room for proposals.
     pub fn takes_proposals(&self) -> Result<(), Unavailable> {
-        self.refusal()
-            .map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
+        match self.refusal() {
+            Some(reason) => Err(Unavailable::because(reason)),
+            None => Ok(()),
+        }
     }
 }

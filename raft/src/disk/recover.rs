@@ -65,15 +65,15 @@ pub struct Recovered {
 impl Recovered {
     /// The committed entries that the loaded state lacks.
     pub fn entries_to_replay(&self) -> u64 {
-        let committed = self
+        let committed_count = self
             .wal
             .committed()
             .map_or(0, |committed| committed.index + 1);
-        committed.saturating_sub(
-            self.applied_meta
-                .applied
-                .map_or(0, |applied| applied.index + 1),
-        )
+        let applied_count = self
+            .applied_meta
+            .applied
+            .map_or(0, |applied| applied.index + 1);
+        committed_count.saturating_sub(applied_count)
     }
 }
 
@@ -105,13 +105,14 @@ pub fn recover(
     }
 
     let wal = dir.open_wal(options).context(LOG)?;
-    let past = dir.past().context(DATA_DIR)?;
+    let past_marker = dir.past().context(DATA_DIR)?;
     let is_log_empty = wal.vote().is_none() && wal.last().is_none();
-    if past.is_written() && is_log_empty {
+    if past_marker.is_written() && is_log_empty {
         bail!("{VOTE_MISSING}");
     }
     if !is_log_empty {
-        past.write()
+        past_marker
+            .write()
             .context("the marker file `past` cannot be written to the data directory")?;
     }
 
@@ -119,21 +120,19 @@ pub fn recover(
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
 
     Phase::StateStore.begin(None);
-    let (store, base) = open_store(&dir, &wal, &snapshots)?;
+    let (store, stored_state) = open_store(&dir, &wal, &snapshots)?;
 
-    let facts = facts(
-        &wal,
-        &snapshots,
-        base.as_ref()
-            .and_then(|(_, applied_meta)| applied_meta.applied.as_ref()),
-    );
+    let last_applied = stored_state
+        .as_ref()
+        .and_then(|(_, applied_meta)| applied_meta.applied.as_ref());
+    let facts = facts(&wal, &snapshots, last_applied);
     check_start(&facts).context("the data directory is inconsistent; replace this node")?;
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
         bail!("{VOTE_MISSING}");
     }
 
-    let (state, applied_meta) = match base {
-        Some(base) => base,
+    let (state, applied_meta) = match stored_state {
+        Some(stored_state) => stored_state,
         None => {
             Phase::Rebuild.begin(None);
             let rebuilt = rebuild(&snapshots)?;
@@ -158,11 +157,11 @@ pub fn recover(
     let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
     let boot = dir.next_boot().context(DATA_DIR)?;
 
-    let past = Arc::new(past);
+    let past_marker = Arc::new(past_marker);
     Ok(Recovered {
         dir,
         wal,
-        past,
+        past: past_marker,
         snapshots,
         store,
         outbox,
@@ -183,12 +182,14 @@ fn rejoin_quorum(
     incarnation: [u8; 16],
 ) -> Result<RejoinQuorum, Error> {
     let rejoin_quorum = RejoinQuorum::of(node, &applied_meta.membership, wal).context(LOG)?;
-    let admitted = rejoin_quorum.incarnation(node).unwrap_or_default();
-    let found = hex::encode(incarnation);
+    let admitted_disk = rejoin_quorum.incarnation(node).unwrap_or_default();
+    let this_disk = hex::encode(incarnation);
 
-    if !admitted.is_empty() && admitted != found {
+    if !admitted_disk.is_empty() && admitted_disk != this_disk {
         let advice = replacement_advice(node);
-        bail!("node {node} was admitted with disk {admitted}, but this is disk {found}; {advice}");
+        bail!(
+            "node {node} was admitted with disk {admitted_disk}, but this is disk {this_disk}; {advice}"
+        );
     }
 
     Ok(rejoin_quorum)
@@ -211,7 +212,7 @@ fn open_store(
                 tracing::warn!("the state store is empty; rebuilding from snapshot and log");
                 (store, None)
             }
-            Ok(base) => (store, Some(base)),
+            Ok(stored_state) => (store, Some(stored_state)),
             Err(Unverified::Newer(newer)) => {
                 // Close cleanly, so that a newer binary can continue from here.
                 store.close().context(STORE)?;

@@ -89,11 +89,11 @@ impl DiskWatch {
 
         match result {
             Ok((space, data)) => {
-                let (before, level) =
+                let (previous_level, level) =
                     self.disk
                         .record_measurement(&space, data.as_ref(), self.outbox.rows());
-                if before != level {
-                    self.disk_changed(before, level).await;
+                if previous_level != level {
+                    self.disk_changed(previous_level, level).await;
                 }
                 publish(&self.disk.status());
             }
@@ -104,7 +104,7 @@ impl DiskWatch {
         }
     }
 
-    async fn disk_changed(&self, before: DiskLevel, level: DiskLevel) {
+    async fn disk_changed(&self, previous_level: DiskLevel, level: DiskLevel) {
         let DiskStatus {
             used_percent,
             free_bytes,
@@ -112,7 +112,7 @@ impl DiskWatch {
         } = self.disk.status();
         let options = &self.disk.options;
 
-        if before == DiskLevel::Stopped || level == DiskLevel::Stopped {
+        if previous_level == DiskLevel::Stopped || level == DiskLevel::Stopped {
             self.elector
                 .stand_for_elections(level != DiskLevel::Stopped);
         }
@@ -178,7 +178,7 @@ impl DiskWatch {
     async fn bound_log(&self, throttle: &mut SnapshotThrottle) {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
-        let snapshot = self
+        let snapshot_index = self
             .consensus
             .raft
             .metrics()
@@ -186,25 +186,28 @@ impl DiskWatch {
             .snapshot
             .map(|snapshot| snapshot.index);
 
-        let since_snapshot = wal.bytes_after(snapshot);
+        let since_snapshot = wal.bytes_after(snapshot_index);
         let live_bytes = wal.bytes_after(None);
         gauge("consigner_log_since_snapshot_bytes", since_snapshot);
         gauge("consigner_log_live_bytes", live_bytes);
         gauge("consigner_log_segments", wal.segments() as u64);
 
-        if since_snapshot >= limit && throttle.should_request(snapshot, Instant::now()) {
+        if since_snapshot >= limit && throttle.should_request(snapshot_index, Instant::now()) {
             self.consensus.make_snapshot().await;
         }
 
         // openraft limits the entries kept behind a snapshot by count only, so enforce the byte
         // limit here.
-        let upto = wal
+        let purge_upto = wal
             .before_last(limit)
             .map(|position| position.index)
-            .min(snapshot);
+            .min(snapshot_index);
         let purged = wal.purged().map(|position| position.index);
-        if let Some(upto) = upto.filter(|upto| live_bytes > limit && Some(*upto) > purged) {
-            self.consensus.purge_log(upto).await;
+        if let Some(purge_upto) = purge_upto
+            && live_bytes > limit
+            && Some(purge_upto) > purged
+        {
+            self.consensus.purge_log(purge_upto).await;
         }
     }
 }

@@ -44,13 +44,14 @@ pub struct DueFloor {
 impl DueFloor {
     /// Loads the floor that was still due when the node last stopped, if any.
     pub fn open(note: Note, floor_at: FloorAt) -> io::Result<Self> {
-        let due = note
-            .read()?
-            .map(|body| {
-                parse(&body)
-                    .ok_or_else(|| io::Error::other("the file does not contain a valid floor"))
-            })
-            .transpose()?;
+        let due = match note.read()? {
+            Some(body) => {
+                let floor = parse(&body)
+                    .ok_or_else(|| io::Error::other("the file does not contain a valid floor"))?;
+                Some(floor)
+            }
+            None => None,
+        };
         Ok(Self {
             floor_at,
             note,
@@ -72,17 +73,19 @@ impl DueFloor {
 
     /// The floor for this machine's time plus `margins` times [`FLOOR_MARGIN_MS`].
     fn by_clock(&self, margins: u64) -> Option<Floor> {
-        (self.floor_at)(now_ms().saturating_add(FLOOR_MARGIN_MS.saturating_mul(margins)))
+        let ahead_ms = FLOOR_MARGIN_MS.saturating_mul(margins);
+        (self.floor_at)(now_ms().saturating_add(ahead_ms))
     }
 
     /// The highest floor that a correct clock can have produced, allowing for skew between nodes.
-    fn limit(&self) -> Option<Floor> {
+    fn highest_plausible_floor(&self) -> Option<Floor> {
         self.by_clock(3)
     }
 
     /// Whether `floor` lies in the future by this machine's clock.
     fn is_in_future(&self, floor: Floor) -> bool {
-        self.limit().is_some_and(|limit| floor.slot > limit.slot)
+        self.highest_plausible_floor()
+            .is_some_and(|limit| floor.slot > limit.slot)
     }
 
     /// Durably records that `floor` must be set. Blocks for a disk write.
@@ -96,11 +99,11 @@ impl DueFloor {
         self.store(due)
     }
 
-    /// Lowers a due floor that lies in the future to [`Self::limit`], which still covers every
-    /// floor that this node has accepted from a peer since. Blocks for a disk write.
+    /// Lowers a due floor that lies in the future to [`Self::highest_plausible_floor`], which still
+    /// covers every floor that this node has accepted from a peer since. Blocks for a disk write.
     fn lower_to_limit(&self) -> io::Result<()> {
         let _guard = self.writing.lock();
-        match (self.get(), self.limit()) {
+        match (self.get(), self.highest_plausible_floor()) {
             (Some(due), Some(limit)) if due.slot > limit.slot => self.store(limit),
             _ => Ok(()),
         }
@@ -121,7 +124,7 @@ impl DueFloor {
     }
 
     /// Clears the due floor, unless a higher one became due meanwhile. Blocks for a disk write.
-    fn done(&self, raised: Floor) -> io::Result<()> {
+    fn clear_if_unchanged(&self, raised: Floor) -> io::Result<()> {
         let _guard = self.writing.lock();
         if self.get() == Some(raised) {
             self.note.remove()?;
@@ -133,11 +136,11 @@ impl DueFloor {
 
 fn parse(body: &str) -> Option<Floor> {
     let mut lines = body.lines();
-    let mut number = |name: &str| lines.next()?.strip_prefix(name)?.trim().parse().ok();
+    let mut next_number = |name: &str| lines.next()?.strip_prefix(name)?.trim().parse().ok();
     Some(Floor {
-        slot: number("slot")?,
-        source: number("source")?,
-        target: number("target")?,
+        slot: next_number("slot")?,
+        source: next_number("source")?,
+        target: next_number("target")?,
     })
 }
 
@@ -172,9 +175,9 @@ mod tests {
 
         let next = start();
         assert_eq!(next.get(), Some(floor(9)));
-        next.done(floor(8)).unwrap();
+        next.clear_if_unchanged(floor(8)).unwrap();
         assert!(next.is_due(), "a higher one became due meanwhile");
-        next.done(floor(9)).unwrap();
+        next.clear_if_unchanged(floor(9)).unwrap();
         assert!(!next.is_due() && !start().is_due());
     }
 

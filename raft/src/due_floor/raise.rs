@@ -50,8 +50,12 @@ pub async fn raise_due_floor(keeper: FloorKeeper) {
         keeper.liveness.stability.until_unstable().await;
         keeper.lower_future_floor().await;
 
-        let due = keeper.floor.get().filter(|_| keeper.rejoin.guard.is_open());
-        let Some(floor) = due else { continue };
+        let Some(floor) = keeper.floor.get() else {
+            continue;
+        };
+        if !keeper.rejoin.guard.is_admitted() {
+            continue;
+        }
         if keeper.has_reached(floor) {
             keeper.clear_due_floor(floor).await;
             continue;
@@ -62,7 +66,7 @@ pub async fn raise_due_floor(keeper: FloorKeeper) {
                 let commands = keeper
                     .consensus
                     .read(|state| commands_to_reach(state, floor));
-                keeper.raise(commands).await
+                keeper.propose_floor(commands).await
             }
             // The leader may not know of the floor yet.
             Leadership::Other { id, member } => drop(keeper.announce_floor(id, &member).await),
@@ -73,9 +77,10 @@ pub async fn raise_due_floor(keeper: FloorKeeper) {
 
 fn is_below(validator: &Validator, floor: Floor) -> bool {
     let block = validator.history.block;
-    let vote = validator.history.attestation;
+    let attestation = validator.history.attestation;
     block.is_none_or(|mark| mark.max_slot < floor.slot)
-        || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
+        || attestation
+            .is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
 }
 
 /// The commands that are still needed to reach the floor. Older rules versions have no cluster-wide
@@ -112,7 +117,7 @@ impl FloorKeeper {
                 .read(|state| commands_to_reach(state, floor).is_empty())
     }
 
-    async fn raise(&self, commands: Vec<Command>) {
+    async fn propose_floor(&self, commands: Vec<Command>) {
         tracing::warn!("records may be lost: setting a floor before signing anything");
         for chunk in commands.chunks(CHUNK) {
             if let Err(error) = self.proposer.propose(chunk.to_vec(), RAISE_DEADLINE).await {
@@ -153,8 +158,8 @@ impl FloorKeeper {
 
     async fn clear_due_floor(&self, floor: Floor) {
         let due_floor = Arc::clone(&self.floor);
-        if self.check_floor_write(tokio::task::spawn_blocking(move || due_floor.done(floor)).await)
-        {
+        let result = tokio::task::spawn_blocking(move || due_floor.clear_if_unchanged(floor)).await;
+        if self.check_floor_write(result) {
             tracing::warn!(
                 slot = floor.slot,
                 epoch = floor.target,
@@ -191,7 +196,8 @@ impl FloorKeeper {
 
     async fn remember_floor(&self, floor: Floor) -> bool {
         let due_floor = Arc::clone(&self.floor);
-        self.check_floor_write(tokio::task::spawn_blocking(move || due_floor.demand(floor)).await)
+        let result = tokio::task::spawn_blocking(move || due_floor.demand(floor)).await;
+        self.check_floor_write(result)
     }
 
     /// Accepts the due floor that another member announced, and returns whether it was accepted.
@@ -249,13 +255,8 @@ impl FloorKeeper {
         let Some(floor) = self.floor.get() else {
             return true;
         };
-        if self
-            .floor
-            .announced
-            .lock()
-            .get(&candidate)
-            .is_some_and(|announced| announced.reaches(&floor))
-        {
+        let accepted_floor = self.floor.announced.lock().get(&candidate).copied();
+        if accepted_floor.is_some_and(|accepted| accepted.reaches(&floor)) {
             return true;
         }
 
@@ -283,8 +284,8 @@ pub fn lacks_records(
              first set the floor (consigner cluster resume)",
         );
     }
-    floor
-        .is_due()
-        .then_some(FLOOR_IS_DUE)
-        .or_else(|| open_gap(local, consensus))
+    if floor.is_due() {
+        return Some(FLOOR_IS_DUE);
+    }
+    open_gap(local, consensus)
 }

@@ -95,35 +95,35 @@ pub struct Driver {
     settings: Settings,
     view: RaftView,
     /// When term or leader last changed.
-    changed: Now,
+    view_changed_at: Now,
     /// Last sign of life of the leader.
     leader_heard_at: Now,
     /// When any leader last called, even one that this node does not follow.
-    called: Option<Now>,
+    any_leader_called_at: Option<Now>,
     /// When openraft last accepted an append from the leader.
-    accepted: Now,
+    append_accepted_at: Now,
     /// When the leader was heard again after this node had given up on it.
-    returned: Option<Now>,
+    leader_returned_at: Option<Now>,
     /// Nodes whose ports are closed, and since when that is known.
-    gone: BTreeMap<u64, Now>,
+    gone_since: BTreeMap<u64, Now>,
     /// A node that closed its connection, and when.
-    dropped: Option<(u64, Now)>,
+    dropped_connection: Option<(u64, Now)>,
     last_poll: Option<Now>,
     excused_late_polls: u32,
     /// [`LEADERLESS`] with jitter.
-    time_limit: Duration,
+    leaderless_timeout: Duration,
     phase: Phase,
     /// Since when this node suspects the leader.
-    suspected: Option<Now>,
-    rounds: u32,
-    asked: Option<Now>,
+    suspected_since: Option<Now>,
+    pre_vote_rounds: u32,
+    pre_votes_sent_at: Option<Now>,
     answers: BTreeMap<u64, Answered>,
     /// The highest term in which a peer had given up on finding a leader when this node last stood.
-    spent_term: Option<u64>,
-    failures: u32,
+    abandoned_term: Option<u64>,
+    failed_elections: u32,
     is_retired: bool,
-    heartbeats: bool,
-    wake: Option<Now>,
+    sends_heartbeats: bool,
+    next_wake: Option<Now>,
     jitter: u64,
 }
 
@@ -152,26 +152,26 @@ impl Driver {
         Self {
             settings,
             view: RaftView::default(),
-            changed: now,
+            view_changed_at: now,
             leader_heard_at: now,
-            called: None,
-            accepted: now,
-            returned: None,
-            gone: BTreeMap::new(),
-            dropped: None,
+            any_leader_called_at: None,
+            append_accepted_at: now,
+            leader_returned_at: None,
+            gone_since: BTreeMap::new(),
+            dropped_connection: None,
             last_poll: None,
             excused_late_polls: 0,
-            time_limit: LEADERLESS,
+            leaderless_timeout: LEADERLESS,
             phase: Phase::Calm,
-            suspected: None,
-            rounds: 0,
-            asked: None,
+            suspected_since: None,
+            pre_vote_rounds: 0,
+            pre_votes_sent_at: None,
             answers: BTreeMap::new(),
-            spent_term: None,
-            failures: 0,
+            abandoned_term: None,
+            failed_elections: 0,
             is_retired: false,
-            heartbeats: true,
-            wake: None,
+            sends_heartbeats: true,
+            next_wake: None,
             jitter,
         }
     }
@@ -195,13 +195,13 @@ impl Driver {
                 );
                 return self.act(now);
             }
-            // Count a peer's own pre-vote as its answer, but only just after the leader's
-            // connection dropped, before real answers can have arrived: receiving a pre-vote does
-            // not prove that this node can reach its sender.
+            // Just after the leader's connection dropped, real answers cannot have arrived yet, so
+            // count a peer's own pre-vote as its answer. Do not do so later: receiving a pre-vote
+            // does not prove that this node can reach its sender.
             Input::Asked { node, answer }
                 if self
-                    .dropped
-                    .is_some_and(|(_, since)| now <= since + self.view.pace) =>
+                    .dropped_connection
+                    .is_some_and(|(_, dropped_at)| now <= dropped_at + self.view.pace) =>
             {
                 // No need to wait for the peer's lease: a peer that has given up on the leader
                 // delays a vote request until its lease ends, instead of refusing it.
@@ -228,9 +228,9 @@ impl Driver {
                 arrived,
                 accepted,
             } => self.record_leader_call(now, (leader, term), arrived, accepted),
-            Input::Dropped(node) => self.dropped = Some((node, now)),
-            Input::Reconnected => self.dropped = None,
-            Input::Gone(node) => drop(self.gone.insert(node, now)),
+            Input::Dropped(node) => self.dropped_connection = Some((node, now)),
+            Input::Reconnected => self.dropped_connection = None,
+            Input::Gone(node) => drop(self.gone_since.insert(node, now)),
             Input::Retire => self.is_retired = true,
             Input::Return => self.is_retired = false,
         }
@@ -240,8 +240,10 @@ impl Driver {
 
     /// The time until the deadline of the next step, or `longest` if there is none before.
     pub fn until_wake(&self, now: Now, longest: Duration) -> Duration {
-        self.wake
-            .map_or(longest, |wake| wake.saturating_sub(now).min(longest))
+        self.next_wake
+            .map_or(longest, |next_wake| {
+                next_wake.saturating_sub(now).min(longest)
+            })
             .max(WAKE_MIN)
     }
 
@@ -261,7 +263,7 @@ impl Driver {
         let later = now + self.poll_interval();
         match self.view.quorum_silence {
             Some(silence) => {
-                self.heartbeats && silence + self.poll_interval() < self.settings.silence
+                self.sends_heartbeats && silence + self.poll_interval() < self.settings.silence
             }
             None => {
                 self.view.leader.is_some()
@@ -275,22 +277,22 @@ impl Driver {
     /// Whether openraft considers this node the leader although no quorum has acknowledged it for a
     /// whole lease.
     pub const fn lacks_quorum(&self) -> bool {
-        !self.heartbeats
+        !self.sends_heartbeats
     }
 
     /// Whether any leader has called lately, even one whose appends this node has no room for.
     pub fn hears_leader(&self, now: Now) -> bool {
-        self.called
-            .is_some_and(|called| now <= called + self.settings.silence)
+        self.any_leader_called_at
+            .is_some_and(|called_at| now <= called_at + self.settings.silence)
     }
 
     /// How long an append of `node` must wait. Just after this node has given up on its leader, a
     /// late append would make it refuse the vote that its pre-vote has promised.
     pub fn append_delay(&self, now: Now, node: u64) -> Duration {
-        let suspected = self
-            .suspected
+        let suspected_since = self
+            .suspected_since
             .filter(|_| self.view.leader == Some(node) && self.suspects_leader(now));
-        suspected.map_or(Duration::ZERO, |since| {
+        suspected_since.map_or(Duration::ZERO, |since| {
             (since + ELECTION_TIMEOUT).saturating_sub(now)
         })
     }
@@ -322,16 +324,18 @@ impl Driver {
 
     fn is_late(&self, now: Now) -> bool {
         self.last_poll
-            .is_none_or(|looked| now.saturating_sub(looked) > self.poll_interval() + LATE_BY)
+            .is_none_or(|polled_at| now.saturating_sub(polled_at) > self.poll_interval() + LATE_BY)
     }
 
     /// The time from which openraft on this node grants its vote to another candidate.
     fn lease_end(&self) -> Now {
         match self.view.leader {
-            Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
+            Some(_) if !self.view.leads => {
+                self.append_accepted_at + self.settings.lease + LEASE_MARGIN
+            }
             // This node leads. Its lease for itself runs from its election and is never extended.
             // With no leader (below), there is no lease.
-            Some(_) => self.changed + self.settings.lease + LEASE_MARGIN,
+            Some(_) => self.view_changed_at + self.settings.lease + LEASE_MARGIN,
             None => Now::ZERO,
         }
     }
@@ -346,12 +350,13 @@ impl Driver {
             // Silence that it did observe still counts.
             self.excused_late_polls += 1;
             self.leader_heard_at = now.min(self.leader_heard_at + since_last_poll);
-            self.changed = now.min(self.changed + since_last_poll);
+            self.view_changed_at = now.min(self.view_changed_at + since_last_poll);
         }
 
-        // Timeouts raise the pace, and with it the time limit below. So a leader that has stopped
-        // its heartbeats resumes them only when a quorum answers, not because the limit grew.
-        let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
+        // A leader that has stopped its heartbeats must resume them only when a quorum answers.
+        // Comparing with the time limit below is not enough, because timeouts raise the measured
+        // latency, and the limit grows with it.
+        let may_lead = self.sends_heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.update_view(now, view);
 
         // With slow disks or links a quorum answers late: one round is in flight, and the next
@@ -363,41 +368,47 @@ impl Driver {
             .is_none_or(|silence| may_lead && silence <= time_limit);
 
         let mut actions = self.act(now);
-        if wants_heartbeats != self.heartbeats {
-            self.heartbeats = wants_heartbeats;
+        if wants_heartbeats != self.sends_heartbeats {
+            self.sends_heartbeats = wants_heartbeats;
             actions.push(Action::Heartbeats(wants_heartbeats));
         }
         actions
     }
 
     fn update_view(&mut self, now: Now, view: RaftView) {
-        let before = std::mem::replace(&mut self.view, view);
+        let previous_view = std::mem::replace(&mut self.view, view);
         let term = self.view.term;
         let leader = self.view.leader;
         let voted_for = self.view.voted_for;
-        if (before.term, before.leader, before.voted_for) == (term, leader, voted_for) {
+        if (
+            previous_view.term,
+            previous_view.leader,
+            previous_view.voted_for,
+        ) == (term, leader, voted_for)
+        {
             return;
         }
 
-        self.changed = now;
+        self.view_changed_at = now;
         self.leader_heard_at = now;
-        self.accepted = now;
-        self.returned = None;
-        self.time_limit = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
+        self.append_accepted_at = now;
+        self.leader_returned_at = None;
+        self.leaderless_timeout = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
 
         match leader {
             Some(leader) => {
-                self.gone.remove(&leader);
-                self.failures = 0;
+                self.gone_since.remove(&leader);
+                self.failed_elections = 0;
                 self.phase = Phase::Calm;
             }
             // This node voted for itself.
             None if voted_for == self.settings.me => {}
             None => {
-                // A candidate that missed a failed election learns of it from a refusal. That
-                // election will have no result, so do not wait for one.
-                if Some(term) <= self.spent_term {
-                    self.time_limit = Duration::ZERO;
+                // This node may have missed an election that failed, and learned its term only from
+                // a refused vote request. That election will have no result, so do not wait for
+                // one.
+                if Some(term) <= self.abandoned_term {
+                    self.leaderless_timeout = Duration::ZERO;
                 }
                 self.phase = Phase::Calm;
             }
@@ -411,7 +422,7 @@ impl Driver {
         arrived: Now,
         accepted: bool,
     ) {
-        self.called = Some(now);
+        self.any_leader_called_at = Some(now);
 
         let is_current_leader = self.view.leader == Some(leader) && self.view.term == term;
         // openraft may know a newer leader than the last poll showed.
@@ -422,18 +433,22 @@ impl Driver {
 
         let was_silent = arrived.saturating_sub(self.leader_heard_at) > self.settings.silence
             && !self.is_late(now);
-        if is_current_leader && (was_silent || self.gone.contains_key(&leader)) {
-            self.returned = Some(arrived);
+        if is_current_leader && (was_silent || self.gone_since.contains_key(&leader)) {
+            self.leader_returned_at = Some(arrived);
         }
 
         self.leader_heard_at = self.leader_heard_at.max(arrived);
         self.excused_late_polls = 0;
         if accepted {
-            self.accepted = now;
+            self.append_accepted_at = now;
         }
 
-        if self.gone.get(&leader).is_some_and(|gone| *gone < arrived) {
-            self.gone.remove(&leader);
+        if self
+            .gone_since
+            .get(&leader)
+            .is_some_and(|gone_at| *gone_at < arrived)
+        {
+            self.gone_since.remove(&leader);
         }
     }
 
@@ -447,10 +462,13 @@ impl Driver {
                 } else {
                     self.settings.silence
                 };
-                self.gone.contains_key(&leader)
+                self.gone_since.contains_key(&leader)
                     || now.saturating_sub(self.leader_heard_at) > time_limit
             }
-            None => now.saturating_sub(self.changed) > self.time_limit || self.is_sole_voter(),
+            None => {
+                now.saturating_sub(self.view_changed_at) > self.leaderless_timeout
+                    || self.is_sole_voter()
+            }
         }
     }
 
@@ -475,8 +493,8 @@ impl Driver {
     /// probation: it gets the full timeout only after it has been heard for that long.
     fn has_relapsed(&self, now: Now) -> bool {
         let is_on_probation = self
-            .returned
-            .is_some_and(|returned| self.leader_heard_at < returned + self.settings.silence);
+            .leader_returned_at
+            .is_some_and(|returned_at| self.leader_heard_at < returned_at + self.settings.silence);
         is_on_probation
             && now.saturating_sub(self.leader_heard_at) > self.settings.lease * PROBATION_LEASES
     }
@@ -486,10 +504,11 @@ impl Driver {
     /// dead.
     fn leader_disconnected(&self) -> bool {
         // Its last appends travel on another connection, and may arrive a little later.
-        let is_dropped = |(node, since)| {
-            self.view.leader == Some(node) && since + self.view.pace / 4 >= self.leader_heard_at
+        let is_leaders_last_sign = |(node, dropped_at)| {
+            self.view.leader == Some(node)
+                && dropped_at + self.view.pace / 4 >= self.leader_heard_at
         };
-        !self.view.leads && self.dropped.is_some_and(is_dropped)
+        !self.view.leads && self.dropped_connection.is_some_and(is_leaders_last_sign)
     }
 
     fn is_sole_voter(&self) -> bool {
@@ -508,7 +527,7 @@ impl Driver {
     }
 
     fn act(&mut self, now: Now) -> Vec<Action> {
-        self.wake = None;
+        self.next_wake = None;
         if !self.settings.campaigns || self.view.leads || !self.may_stand() {
             self.reset_campaign();
             return Vec::new();
@@ -516,13 +535,13 @@ impl Driver {
 
         match self.phase {
             Phase::Standing { until } | Phase::Resting { until } if now < until => {
-                self.wake = Some(until);
+                self.next_wake = Some(until);
                 return Vec::new();
             }
             Phase::Standing { .. } => {
                 let until = now + self.next_election_backoff();
                 self.phase = Phase::Resting { until };
-                self.wake = Some(until);
+                self.next_wake = Some(until);
                 return Vec::new();
             }
             Phase::Resting { .. } => self.reset_campaign(),
@@ -533,7 +552,7 @@ impl Driver {
             return self.campaign(now);
         }
         if self.leader_disconnected() {
-            self.suspected.get_or_insert(now);
+            self.suspected_since.get_or_insert(now);
             return self.send_pre_votes(now);
         }
         self.reset_campaign();
@@ -541,9 +560,9 @@ impl Driver {
     }
 
     fn campaign(&mut self, now: Now) -> Vec<Action> {
-        self.suspected.get_or_insert(now);
-        let settled_at = match self.suspected {
-            Some(suspected) if !self.is_sole_voter() => suspected + SETTLE,
+        self.suspected_since.get_or_insert(now);
+        let settled_at = match self.suspected_since {
+            Some(suspected_at) if !self.is_sole_voter() => suspected_at + SETTLE,
             Some(_) | None => now,
         };
         // Stand once the leases have expired. If a better candidate exists, first give it a head
@@ -568,13 +587,16 @@ impl Driver {
     }
 
     fn send_pre_votes(&mut self, now: Now) -> Vec<Action> {
-        let pause = PRE_VOTE_BACKOFF.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
+        let pause =
+            PRE_VOTE_BACKOFF.pause_after(self.pre_vote_rounds.saturating_sub(QUICK_ROUNDS) + 1);
         // On a long link a burst of pre-votes fills the TCP window and delays the vote request.
         let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
 
-        let due = self.asked.map_or(now, |asked| asked + pause);
-        if due > now {
-            self.wake_at(due);
+        let next_round_at = self
+            .pre_votes_sent_at
+            .map_or(now, |sent_at| sent_at + pause);
+        if next_round_at > now {
+            self.wake_at(next_round_at);
             return Vec::new();
         }
 
@@ -584,8 +606,8 @@ impl Driver {
             .filter(|node| *node != self.settings.me)
             .collect();
 
-        self.asked = Some(now);
-        self.rounds += 1;
+        self.pre_votes_sent_at = Some(now);
+        self.pre_vote_rounds += 1;
         self.wake_at(now + pause);
         vec![Action::Ask {
             asked: now,
@@ -637,49 +659,52 @@ impl Driver {
 
         let mut granted = BTreeSet::from([self.settings.me]);
         // Also wait for this node's own lease: a live leader would be heard again before it ends.
-        let mut from = self.lease_end();
+        let mut earliest_start = self.lease_end();
         for (lease_end, node) in willing_voters {
             if is_quorum(&self.view.voters, &granted) {
                 break;
             }
             granted.insert(node);
-            from = from.max(lease_end);
+            earliest_start = earliest_start.max(lease_end);
         }
 
-        is_quorum(&self.view.voters, &granted).then_some(Candidacy { from, is_best })
+        is_quorum(&self.view.voters, &granted).then_some(Candidacy {
+            from: earliest_start,
+            is_best,
+        })
     }
 
     fn start_election(&mut self, now: Now) -> Vec<Action> {
         let until = now + ELECTION_TIMEOUT + self.view.pace * 3;
         self.phase = Phase::Standing { until };
-        self.wake = Some(until);
+        self.next_wake = Some(until);
 
         let agreeing = self
             .answers
             .values()
             .filter(|response| response.answer.agrees);
-        self.spent_term = agreeing.map(|response| response.answer.term).max();
+        self.abandoned_term = agreeing.map(|response| response.answer.term).max();
         self.answers.clear();
         vec![Action::Elect]
     }
 
     /// How long this node waits after a failed election.
     fn next_election_backoff(&mut self) -> Duration {
-        self.failures = self.failures.saturating_add(1);
-        let longest = ELECTION_BACKOFF.pause_after(self.failures);
+        self.failed_elections = self.failed_elections.saturating_add(1);
+        let longest = ELECTION_BACKOFF.pause_after(self.failed_elections);
         longest / 2 + self.jitter(longest / 2)
     }
 
     fn reset_campaign(&mut self) {
         self.phase = Phase::Calm;
-        self.suspected = None;
-        self.rounds = 0;
-        self.asked = None;
+        self.suspected_since = None;
+        self.pre_vote_rounds = 0;
+        self.pre_votes_sent_at = None;
         self.answers.clear();
     }
 
     fn wake_at(&mut self, at: Now) {
-        self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
+        self.next_wake = Some(self.next_wake.map_or(at, |next_wake| next_wake.min(at)));
     }
 
     /// A duration from zero to `max`, just random enough to desynchronize two nodes.

@@ -48,7 +48,7 @@ impl Suitability {
                 .map(Duration::from_micros)
         };
 
-        let sets = std::slice::from_ref(voters);
+        let voter_sets = std::slice::from_ref(voters);
         let reached = status
             .description
             .round_trips_us
@@ -56,7 +56,8 @@ impl Suitability {
             .copied()
             .chain([status.id])
             .collect();
-        let distance = is_quorum(sets, &reached).then(|| distance(sets, status.id, round_trip));
+        let distance =
+            is_quorum(voter_sets, &reached).then(|| distance(voter_sets, status.id, round_trip));
 
         Self {
             is_preferred: status.description.prefers_to_lead,
@@ -81,16 +82,16 @@ impl Suitability {
 
 /// The voter that should lead instead, judging by the status that each reports.
 fn better_leader(me: u64, statuses: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
-    let own = statuses.get(&me)?;
-    let voters = &own.voters.iter().copied().collect();
-    let own_suitability = Suitability::of(own, voters);
+    let own_status = statuses.get(&me)?;
+    let voters = &own_status.voters.iter().copied().collect();
+    let own_suitability = Suitability::of(own_status, voters);
 
     let others = voters
         .iter()
         .filter(|node| **node != me)
         .filter_map(|node| statuses.get(node));
-    let may_lead = others.filter(|status| status.may_lead());
-    let better = may_lead.map(|status| (Suitability::of(status, voters), status.id));
+    let eligible = others.filter(|status| status.may_lead());
+    let better = eligible.map(|status| (Suitability::of(status, voters), status.id));
     let better = better.filter(|(suitability, _)| suitability.is_better_than(&own_suitability));
 
     better
@@ -118,7 +119,8 @@ pub struct Placement {
 pub async fn place_leader(placement: Placement) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
     // The best candidate, and the number of consecutive checks that it has won.
-    let mut streak = (None, 0);
+    let mut candidate: Option<u64> = None;
+    let mut consecutive_wins: u32 = 0;
 
     loop {
         tick.tick().await;
@@ -126,10 +128,10 @@ pub async fn place_leader(placement: Placement) {
             || placement
                 .liveness
                 .elections
-                .is_wanted
+                .is_operator_choice
                 .load(Ordering::Relaxed)
         {
-            streak = (None, 0);
+            (candidate, consecutive_wins) = (None, 0);
             continue;
         }
 
@@ -140,10 +142,14 @@ pub async fn place_leader(placement: Placement) {
             .collect();
         let better = better_leader(placement.consensus.node_id, &statuses);
 
-        streak = (better, if better == streak.0 { streak.1 + 1 } else { 1 });
-        let (Some(node), CONSECUTIVE_CHECKS..) = streak else {
+        if better != candidate {
+            (candidate, consecutive_wins) = (better, 0);
+        }
+        consecutive_wins += 1;
+        let Some(node) = candidate else { continue };
+        if consecutive_wins < CONSECUTIVE_CHECKS {
             continue;
-        };
+        }
 
         // A membership change finishes on the leader that started it.
         let Ok(_guard) = placement.proposals.membership_change.try_lock() else {
@@ -158,7 +164,7 @@ pub async fn place_leader(placement: Placement) {
         {
             tracing::info!(node, %error, "leadership could not be moved");
         }
-        streak = (None, 0);
+        (candidate, consecutive_wins) = (None, 0);
     }
 }
 

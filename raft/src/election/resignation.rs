@@ -39,7 +39,7 @@ struct Outages {
 }
 
 impl Outages {
-    fn note(&mut self, now: Instant, is_cut_off: bool) {
+    fn record(&mut self, now: Instant, is_cut_off: bool) {
         if is_cut_off && !self.is_cut_off {
             self.previous = self.last.replace(now);
         }
@@ -78,7 +78,7 @@ pub async fn resign_if_unfit(resignation: Resignation) {
             outages = Outages::default();
             continue;
         }
-        outages.note(Instant::now(), resignation.is_cut_off());
+        outages.record(Instant::now(), resignation.is_cut_off());
 
         if resignation.is_unreachable_leader(led_since.elapsed()) {
             tracing::error!(
@@ -146,7 +146,7 @@ impl Resignation {
     }
 
     /// Whether no quorum calls this leader, although enough voters are up to elect another.
-    fn is_unreachable_leader(&self, led_for: Duration) -> bool {
+    fn is_unreachable_leader(&self, leading_for: Duration) -> bool {
         let links = &self.peers.links;
         let membership = self.consensus.membership();
         let voters = membership.get_joint_config();
@@ -155,18 +155,20 @@ impl Resignation {
         let silence_max = INBOUND_SILENCE_MAX.max(self.liveness.lease.length());
         let is_calling = |node: &u64| {
             links
-                .silence(*node)
-                .map_or(led_for, |silence| silence.min(led_for))
+                .since_last_call(*node)
+                .map_or(leading_for, |silence| silence.min(leading_for))
                 < silence_max
         };
-        let others = || {
+        let other_voters = || {
             membership
                 .voter_ids()
                 .filter(|node| *node != self.consensus.node_id)
         };
 
-        let connected = others().filter(|node| links.is_connected(*node)).collect();
-        let calling = others()
+        let connected = other_voters()
+            .filter(|node| links.is_connected(*node))
+            .collect();
+        let calling = other_voters()
             .filter(is_calling)
             .chain([self.consensus.node_id])
             .collect();
@@ -194,8 +196,8 @@ impl Resignation {
         let membership = self.consensus.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
 
-        let answers = self.reporter.cluster_status().await.into_values().flatten();
-        let links = answers
+        let statuses = self.reporter.cluster_status().await.into_values().flatten();
+        let links = statuses
             .filter(|status| voters.contains(&status.id) && status.agrees_to_nothing.is_none())
             .map(|status| {
                 (
@@ -238,7 +240,7 @@ mod tests {
         let mut outages = Outages::default();
         let mut flaps_at = |second: u64, is_cut_off: bool| {
             let now = start + Duration::from_secs(second);
-            outages.note(now, is_cut_off);
+            outages.record(now, is_cut_off);
             outages.are_frequent(now)
         };
 

@@ -57,23 +57,25 @@ impl Elector {
         self.perform(actions);
         self.liveness
             .elections
-            .is_wanted
+            .is_operator_choice
             .store(is_operator_choice, Ordering::Relaxed);
         stands
     }
 
     /// Sets whether this node stands for election. It votes either way.
-    pub fn stand_for_elections(&self, stands: bool) {
+    pub fn stand_for_elections(&self, may_stand: bool) {
         if self.liveness.elections.is_leaving.load(Ordering::Relaxed) {
             return;
         }
 
-        self.liveness
-            .elections
-            .note(if stands { Input::Return } else { Input::Retire });
+        self.liveness.elections.record_input(if may_stand {
+            Input::Return
+        } else {
+            Input::Retire
+        });
         self.consensus.raft.runtime_config().elect(
-            stands
-                && self.rejoin.guard.is_open()
+            may_stand
+                && self.rejoin.guard.is_admitted()
                 && self.liveness.timing.election == Election::Builtin,
         );
     }
@@ -81,7 +83,7 @@ impl Elector {
     /// Handles a peer's notice that it is stopping.
     pub fn peer_said_goodbye(&self, node: u64) {
         tracing::info!(node, "a peer is stopping or has lost its quorum");
-        self.liveness.elections.gone(node);
+        self.liveness.elections.record_peer_gone(node);
     }
 
     /// Runs the election driver until it is cancelled.
@@ -106,7 +108,7 @@ impl Elector {
                 // The driver's timeouts expire without an event.
                 () = tokio::time::sleep(self.until_next_poll()) => {}
                 () = link_closed => {}
-                () = self.liveness.elections.news.notified() => {}
+                () = self.liveness.elections.wake.notified() => {}
                 changed = server_metrics.changed() => if changed.is_err() { return },
             }
         }
@@ -123,17 +125,17 @@ impl Elector {
         driver.until_wake(now, longest)
     }
 
-    /// Records the mean fsync time since `before` as this node's own write latency.
-    fn record_disk_latency(&self, before: WalStats) -> WalStats {
+    /// Records the mean fsync time since `previous_stats` as this node's own write latency.
+    fn record_disk_latency(&self, previous_stats: WalStats) -> WalStats {
         let stats = self.consensus.wal.stats();
-        let writes = stats.fsyncs - before.fsyncs;
-        let fsync_us = stats.fsync_total_us - before.fsync_total_us;
+        let writes = stats.fsyncs - previous_stats.fsyncs;
+        let fsync_us = stats.fsync_total_us - previous_stats.fsync_total_us;
 
-        if let Some(mean) = fsync_us.checked_div(writes) {
-            self.peers.links.latencies.note(
+        if let Some(mean_us) = fsync_us.checked_div(writes) {
+            self.peers.links.latencies.record(
                 self.consensus.node_id,
                 Work::Write,
-                Duration::from_micros(mean),
+                Duration::from_micros(mean_us),
             );
         }
 
@@ -142,7 +144,7 @@ impl Elector {
 
     fn view(&self) -> (RaftView, Option<(u64, Member)>) {
         // These borrow the metrics too, and two borrows must not overlap.
-        let pace = self.peers.pace(&self.consensus);
+        let pace = self.peers.quorum_latency(&self.consensus);
         let is_stable = self.stability_check.check_stability();
 
         let metrics = self.consensus.raft.metrics();
@@ -157,18 +159,21 @@ impl Elector {
             leads,
             voters: membership.get_joint_config().clone(),
             last: self.consensus.wal.last(),
-            may_vote: self.rejoin.guard.is_open() && !self.liveness.elections.has_resigned(),
-            lags: self.rejoin.guard.lags(self.consensus.wal.last()),
+            may_vote: self.rejoin.guard.is_admitted() && !self.liveness.elections.has_resigned(),
+            lags: self
+                .rejoin
+                .guard
+                .lacks_required_entries(self.consensus.wal.last()),
             quorum_silence: leads.then(|| self.liveness.elections.quorum_silence()),
             pace,
             is_stable,
         };
 
-        let leader = current.current_leader.filter(|_| !leads);
-        (
-            view,
-            leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
-        )
+        let other_leader = match current.current_leader {
+            Some(id) if !leads => membership.get_node(&id).map(|member| (id, member.clone())),
+            Some(_) | None => None,
+        };
+        (view, other_leader)
     }
 
     fn perform(&self, actions: Vec<Action>) {
@@ -178,9 +183,9 @@ impl Elector {
                 Action::Elect => {
                     self.liveness
                         .elections
-                        .is_wanted
+                        .is_operator_choice
                         .store(false, Ordering::Relaxed);
-                    *self.liveness.elections.stood() = Some(clock::Instant::now());
+                    *self.liveness.elections.stood_at() = Some(clock::Instant::now());
                     metrics::counter!("consigner_elections_total").increment(1);
                     tracing::info!("standing for election");
 
@@ -216,11 +221,11 @@ impl Elector {
         }
     }
 
-    fn ask_voters(&self, asked: Now, to: &[u64]) {
+    fn ask_voters(&self, sent_at: Now, voters: &[u64]) {
         let membership = self.consensus.membership();
         let own_answer = self.liveness.elections.answer();
 
-        for node in to.iter().copied() {
+        for node in voters.iter().copied() {
             let Some(member) = membership.get_node(&node).cloned() else {
                 continue;
             };
@@ -242,12 +247,12 @@ impl Elector {
                 if let Ok(answer) = response {
                     let actions = elector.liveness.elections.step(Input::Answered {
                         node,
-                        asked,
+                        asked: sent_at,
                         answer,
                     });
                     elector.perform(actions);
                     // The step may have set an earlier wake-up time.
-                    elector.liveness.elections.news.notify_one();
+                    elector.liveness.elections.wake.notify_one();
                 }
             });
         }
@@ -265,17 +270,13 @@ impl Elector {
             return Some(id);
         }
 
-        if connected_leader == Some(id)
-            && !self
-                .liveness
-                .elections
-                .is_probing
-                .swap(true, Ordering::Relaxed)
-        {
+        let was_connected = connected_leader == Some(id);
+        let is_probing = &self.liveness.elections.is_probing;
+        if was_connected && !is_probing.swap(true, Ordering::Relaxed) {
             // A leader that is merely slow gets its full timeout.
             if !self.peers.links.fell_silent(id) {
-                self.liveness.elections.note(Input::Dropped(id));
-                self.liveness.elections.news.notify_one();
+                self.liveness.elections.record_input(Input::Dropped(id));
+                self.liveness.elections.wake.notify_one();
             }
 
             let elector = self.clone();
@@ -295,8 +296,8 @@ impl Elector {
     /// Checks whether a dropped connection means that the leader's process died, in which case its
     /// port refuses new connections.
     async fn probe(&self, id: u64, member: &Member) {
-        let until = Instant::now() + PROBE + self.peers.pace(&self.consensus);
-        while Instant::now() < until {
+        let deadline = Instant::now() + PROBE + self.peers.quorum_latency(&self.consensus);
+        while Instant::now() < deadline {
             let time_limit = self
                 .peers
                 .links
@@ -315,7 +316,7 @@ impl Elector {
                         overdue: Some(_), ..
                     },
                 ) => {
-                    return self.liveness.elections.note(Input::Reconnected);
+                    return self.liveness.elections.record_input(Input::Reconnected);
                 }
                 Ok(_) => return,
                 Err(error) if error.is_refused() => {
@@ -324,7 +325,7 @@ impl Elector {
                         "the connection to the leader dropped, and the leader refuses new \
                          connections"
                     );
-                    return self.liveness.elections.gone(id);
+                    return self.liveness.elections.record_peer_gone(id);
                 }
                 Err(_) => tokio::time::sleep(PROBE_PAUSE).await,
             }
@@ -333,7 +334,7 @@ impl Elector {
 
     /// Notifies tasks that wait for a leader, and starts a new leader's lease.
     pub async fn watch_leader(self) {
-        let mut server = self.consensus.raft.server_metrics();
+        let mut server_metrics = self.consensus.raft.server_metrics();
         let mut metrics = self.consensus.raft.metrics();
         let elections = &self.liveness.elections;
 
@@ -349,16 +350,16 @@ impl Elector {
                 elections.forget_quorum();
             }
 
-            if leader != *elections.led.borrow() {
+            if leader != *elections.established_leader.borrow() {
                 if leader == Some(self.consensus.node_id) {
                     self.begin_lease();
                 }
-                elections.led.send_replace(leader);
+                elections.established_leader.send_replace(leader);
             }
 
             // Between the election and the term's first applied entry, every openraft update
             // matters.
-            let is_applying = is_leading && leader.is_none();
+            let awaits_first_entry = is_leading && leader.is_none();
             let next_poll = async {
                 // A leader that loses its quorum, hands over or stops changes nothing in openraft's
                 // metrics.
@@ -366,8 +367,8 @@ impl Elector {
                 self.liveness.stability.until_unstable().await;
             };
             tokio::select! {
-                changed = server.changed() => if changed.is_err() { return },
-                changed = metrics.changed(), if is_applying => if changed.is_err() { return },
+                changed = server_metrics.changed() => if changed.is_err() { return },
+                changed = metrics.changed(), if awaits_first_entry => if changed.is_err() { return },
                 () = next_poll => {}
             }
         }
@@ -377,9 +378,9 @@ impl Elector {
     /// entry was proposed after that time, and applied once a quorum acknowledged it, so it serves
     /// as a quorum confirmation requested at that time.
     fn begin_lease(&self) {
-        let stood = *self.liveness.elections.stood();
-        if let Some(stood) = stood {
-            self.liveness.lease.renew(self.consensus.node_id, stood);
+        let stood_at = *self.liveness.elections.stood_at();
+        if let Some(stood_at) = stood_at {
+            self.liveness.lease.renew(self.consensus.node_id, stood_at);
         }
     }
 }

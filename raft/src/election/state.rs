@@ -15,7 +15,7 @@ pub struct Elections {
     driver: Mutex<Driver>,
     origin: clock::Instant,
     /// Wakes the election task.
-    pub(super) news: Notify,
+    pub(super) wake: Notify,
     /// This node is, or was, a leader without a quorum.
     pub(super) without_quorum: AtomicBool,
     /// Leadership is being transferred: nothing new is proposed meanwhile.
@@ -25,12 +25,12 @@ pub struct Elections {
     has_resigned: AtomicBool,
     pub(super) is_probing: AtomicBool,
     /// An operator chose this node as leader, so placement does not move leadership away.
-    pub is_wanted: AtomicBool,
+    pub is_operator_choice: AtomicBool,
     /// When this node last stood for election.
-    stood: Mutex<Option<clock::Instant>>,
+    stood_at: Mutex<Option<clock::Instant>>,
     /// When a quorum last acknowledged an append of this leader; initially, when it became leader.
     quorum_acked: Mutex<Option<clock::Instant>>,
-    pub(super) led: watch::Sender<Option<u64>>,
+    pub(super) established_leader: watch::Sender<Option<u64>>,
 }
 
 impl Elections {
@@ -54,16 +54,16 @@ impl Elections {
         Self {
             driver: Mutex::new(Driver::new(settings, Duration::ZERO)),
             origin: clock::Instant::now(),
-            news: Notify::new(),
+            wake: Notify::new(),
             without_quorum: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
             has_resigned: AtomicBool::new(false),
             is_probing: AtomicBool::new(false),
-            is_wanted: AtomicBool::new(false),
-            stood: Mutex::default(),
+            is_operator_choice: AtomicBool::new(false),
+            stood_at: Mutex::default(),
             quorum_acked: Mutex::default(),
-            led: watch::channel(None).0,
+            established_leader: watch::channel(None).0,
         }
     }
 
@@ -94,8 +94,8 @@ impl Elections {
     }
 
     /// A resigned leader falls silent as if it had no quorum, and does not stand again.
-    pub fn resign(&self, resigns: bool) {
-        self.has_resigned.store(resigns, Ordering::Relaxed);
+    pub fn resign(&self, has_resigned: bool) {
+        self.has_resigned.store(has_resigned, Ordering::Relaxed);
     }
 
     /// See [`Elections::resign`].
@@ -105,13 +105,13 @@ impl Elections {
 
     /// Changes whenever a different node, or none, is the established leader.
     pub fn watch_leader(&self) -> watch::Receiver<Option<u64>> {
-        self.led.subscribe()
+        self.established_leader.subscribe()
     }
 
     /// Records that a quorum acknowledged an append sent after `since`.
-    pub fn quorum_acked(&self, since: clock::Instant) {
+    pub fn record_quorum_ack(&self, since: clock::Instant) {
         let mut quorum_acked = self.quorum_acked.lock();
-        *quorum_acked = quorum_acked.map(|before| before.max(since));
+        *quorum_acked = quorum_acked.map(|previous| previous.max(since));
     }
 
     /// Time since a quorum acknowledged an append of this leader. The lease does not show this:
@@ -132,14 +132,14 @@ impl Elections {
     }
 
     /// When this node last stood for election.
-    pub(super) fn stood(&self) -> MutexGuard<'_, Option<clock::Instant>> {
-        self.stood.lock()
+    pub(super) fn stood_at(&self) -> MutexGuard<'_, Option<clock::Instant>> {
+        self.stood_at.lock()
     }
 
     /// Records an append or a snapshot chunk that arrived under this vote.
-    pub fn heard(&self, vote: &Vote, arrived: Now, accepted: bool) {
+    pub fn record_leader_call(&self, vote: &Vote, arrived: Now, accepted: bool) {
         let leader = vote.leader_id();
-        self.note(Input::Heard {
+        self.record_input(Input::Heard {
             leader: leader.node_id,
             term: leader.term,
             arrived,
@@ -154,8 +154,8 @@ impl Elections {
             return self.lock().answer_poll(self.now());
         };
 
-        self.note(Input::Asked { node, answer });
-        self.news.notify_one();
+        self.record_input(Input::Asked { node, answer });
+        self.wake.notify_one();
         self.answer()
     }
 
@@ -188,17 +188,17 @@ impl Elections {
     /// Stops standing for election, because this node is shutting down.
     pub fn retire(&self) {
         self.is_leaving.store(true, Ordering::Relaxed);
-        self.note(Input::Retire);
+        self.record_input(Input::Retire);
     }
 
     /// Records that a peer is down: its port is closed, or it announced that it is stopping.
-    pub fn gone(&self, node: u64) {
-        self.note(Input::Gone(node));
-        self.news.notify_one();
+    pub fn record_peer_gone(&self, node: u64) {
+        self.record_input(Input::Gone(node));
+        self.wake.notify_one();
     }
 
     /// Passes on an input that causes no action before the next poll.
-    pub(super) fn note(&self, input: Input) {
+    pub(super) fn record_input(&self, input: Input) {
         let actions = self.step(input);
         debug_assert!(actions.is_empty(), "{actions:?} are lost");
     }

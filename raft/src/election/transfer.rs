@@ -19,8 +19,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Timeout for a successor to confirm that it stands. [`Peers::pace`] is added to this and the
-/// times below.
+/// Timeout for a successor to confirm that it stands. [`Peers::quorum_latency`] is added to this
+/// and the times below.
 const ELECT_CALL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How long a successor may then take to be elected: two fsyncs and three messages on a busy
@@ -33,7 +33,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const LEASE_MARGIN: Duration = Duration::from_millis(5);
 
 /// Timeout for notifying a peer that this node is stopping.
-const GOODBYE: Duration = Duration::from_millis(100);
+const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why leadership did not move. If this node was the leader, it still is.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -70,7 +70,7 @@ pub struct Handover {
     pub disk: Arc<DiskGuard>,
 }
 
-/// Held during a transfer; restores on drop what the transfer switched off.
+/// Held during a transfer; on drop, enables heartbeats and elections again.
 struct TransferGuard<'c>(&'c Handover);
 
 impl<'c> TransferGuard<'c> {
@@ -81,7 +81,7 @@ impl<'c> TransferGuard<'c> {
             .handing_over
             .swap(true, Ordering::Relaxed);
         // Renewals stop now, so the next poll must restart the heartbeats.
-        handover.liveness.elections.news.notify_one();
+        handover.liveness.elections.wake.notify_one();
 
         if was_in_progress {
             Err(TransferError::InProgress)
@@ -119,9 +119,9 @@ impl Handover {
     pub async fn hand_over(
         &self,
         to: Option<u64>,
-        deadline: Duration,
+        time_limit: Duration,
     ) -> Result<u64, TransferError> {
-        self.transfer_leadership(false, to, deadline).await
+        self.transfer_leadership(false, to, time_limit).await
     }
 
     /// Like [`Self::hand_over`]. `is_operator_choice` keeps automatic placement from moving
@@ -130,7 +130,7 @@ impl Handover {
         &self,
         is_operator_choice: bool,
         to: Option<u64>,
-        deadline: Duration,
+        time_limit: Duration,
     ) -> Result<u64, TransferError> {
         if self.liveness.elections.is_handing_over() {
             return Err(TransferError::InProgress);
@@ -139,7 +139,8 @@ impl Handover {
             return Err(TransferError::NotLeader);
         }
 
-        self.move_leadership(is_operator_choice, to, deadline).await
+        self.move_leadership(is_operator_choice, to, time_limit)
+            .await
     }
 
     /// Like [`Self::hand_over`], but without checking that this node is the established leader,
@@ -148,13 +149,13 @@ impl Handover {
         &self,
         is_operator_choice: bool,
         to: Option<u64>,
-        deadline: Duration,
+        time_limit: Duration,
     ) -> Result<u64, TransferError> {
         let successors = self.successors(to)?;
 
         let guard = TransferGuard::take(self)?;
         let result = timeout(
-            deadline,
+            time_limit,
             self.until_successor_elected(is_operator_choice, successors),
         )
         .await;
@@ -171,11 +172,11 @@ impl Handover {
     }
 
     /// See [`crate::Cluster::step_aside`].
-    pub async fn step_aside(&self, deadline: Duration) {
+    pub async fn step_aside(&self, time_limit: Duration) {
         self.liveness.elections.retire();
         self.consensus.raft.runtime_config().elect(false);
 
-        match self.hand_over(None, deadline).await {
+        match self.hand_over(None, time_limit).await {
             Ok(_) | Err(TransferError::NotLeader | TransferError::NobodyElse) => {}
             Err(TransferError::Refused) => tracing::info!("no other node may take over"),
             Err(error) => tracing::warn!(%error, "leadership was not handed over yet"),
@@ -226,7 +227,7 @@ impl Handover {
                     (id, &member),
                     wire::ELECT,
                     &is_operator_choice,
-                    ELECT_CALL_TIMEOUT + self.peers.pace(&self.consensus),
+                    ELECT_CALL_TIMEOUT + self.peers.quorum_latency(&self.consensus),
                 )
                 .await;
             match response {
@@ -292,16 +293,14 @@ impl Handover {
     async fn successor(&self) -> Option<u64> {
         let me = self.consensus.node_id;
         let mut metrics = self.consensus.raft.metrics();
-        let succeeded =
+        let other_elected =
             metrics.wait_for(|current| current.current_leader.is_some_and(|leader| leader != me));
-        timeout(
-            TAKE_OVER_TIMEOUT + self.peers.pace(&self.consensus) * 3,
-            succeeded,
-        )
-        .await
-        .ok()?
-        .ok()?
-        .current_leader
+        let time_limit = TAKE_OVER_TIMEOUT + self.peers.quorum_latency(&self.consensus) * 3;
+
+        match timeout(time_limit, other_elected).await {
+            Ok(Ok(current)) => current.current_leader,
+            Ok(Err(_)) | Err(_) => None,
+        }
     }
 
     /// Whether this node and `other` are enough to elect `other`. This node votes at once: a
@@ -352,7 +351,10 @@ pub async fn say_goodbye(consensus: &Consensus, peers: &Peers) {
         .nodes()
         .filter(|(id, _)| **id != me)
         .map(|(id, member)| async move {
-            let time_limit = peers.links.latencies.time_limit(*id, Work::None, GOODBYE);
+            let time_limit = peers
+                .links
+                .latencies
+                .time_limit(*id, Work::None, GOODBYE_TIMEOUT);
             let result: Result<(), _> = peers
                 .links
                 .call((*id, member), wire::GOODBYE, &(), time_limit)

@@ -42,7 +42,8 @@ pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &Touche
         let sealed = state
             .validator(public_key)
             .and_then(|validator| validator.key.as_deref());
-        match sealed.and_then(|sealed| Some((sealed, state.data_key(&sealed.data_key)?))) {
+        let data_key = sealed.and_then(|sealed| state.data_key(&sealed.data_key));
+        match sealed.zip(data_key) {
             Some((sealed, data_key)) => on_keys(KeyringUpdate::Added { sealed, data_key }),
             None => on_keys(KeyringUpdate::Removed(public_key)),
         }

@@ -75,23 +75,23 @@ pub struct Settler {
 
 impl Settler {
     /// See [`crate::Cluster::settle`].
-    pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
+    pub async fn settle(&self, timeout: Duration) -> Result<Settlement, Unavailable> {
         // One lost connection is no reason to leave a member out.
-        self.wait_for_members(deadline, self.liveness.lease.length() / 2)
+        self.wait_for_members(timeout, self.liveness.lease.length() / 2)
             .await
     }
 
     /// See [`crate::Cluster::settle_strictly`].
-    pub async fn settle_strictly(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
+    pub async fn settle_strictly(&self, timeout: Duration) -> Result<Settlement, Unavailable> {
         let grace = self.peers.links.longest_lease() * LEASES_WAITED;
-        let until = Instant::now() + deadline;
-        let settlement = self.wait_for_members(deadline, grace).await?;
+        let deadline = Instant::now() + timeout;
+        let settlement = self.wait_for_members(timeout, grace).await?;
 
         // A node that has just left is not asked, but may still hold a lease.
         let since_departure = self.consensus.applied.since_a_node_left();
         if since_departure < grace {
             let expiry = Instant::now() + (grace - since_departure);
-            if expiry > until {
+            if expiry > deadline {
                 return Err(Unavailable::because(
                     "a node that has just left the cluster may still be signing until its lease \
                      expires",
@@ -105,11 +105,11 @@ impl Settler {
 
     async fn wait_for_members(
         &self,
-        deadline: Duration,
+        timeout: Duration,
         grace: Duration,
     ) -> Result<Settlement, Unavailable> {
-        let until = Instant::now() + deadline;
-        let index = self.barriers.barrier_index(until).await?;
+        let deadline = Instant::now() + timeout;
+        let index = self.barriers.barrier_index(deadline).await?;
         let grace = Grace {
             since: clock::Instant::now(),
             length: grace,
@@ -118,7 +118,7 @@ impl Settler {
         let members = self.consensus.applied_members();
         let waits = members
             .iter()
-            .map(|(id, member)| self.wait_for_member(*id, member, index, until, grace));
+            .map(|(id, member)| self.wait_for_member(*id, member, index, deadline, grace));
         let answers = futures::future::join_all(waits).await;
 
         let mut settlement = Settlement {
@@ -143,34 +143,39 @@ impl Settler {
     }
 
     /// Returns `true` if the member settled, and `false` if it stayed unreachable until `grace`
-    /// ended. Returns an error with the reason if `until` comes first.
+    /// ended. Returns an error with the reason if `deadline` comes first.
     async fn wait_for_member(
         &self,
         id: u64,
         member: &Member,
         index: Option<u64>,
-        until: Instant,
+        deadline: Instant,
         grace: Grace,
     ) -> Result<bool, String> {
         loop {
             // Limit the member's wait to the remaining time, so that it still answers before the
             // deadline.
-            let wait = until
+            let member_timeout = deadline
                 .saturating_duration_since(Instant::now())
                 .min(WAIT_MAX);
             let response = if id == self.consensus.node_id {
                 Ok(self
                     .keyring
-                    .wait_until_applied(&self.consensus, index, wait)
+                    .wait_until_applied(&self.consensus, index, member_timeout)
                     .await)
             } else {
                 let request = wire::Settle {
                     index,
-                    turn_ms: clock::millis(wait),
+                    turn_ms: clock::millis(member_timeout),
                 };
                 self.peers
                     .links
-                    .call((id, member), wire::SETTLE, &request, wait + ANSWER_MARGIN)
+                    .call(
+                        (id, member),
+                        wire::SETTLE,
+                        &request,
+                        member_timeout + ANSWER_MARGIN,
+                    )
                     .await
             };
 
@@ -191,7 +196,7 @@ impl Settler {
                 ),
             };
 
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 return Err(reason);
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -208,10 +213,10 @@ pub async fn may_release(
     consensus: &Consensus,
     liveness: &Liveness,
     requests: &[&SignRequest],
-    deadline: Duration,
+    timeout: Duration,
     admit: Admit<'_>,
 ) -> Result<Vec<Release>, Unavailable> {
-    liveness.await_lease(Instant::now() + deadline).await?;
+    liveness.await_lease(Instant::now() + timeout).await?;
     consensus.read(|state| {
         if let Some(reason) = awaited_resume(state) {
             return Err(reason);

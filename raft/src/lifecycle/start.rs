@@ -102,12 +102,12 @@ impl Cluster {
         };
 
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
-        let rolled_back = recovered.dir.note(ROLLED_BACK);
+        let rollback_marker = recovered.dir.note(ROLLED_BACK);
         let rejoin = Rejoin::new(
             Arc::clone(&recovered.incarnations),
             &rejoin_quorum,
             options.timing.lease,
-            rolled_back,
+            rollback_marker,
         );
 
         let clocks = Arc::new(Clocks::new(Arc::clone(&wal)));
@@ -139,10 +139,9 @@ impl Cluster {
         );
         let raft = raft.await.context("raft could not start")?;
 
-        // While the rejoin guard is closed, openraft's own timers must not start an election
-        // either.
+        // Until this node is admitted, openraft's own timers must not start an election either.
         raft.runtime_config()
-            .elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
+            .elect(rejoin.guard.is_admitted() && options.timing.election == Election::Builtin);
 
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
             .context("the file floor-due of the data directory cannot be read")?;
@@ -280,14 +279,15 @@ async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, Error> 
     let path = options.data_dir.clone();
     let node_id = options.node_id;
     let cluster_id = options.cluster_id;
-    let wal = WalOptions {
+    let wal_options = WalOptions {
         on_fatal: Arc::clone(&options.on_fatal),
         ..WalOptions::default()
     };
 
-    let recovered =
-        tokio::task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal))
-            .await;
+    let recovered = tokio::task::spawn_blocking(move || {
+        recover::recover(&path, node_id, cluster_id, wal_options)
+    })
+    .await;
     recovered.context("raft could not start: recovery panicked")?
 }
 

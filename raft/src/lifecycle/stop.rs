@@ -23,26 +23,26 @@ const STORE_RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Cluster {
     /// [`Cluster::stop_raft`], then [`Cluster::close_storage`].
-    pub async fn shutdown(&self, deadline: Duration) {
-        self.stop_raft(deadline).await;
+    pub async fn shutdown(&self, timeout: Duration) {
+        self.stop_raft(timeout).await;
         self.close_storage().await;
     }
 
     /// Refuses new proposals, finishes those in flight, hands over leadership if possible, and
     /// stops Raft.
-    pub async fn stop_raft(&self, deadline: Duration) {
-        let until = Instant::now() + deadline;
+    pub async fn stop_raft(&self, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
         let was_leader = self.leadership() == Leadership::This;
         self.liveness.stop();
 
         if was_leader {
-            let timeout = until
+            let transfer_timeout = deadline
                 .saturating_duration_since(Instant::now())
                 .min(HAND_OVER_DEADLINE);
             match self
                 .parts
                 .handover
-                .move_leadership(false, None, timeout)
+                .move_leadership(false, None, transfer_timeout)
                 .await
             {
                 Ok(_) | Err(TransferError::NobodyElse | TransferError::Refused) => {}
@@ -50,14 +50,14 @@ impl Cluster {
             }
         }
 
-        if tokio::time::timeout_at(until, self.proposals.batcher.drain())
+        if tokio::time::timeout_at(deadline, self.proposals.batcher.drain())
             .await
             .is_err()
         {
             tracing::warn!("entries were still in flight at the shutdown deadline");
         }
 
-        if Instant::now() < until {
+        if Instant::now() < deadline {
             say_goodbye(&self.consensus, &self.peers).await;
         }
 
@@ -105,8 +105,8 @@ pub async fn close(
     drop((outbox, wal, snapshots));
 
     // The outbox keeper or a reader may still be using the store on another thread.
-    let until = Instant::now() + STORE_RELEASE_TIMEOUT;
-    while Arc::strong_count(&store) > 1 && Instant::now() < until {
+    let deadline = Instant::now() + STORE_RELEASE_TIMEOUT;
+    while Arc::strong_count(&store) > 1 && Instant::now() < deadline {
         tokio::time::sleep(STORE_RELEASE_POLL_INTERVAL).await;
     }
 

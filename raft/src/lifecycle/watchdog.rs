@@ -29,13 +29,8 @@ pub async fn publish_metrics(cluster: Cluster) {
                 .probes
                 .transfer_time(*node, APPEND_BYTES_MAX)
         };
-        let time_limit = STUCK_MAX
-            + status
-                .voters
-                .iter()
-                .map(transfer_time)
-                .max()
-                .unwrap_or_default();
+        let slowest_transfer = status.voters.iter().map(transfer_time).max();
+        let time_limit = STUCK_MAX + slowest_transfer.unwrap_or_default();
         let stalled_for = stall_detector.observe(&status, cluster.ready().is_ok(), Instant::now());
         if stalled_for > time_limit && !cluster.liveness.is_stopping() {
             (cluster.tasks.on_fatal)(

@@ -64,7 +64,7 @@ impl Lease {
     }
 
     /// Time since the last renewal.
-    pub fn silence(&self) -> Duration {
+    pub fn since_renewal(&self) -> Duration {
         let state = self.state.lock();
         state.renewed.unwrap_or(self.began).elapsed()
     }

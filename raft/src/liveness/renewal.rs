@@ -49,8 +49,8 @@ pub struct LeaseKeeper {
 /// no heartbeats to a follower that is receiving a snapshot, and only these appends keep it from
 /// standing for election.
 pub async fn keep_lease(keeper: LeaseKeeper) {
-    let lease = keeper.liveness.lease.length();
-    let mut leader = keeper.liveness.elections.watch_leader();
+    let lease_length = keeper.liveness.lease.length();
+    let mut leader_changes = keeper.liveness.elections.watch_leader();
     let mut next_renewal = Instant::now();
     // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
@@ -61,7 +61,7 @@ pub async fn keep_lease(keeper: LeaseKeeper) {
         tokio::select! {
             Some(()) = renewals.next() => continue,
             () = tokio::time::sleep_until(next_renewal) => {}
-            Ok(()) = leader.changed() => {}
+            Ok(()) = leader_changes.changed() => {}
         }
 
         if renewals.len() < RENEWALS_MAX {
@@ -75,11 +75,11 @@ pub async fn keep_lease(keeper: LeaseKeeper) {
             .peers
             .link_qualities(&keeper.consensus)
             .values()
-            .any(|link| link.round_trip > Some(lease / 4));
+            .any(|link| link.round_trip > Some(lease_length / 4));
         let pause = if is_urgent {
-            lease / RENEWALS_PER_DEAD_LEASE
+            lease_length / RENEWALS_PER_DEAD_LEASE
         } else if is_far {
-            lease / RENEWALS_PER_FAR_LEASE
+            lease_length / RENEWALS_PER_FAR_LEASE
         } else {
             until_next_multiple(keeper.liveness.timing.renewal_interval())
         };
@@ -103,13 +103,13 @@ async fn renew_once_applied(
         .is_ok()
     {
         keeper.liveness.lease.renew(leader, since);
-        keeper.rejoin.completeness.complete(since);
+        keeper.rejoin.completeness.mark_complete(since);
     }
 }
 
 async fn renew_lease(keeper: &LeaseKeeper) {
-    let lease = keeper.liveness.lease.length();
-    let deadline = Instant::now() + lease;
+    let lease_length = keeper.liveness.lease.length();
+    let deadline = Instant::now() + lease_length;
     let sent_at = clock::Instant::now();
 
     match keeper.liveness.leadership_in_raft(&keeper.consensus) {
@@ -121,11 +121,11 @@ async fn renew_lease(keeper: &LeaseKeeper) {
         Leadership::This => {
             let is_renewed = || keeper.liveness.lease.is_renewed_since(sent_at);
             let renewed_by_appends = Notify::new();
-            let by_appends = async {
+            let renew_by_appends = async {
                 let confirmed =
                     tokio::time::timeout_at(deadline, keeper.barriers.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
-                    keeper.liveness.elections.quorum_acked(sent_at);
+                    keeper.liveness.elections.record_quorum_ack(sent_at);
                     renew_once_applied(keeper, keeper.consensus.node_id, index, sent_at, deadline)
                         .await;
                 }
@@ -134,12 +134,13 @@ async fn renew_lease(keeper: &LeaseKeeper) {
                 }
             };
 
-            let by_votes = async {
+            let renew_by_votes = async {
                 // Give the appends a head start: if they renew the lease in time, no vote need be
                 // read.
-                let age = keeper.liveness.lease.silence();
+                let lease_age = keeper.liveness.lease.since_renewal();
                 if keeper.liveness.lease.is_alive() {
-                    let head_start = (lease * VOTES_FROM_TENTHS / 10).saturating_sub(age);
+                    let head_start =
+                        (lease_length * VOTES_FROM_TENTHS / 10).saturating_sub(lease_age);
                     let _timed_out =
                         tokio::time::timeout(head_start, renewed_by_appends.notified()).await;
                 }
@@ -154,24 +155,24 @@ async fn renew_lease(keeper: &LeaseKeeper) {
                 }
             };
 
-            tokio::join!(by_appends, by_votes);
+            tokio::join!(renew_by_appends, renew_by_votes);
         }
         Leadership::Other { id, member } => {
-            let time_limit = keeper
-                .peers
-                .links
-                .latencies
-                .time_limit(id, Work::None, lease / 2);
+            let time_limit =
+                keeper
+                    .peers
+                    .links
+                    .latencies
+                    .time_limit(id, Work::None, lease_length / 2);
             let call = keeper
                 .peers
                 .links
                 .call((id, &member), wire::PING, &(), time_limit);
-            let pong: Option<Result<Pong, _>> = keeper.consensus.unless_deposed(id, call).await;
+            let response: Option<Result<Pong, _>> = keeper.consensus.unless_deposed(id, call).await;
 
             let term = keeper.consensus.raft.metrics().borrow().current_term;
-            let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);
-
-            if let Some(pong) = pong
+            if let Some(Ok(pong)) = response
+                && pong.term == term
                 && let Some(since) = pong.renews_from(sent_at)
             {
                 keeper
@@ -190,7 +191,11 @@ pub fn pong(consensus: &Consensus, liveness: &Liveness) -> Pong {
     let metrics = consensus.raft.metrics();
     let current = metrics.borrow();
     let leads = leadership(&current, liveness.elections.lacks_quorum()) == Leadership::This;
-    let overdue = liveness.lease.overdue(consensus.node_id).filter(|_| leads);
+    let overdue = if leads {
+        liveness.lease.overdue(consensus.node_id)
+    } else {
+        None
+    };
 
     let commit_index = consensus.commit_index();
     let lacks_keys = liveness.lacks_keys.load(Ordering::Relaxed);

@@ -45,7 +45,7 @@ impl Stability {
     }
 
     /// Waits for the next multiple of `interval`, but only while the cluster is stable.
-    pub async fn rest(&self, interval: Duration) {
+    pub async fn sleep_while_stable(&self, interval: Duration) {
         let _timed_out =
             tokio::time::timeout(until_next_multiple(interval), self.until_unstable()).await;
     }

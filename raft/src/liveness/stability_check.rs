@@ -61,7 +61,7 @@ impl StabilityCheck {
         links.is_connected(node)
             && links.probes.latest(node).is_some_and(|round_trip| round_trip <= round_trip_max)
             && !links.probes.quality(node).is_lossy()
-            && links.silence(node).is_some_and(|silence| silence <= silence_max)
+            && links.since_last_call(node).is_some_and(|silence| silence <= silence_max)
             // A member with a shorter lease would miss the leader between two renewals.
             && links.lease_of(node) == Some(timing.lease)
     }

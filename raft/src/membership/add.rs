@@ -91,7 +91,7 @@ impl MembershipChanger {
         self.agree_members(ChangeMembers::ReplaceAllVoters(new_voters))
             .await?;
 
-        warnings.extend(self.retire(old).await);
+        warnings.extend(self.retire_id(old).await);
         warnings.extend(self.not_ready_yet(new.node, &member).await);
         Ok(())
     }
@@ -119,9 +119,9 @@ impl MembershipChanger {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
 
-        let until = Instant::now() + catch_up;
+        let deadline = Instant::now() + catch_up;
         for node in nodes.iter().copied() {
-            let remaining = until.saturating_duration_since(Instant::now());
+            let remaining = deadline.saturating_duration_since(Instant::now());
             let caught_up = self
                 .await_caught_up(node, view.member(node)?, remaining)
                 .await?;
@@ -185,18 +185,16 @@ impl MembershipChanger {
     /// Adds the node at an address as a learner. If an interrupted change has already added it,
     /// that learner is reused.
     ///
-    /// `gone` is the member being replaced, whose address and name the new node may reuse.
+    /// `replaced_node` is the member being replaced, whose address and name the new node may reuse.
     async fn add_learner(
         &self,
         new: &AddMember,
         view: &MembersView,
-        gone: Option<u64>,
+        replaced_node: Option<u64>,
     ) -> Result<Member, MembershipError> {
-        let others = view.without(&[new.node, gone.unwrap_or(new.node)]);
-        if let Some(member) = view
-            .nodes
-            .get(&new.node)
-            .filter(|_| view.is_learner(new.node))
+        let others = view.without(&[new.node, replaced_node.unwrap_or(new.node)]);
+        if let Some(member) = view.nodes.get(&new.node)
+            && view.is_learner(new.node)
             && member.peer_addr == new.peer_addr
             && (new.api_url.is_empty() || member.api_url == new.api_url)
         {
@@ -277,10 +275,10 @@ impl MembershipChanger {
         &self,
         new: &AddMember,
         view: &MembersView,
-        gone: Option<u64>,
+        replaced_node: Option<u64>,
     ) -> Result<Member, MembershipError> {
         let node = new.node;
-        let member = self.add_learner(new, view, gone).await?;
+        let member = self.add_learner(new, view, replaced_node).await?;
         let Err(progress) = self.await_caught_up(node, &member, new.catch_up).await? else {
             return Ok(member);
         };
@@ -292,7 +290,7 @@ impl MembershipChanger {
         self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
             .await?;
         let retire_warning = self
-            .retire(node)
+            .retire_id(node)
             .await
             .map(|warning| format!(" ({warning})"))
             .unwrap_or_default();
@@ -341,7 +339,7 @@ pub(super) fn check_distinct(others: &MembersView, node: &Member) -> Result<(), 
 
 pub(super) fn check_not_taken(
     view: &MembersView,
-    what: &str,
+    field_name: &str,
     value: &str,
     field_of: impl Fn(&Member) -> &String,
 ) -> Result<(), MembershipRefusal> {
@@ -352,7 +350,7 @@ pub(super) fn check_not_taken(
     {
         Some((member, _)) => Err(MembershipRefusal::Taken {
             member: *member,
-            what: what.to_owned(),
+            what: field_name.to_owned(),
             value: value.to_owned(),
         }),
         None => Ok(()),

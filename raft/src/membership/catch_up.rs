@@ -27,8 +27,8 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// `then` tells the operator what happened to the node afterwards.
-    pub fn into_error(self, node: u64, catch_up: Duration, then: String) -> MembershipError {
+    /// `outcome` tells the operator what happened to the node afterwards.
+    pub fn into_error(self, node: u64, catch_up: Duration, outcome: String) -> MembershipError {
         let Self {
             applied,
             committed,
@@ -40,7 +40,7 @@ impl CatchUp {
             applied,
             committed,
             why,
-            then,
+            then: outcome,
         }
     }
 }
@@ -56,7 +56,7 @@ impl MembershipChanger {
         member: &Member,
         catch_up: Duration,
     ) -> Result<Result<(), CatchUp>, MembershipError> {
-        let until = Instant::now() + catch_up;
+        let deadline = Instant::now() + catch_up;
         let mut progress = CatchUp::default();
         let mut consecutive_passes = 0;
 
@@ -78,11 +78,11 @@ impl MembershipChanger {
                     node: self.consensus.node_id,
                 });
             }
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 return Ok(Err(progress));
             }
 
-            tokio::time::sleep_until((started + CHECK_INTERVAL).min(until)).await;
+            tokio::time::sleep_until((started + CHECK_INTERVAL).min(deadline)).await;
         }
     }
 
@@ -97,7 +97,7 @@ impl MembershipChanger {
             }
         }
 
-        let until = Instant::now() + CHECK_TIMEOUT;
+        let deadline = Instant::now() + CHECK_TIMEOUT;
         loop {
             match self.fetch_status(node, member).await {
                 Ok(status) => {
@@ -110,7 +110,7 @@ impl MembershipChanger {
             if progress.why.is_empty() && progress.applied >= progress.committed {
                 return true;
             }
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 return false;
             }
             tokio::time::sleep(RETRY_PAUSE).await;

@@ -31,7 +31,7 @@ const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
 const AGREE_DEADLINE: Duration = Duration::from_secs(15);
 
 impl Change {
-    fn deadline(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         let catch_up = match self {
             Self::Add(new) | Self::Replace { new, .. } => new.catch_up,
             Self::Promote { catch_up, .. } | Self::PromoteTogether { catch_up, .. } => *catch_up,
@@ -47,8 +47,9 @@ impl MembershipChanger {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()
         {
-            new.peer_addr
-                .clone_from(&MembersView::of(&self.consensus).member(*old)?.peer_addr);
+            let view = MembersView::of(&self.consensus);
+            let replaced = view.member(*old)?;
+            new.peer_addr.clone_from(&replaced.peer_addr);
         }
 
         if let Change::Move { node, peer_addr } = &change {
@@ -60,20 +61,20 @@ impl MembershipChanger {
                     "the new address is recorded only on this node until a leader is elected; \
                      {reason}"
                 );
-                return Ok(self.membership(0, vec![warning]));
+                return Ok(self.describe_change(0, vec![warning]));
             }
         }
 
-        let deadline = change.deadline();
+        let timeout = change.timeout();
         let started = Instant::now();
-        let until = started + deadline;
-        let mut leader_seen = Instant::now();
+        let deadline = started + timeout;
+        let mut leader_seen_at = Instant::now();
 
         loop {
             let attempt = match self.liveness.leadership(&self.consensus) {
                 Leadership::This => self.change_here(change.clone()).await,
                 Leadership::Other { id, member } => {
-                    self.forward_change((id, &member), &change, deadline).await
+                    self.forward_change((id, &member), &change, timeout).await
                 }
                 Leadership::Unknown => Err(MembershipError::NotLeader {
                     node: self.consensus.node_id,
@@ -93,9 +94,9 @@ impl MembershipChanger {
             }
 
             if self.liveness.leadership(&self.consensus) != Leadership::Unknown {
-                leader_seen = Instant::now();
+                leader_seen_at = Instant::now();
             }
-            if leader_seen.elapsed() >= LEADER_WAIT || Instant::now() >= until {
+            if leader_seen_at.elapsed() >= LEADER_WAIT || Instant::now() >= deadline {
                 return Err(MembershipError::Unavailable(
                     "no leader is known".to_owned(),
                 ));
@@ -109,12 +110,12 @@ impl MembershipChanger {
         &self,
         (leader, member): (u64, &Member),
         change: &Change,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<MembershipChange, MembershipError> {
         let response = self
             .peers
             .links
-            .call((leader, member), wire::MEMBERSHIP, change, deadline)
+            .call((leader, member), wire::MEMBERSHIP, change, timeout)
             .await;
 
         match response {
@@ -149,7 +150,7 @@ impl MembershipChanger {
         tracing::info!(?change, "starting a membership change");
         let result = self.change_locked(change).await;
         match &result {
-            Ok(made) => tracing::info!(?made, "membership changed"),
+            Ok(outcome) => tracing::info!(made = ?outcome, "membership changed"),
             Err(error) => tracing::warn!(%error, "membership change failed"),
         }
 
@@ -181,11 +182,12 @@ impl MembershipChanger {
             Change::Replace { old, new } => self.replace_here(old, &new, &mut warnings).await?,
         }
 
-        warnings.extend(warning(MembersView::of(&self.consensus).voters.len()));
-        Ok(self.membership(leader, warnings))
+        let voter_count = MembersView::of(&self.consensus).voters.len();
+        warnings.extend(warning(voter_count));
+        Ok(self.describe_change(leader, warnings))
     }
 
-    fn membership(&self, leader: u64, warnings: Vec<String>) -> MembershipChange {
+    fn describe_change(&self, leader: u64, warnings: Vec<String>) -> MembershipChange {
         let view = MembersView::of(&self.consensus);
         let learners = view.learners();
         MembershipChange {
@@ -211,20 +213,20 @@ impl MembershipChanger {
         &self,
         change: ChangeMembers<u64, Member>,
     ) -> Result<(), MembershipError> {
-        let timed_out = |_| {
+        let timeout_error = |_| {
             MembershipError::Unavailable(
                 "no quorum committed the membership change in time".to_owned(),
             )
         };
 
         // Nodes dropped from the voters do not stay as learners.
-        let agreed = tokio::time::timeout(
+        let result = tokio::time::timeout(
             AGREE_DEADLINE,
             self.consensus.raft.change_membership(change, false),
         )
         .await;
-        agreed
-            .map_err(timed_out)?
+        result
+            .map_err(timeout_error)?
             .map(drop)
             .map_err(|error| self.refused_by_raft(error))
     }

@@ -34,17 +34,22 @@ impl MembershipChanger {
         }
 
         let removed: Vec<u64> = self.consensus.read(|state| {
-            let is_gone = |node: &u64| {
+            let needs_retiring = |node: &u64| {
                 !view.nodes.contains_key(node)
                     && state
                         .node_record(*node)
                         .is_none_or(|record| !record.retired)
             };
-            state.positions().keys().copied().filter(is_gone).collect()
+            state
+                .positions()
+                .keys()
+                .copied()
+                .filter(needs_retiring)
+                .collect()
         });
 
         for node in removed {
-            if let Some(warning) = self.retire(node).await {
+            if let Some(warning) = self.retire_id(node).await {
                 tracing::warn!(warning, "the id of a removed node is not retired yet");
             }
         }
@@ -53,18 +58,23 @@ impl MembershipChanger {
     /// As leader, commits the new addresses of members that have moved.
     pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
-        let is_alone = view.voters.iter().eq([&self.consensus.node_id]);
+        let is_sole_voter = view.voters.iter().eq([&self.consensus.node_id]);
         let own_name = &self.local.member.name;
 
-        let moved = view.nodes.iter().filter_map(|(node, known)| {
-            let renamed = (is_alone && *node == self.consensus.node_id && known.name != *own_name)
-                .then(|| Member {
+        let mut moved: BTreeMap<u64, Member> = BTreeMap::new();
+        for (node, known) in &view.nodes {
+            let is_renamed =
+                is_sole_voter && *node == self.consensus.node_id && known.name != *own_name;
+            if let Some(current) = self.peers.links.moved.current(*node, known) {
+                moved.insert(*node, current);
+            } else if is_renamed {
+                let renamed = Member {
                     name: own_name.clone(),
                     ..known.clone()
-                });
-            Some((*node, self.peers.links.moved.now(*node, known).or(renamed)?))
-        });
-        let moved: BTreeMap<u64, Member> = moved.collect();
+                };
+                moved.insert(*node, renamed);
+            }
+        }
 
         if moved.is_empty() {
             return Ok(());
@@ -76,15 +86,15 @@ impl MembershipChanger {
 /// Finishes interrupted changes whenever no other change is running on this node.
 pub(crate) async fn finish_joint_changes(changer: MembershipChanger) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
-    let mut leader = changer.liveness.elections.watch_leader();
+    let mut leader_changes = changer.liveness.elections.watch_leader();
 
     loop {
         // Wake at once when a member's address changes: in a rolling move, the operator may stop
         // the next member as soon as this one is ready.
         tokio::select! {
             () = tick.tick() => {}
-            () = changer.peers.links.moved.news.notified() => {}
-            Ok(()) = leader.changed() => {}
+            () = changer.peers.links.moved.changed.notified() => {}
+            Ok(()) = leader_changes.changed() => {}
         }
 
         let Ok(_guard) = changer.proposals.membership_change.try_lock() else {

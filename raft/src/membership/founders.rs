@@ -96,11 +96,9 @@ impl Initialiser {
                 vec![Command::Initialise(identity.clone())],
                 INITIALISE_DEADLINE,
             )
-            .await;
-        match outcomes
-            .map_err(|error| InitialiseError::Unavailable(error.to_string()))?
-            .first()
-        {
+            .await
+            .map_err(|error| InitialiseError::Unavailable(error.to_string()))?;
+        match outcomes.first() {
             Some(Outcome::Initialised) => Ok(()),
             // An earlier attempt may have been committed although its answer was lost.
             Some(Outcome::Rejected(Rejection::AlreadyInitialised(id)))

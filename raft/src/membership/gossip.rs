@@ -63,7 +63,7 @@ impl Gossip {
             let moved = if *node == self.consensus.node_id {
                 Some(self.local.member.clone())
             } else {
-                self.peers.links.moved.now(*node, member)
+                self.peers.links.moved.current(*node, member)
             };
             (*node, moved.unwrap_or_else(|| member.clone()))
         });
@@ -140,15 +140,15 @@ impl Gossip {
         // The claim must not change a known member's disk or reuse its name under another id.
         // Otherwise a node could gain a second vote, or take over another node's vote.
         let known = self.consensus.members();
-        let keeps_identities = members.iter().all(|(node, gossip)| {
+        let keeps_identities = members.iter().all(|(node, claimed)| {
             let is_consistent = |(id, member): (&u64, &Member)| {
                 if id == node {
-                    is_disk_of(member, gossip)
+                    is_disk_of(member, claimed)
                 } else {
-                    member.name != gossip.name
+                    member.name != claimed.name
                 }
             };
-            gossip.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_consistent)
+            claimed.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_consistent)
         });
 
         let is_newer = gossip.log_id()
@@ -161,7 +161,7 @@ impl Gossip {
                 .log_id();
 
         let is_credible = knows_this_disk && names_caller_correctly && keeps_identities && is_newer;
-        if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
+        if is_credible && self.liveness.lease.since_renewal() >= STRANGERS_WAIT {
             self.rejoin.guard.hear_claim(MembershipClaim {
                 here: me.node_id,
                 by: from.node,
@@ -183,7 +183,7 @@ impl Gossip {
         let links = &self.peers.links;
         let last_reached = links
             .moved
-            .now(node, &known)
+            .current(node, &known)
             .unwrap_or_else(|| known.clone());
         let is_same =
             reported.peer_addr == last_reached.peer_addr && reported.name == last_reached.name;
@@ -196,7 +196,7 @@ impl Gossip {
             let own = &self.local.member;
             if (&reported.peer_addr, &reported.name) == (&own.peer_addr, &own.name) {
                 let current = as_reached(&known, own.clone());
-                links.moved.note(node, known, current);
+                links.moved.record(node, known, current);
             }
             return;
         }
@@ -219,7 +219,7 @@ impl Gossip {
     /// Records a member's new address and announces it to the others, because the member that moved
     /// may not have reached all of them.
     fn record_move(&self, node: u64, known: Member, current: Member) {
-        self.peers.links.moved.note(node, known, current);
+        self.peers.links.moved.record(node, known, current);
         self.rejoin.guard.reannounce();
     }
 
@@ -277,7 +277,7 @@ impl Gossip {
 
             let current = as_reached(&known, own.clone());
             if current != known {
-                self.peers.links.moved.note(node, known, current);
+                self.peers.links.moved.record(node, known, current);
             }
             return Ok(());
         }
@@ -286,13 +286,13 @@ impl Gossip {
         view.nodes.remove(&node);
         check_not_taken(&view, "name", &current.name, |member| &member.name)?;
 
-        let reached = self
+        let last_reached = self
             .peers
             .links
             .moved
-            .now(node, &known)
+            .current(node, &known)
             .unwrap_or_else(|| known.clone());
-        if current.name != reached.name && !is_operator {
+        if current.name != last_reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
                 "node {node} has been renamed to {}: only the leader accepts a new name; run the \
                  command at node {}",
@@ -301,14 +301,14 @@ impl Gossip {
             .into());
         }
 
-        if current != reached {
+        if current != last_reached {
             self.record_move(node, known, current);
         }
         Ok(())
     }
 }
 
-/// A member's own description, except that an empty API URL stays empty.
+/// Returns `reported`, without its API URL if `known` has none.
 fn as_reached(known: &Member, reported: Member) -> Member {
     let api_url = if known.api_url.is_empty() {
         String::new()

@@ -15,21 +15,21 @@ pub(super) fn check_quorum(
     voters: &BTreeSet<u64>,
     down: &BTreeMap<u64, String>,
 ) -> Result<(), MembershipRefusal> {
-    let missing: Vec<String> = down
+    let down_voters: Vec<String> = down
         .iter()
         .filter(|(node, _)| voters.contains(node))
         .map(|(node, reason)| format!("node {node} is down ({reason})"))
         .collect();
 
     let needed = majority(voters.len());
-    if voters.len() - missing.len() >= needed {
+    if voters.len() - down_voters.len() >= needed {
         return Ok(());
     }
 
     Err(MembershipRefusal::QuorumLost {
         voters: list(voters),
         needed,
-        down: missing.join(", "),
+        down: down_voters.join(", "),
     })
 }
 

@@ -15,7 +15,7 @@ impl MembershipChanger {
         if view.is_learner(node) {
             self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
                 .await?;
-            return Ok(self.retire(node).await);
+            return Ok(self.retire_id(node).await);
         }
 
         let remaining_voters: BTreeSet<u64> = view
@@ -36,11 +36,11 @@ impl MembershipChanger {
 
         self.agree_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])))
             .await?;
-        Ok(self.retire(node).await)
+        Ok(self.retire_id(node).await)
     }
 
     /// Retires the id of a node that has already been removed. Returns a warning if that fails.
-    pub(super) async fn retire(&self, node: u64) -> Option<String> {
+    pub(super) async fn retire_id(&self, node: u64) -> Option<String> {
         let error = self.propose_one(proposal::retire_node(node)).await.err()?;
         Some(format!(
             "node {node} was removed, but its id could not be retired; never use it again: {error}"

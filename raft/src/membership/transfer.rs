@@ -21,7 +21,7 @@ impl MembershipChanger {
             if to == self.consensus.node_id {
                 self.liveness
                     .elections
-                    .is_wanted
+                    .is_operator_choice
                     .store(true, Ordering::Relaxed);
                 return Ok(to);
             }

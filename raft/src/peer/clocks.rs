@@ -89,7 +89,7 @@ impl Clocks {
     }
 
     /// See [`Witness::stored`].
-    pub fn stored(&self, entry_ms: u64) {
+    pub fn record_stored_entry(&self, entry_ms: u64) {
         self.state.lock().witness.stored(entry_ms);
     }
 
@@ -120,7 +120,7 @@ impl Clocks {
     }
 
     /// Records the stamp of a member's message.
-    pub fn note(&self, node: u64, headers: &HeaderMap, is_raft_answer: bool) {
+    pub fn record_stamp(&self, node: u64, headers: &HeaderMap, is_raft_answer: bool) {
         let mut state = self.state.lock();
         let Some(stamp) = Stamp::read(headers) else {
             state.stamps.remove(&node);
@@ -140,14 +140,14 @@ impl Clocks {
             .vote()
             .and_then(|bytes| codec::decode::<Vote>(&bytes).ok())
             .unwrap_or_default();
-        let own_vote = vote.leader_id().term;
-        let own_log = self.log_term();
+        let own_vote_term = vote.leader_id().term;
+        let own_log_term = self.log_term();
 
         self.state
             .lock()
             .stamps
             .get(&node)
-            .is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
+            .is_none_or(|(stamp, _)| must_believe(own_log_term, own_vote_term, stamp.log_term))
     }
 
     /// The peers whose clocks have just been seen to agree with this node's.

@@ -166,9 +166,10 @@ impl PeerGuard {
         let is_member = incarnation.is_some();
         if let Some(incarnation) = incarnation {
             if wire::requires_admitted_start(path) {
-                self.incarnations.check(node, &boot, &incarnation)?;
+                self.incarnations
+                    .check_admitted(node, &boot, &incarnation)?;
             } else {
-                self.incarnations.judge(node, &boot, &incarnation)?;
+                self.incarnations.compare_boot(node, &boot, &incarnation)?;
             }
         }
 
@@ -197,13 +198,13 @@ impl PeerGuard {
         }
 
         let own_id = self.me.node_id;
-        let is_ours = self
+        let is_confirmed_here = self
             .member(own_id)
             .is_some_and(|member| !member.incarnation.is_empty() && member.incarnation != disk);
         Err(Refusal::OtherDisk {
             here: own_id,
             meant: expected_disk.to_owned(),
-            is_ours,
+            is_ours: is_confirmed_here,
         })
     }
 
@@ -242,7 +243,9 @@ impl PeerGuard {
             }
 
             if let Some(member) = membership.get_node(&node) {
-                return check_certificate(self.moved.now(node, member).as_ref().unwrap_or(member));
+                return check_certificate(
+                    self.moved.current(node, member).as_ref().unwrap_or(member),
+                );
             }
 
             let record = state.node_record(node);
@@ -321,27 +324,27 @@ impl PeerGuard {
 
     /// Refuses a snapshot from another branch of the log. openraft would install it over committed
     /// records.
-    pub fn check_snapshot(&self, part: &InstallRequest) -> Result<(), Refusal> {
+    pub fn check_snapshot(&self, chunk: &InstallRequest) -> Result<(), Refusal> {
         // Read the lineage before the commit position, so that everything it covers is committed.
         let own_lineage = self.shared.read(|state| state.timeline().lineage().clone());
-        let end = part.meta.last_log_id.as_ref().map(raft_types::position);
-        let Some((end, committed)) = end.zip(self.wal.committed()) else {
+        let snapshot_end = chunk.meta.last_log_id.as_ref().map(raft_types::position);
+        let Some((snapshot_end, committed)) = snapshot_end.zip(self.wal.committed()) else {
             return Ok(());
         };
 
-        if part.offset > 0 {
+        if chunk.offset > 0 {
             // Only the first chunk needs checking.
             return Ok(());
         }
 
         // A record that cannot be read stops the installation later, with a better message.
-        let Ok(snapshot_state) = State::from_records(snapshot_body::first_record(&part.data))
+        let Ok(snapshot_state) = State::from_records(snapshot_body::first_record(&chunk.data))
         else {
             return Ok(());
         };
 
         if snapshot_keeps(
-            (end, snapshot_state.timeline().lineage()),
+            (snapshot_end, snapshot_state.timeline().lineage()),
             (committed, &own_lineage),
         ) {
             return Ok(());
@@ -358,7 +361,7 @@ impl PeerGuard {
         let entries = self.wal.read(first..=end.min(last.index), usize::MAX)?;
         Ok(entries
             .into_iter()
-            .map(|(at, bytes)| (at, raft_types::decode_entry(&at, &bytes).ok()))
+            .map(|(position, bytes)| (position, raft_types::decode_entry(&position, &bytes).ok()))
             .collect())
     }
 }
@@ -379,7 +382,7 @@ impl Appends {
         from: Admitted,
         append: &wire::Append,
         (last, committed): (Option<LogPosition>, Option<LogPosition>),
-        read: impl FnOnce(RangeInclusive<u64>) -> Result<StoredEntries, WalError>,
+        read_entries: impl FnOnce(RangeInclusive<u64>) -> Result<StoredEntries, WalError>,
     ) -> Result<Result<(), Refusal>, WalError> {
         let request = &append.request;
         let term = request.vote.leader_id().term;
@@ -406,7 +409,7 @@ impl Appends {
         let is_overtaken = !self.is_newest(from);
         let mut indexes = append.compared(log).map(|(position, _)| position.index);
         let stored = match indexes.next() {
-            Some(first) => read(first..=indexes.last().unwrap_or(first))?,
+            Some(first) => read_entries(first..=indexes.last().unwrap_or(first))?,
             None => StoredEntries::new(),
         };
 
@@ -432,14 +435,14 @@ impl Appends {
     /// from the same process, and so from the same log; openraft handles it.
     fn is_newest(&self, from: Admitted) -> bool {
         let mut appends = self.0.lock();
-        let (boot, last) = appends.entry(from.node).or_insert((from.boot, 0));
+        let (boot, highest_sequence) = appends.entry(from.node).or_insert((from.boot, 0));
         if *boot != from.boot {
             *boot = from.boot;
-            *last = 0;
+            *highest_sequence = 0;
         }
 
-        let is_latest = from.sequence >= *last;
-        *last = (*last).max(from.sequence);
+        let is_latest = from.sequence >= *highest_sequence;
+        *highest_sequence = (*highest_sequence).max(from.sequence);
         is_latest
     }
 }

@@ -41,7 +41,7 @@ impl Work {
 
 /// How long a batch in flight delays the next one. Between nearby nodes, everything that queues up
 /// meanwhile is sent as one batch; on a long link, four batches are sent per round trip.
-pub fn turn(round_trip: Duration) -> Duration {
+pub fn batch_hold_time(round_trip: Duration) -> Duration {
     (round_trip / 4).max(TURN_MIN)
 }
 
@@ -60,7 +60,7 @@ struct Latency {
 }
 
 impl Latency {
-    fn note(&mut self, sample: Duration) {
+    fn record(&mut self, sample: Duration) {
         self.deviation = self.deviation * 3 / 4 + self.mean.abs_diff(sample) / 4;
         self.mean = self.mean * 7 / 8 + sample / 8;
     }
@@ -68,16 +68,16 @@ impl Latency {
 
 impl Latencies {
     /// Records how long an answer took, or the time after which the call timed out.
-    pub fn note(&self, node: u64, work: Work, elapsed: Duration) {
-        let first = Latency {
+    pub fn record(&self, node: u64, work: Work, elapsed: Duration) {
+        let first_sample = Latency {
             mean: elapsed,
             deviation: elapsed / 2,
         };
         self.0
             .lock()
             .entry((node, work))
-            .and_modify(|latency| latency.note(elapsed))
-            .or_insert(first);
+            .and_modify(|latency| latency.record(elapsed))
+            .or_insert(first_sample);
     }
 
     /// The timeout for a call: twice the usual time, between `min` and [`CALL_TIMEOUT_MAX`]. A
@@ -86,18 +86,19 @@ impl Latencies {
         let latencies = self.0.lock();
         // A peer with no measured write yet, as before an election, is assumed to write as slowly
         // as the others.
-        let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
+        let has_no_write_sample =
+            work == Work::Write && !latencies.contains_key(&(node, Work::Write));
         // Include this peer's latencies for lighter work, because more work never takes less time.
         let is_relevant = |(peer, measured): (u64, Work)| {
-            (peer == node && measured <= work) || (is_unknown && measured == Work::Write)
+            (peer == node && measured <= work) || (has_no_write_sample && measured == Work::Write)
         };
 
-        let usual = latencies
+        let expected_latency = latencies
             .iter()
             .filter(|(key, _)| is_relevant(**key))
             .map(|(_, latency)| latency.mean + latency.deviation * 4)
             .max();
-        (usual.unwrap_or_default() * 2)
+        (expected_latency.unwrap_or_default() * 2)
             .min(CALL_TIMEOUT_MAX)
             .max(min)
     }
@@ -145,8 +146,8 @@ mod tests {
         for (node, trip, write, ahead) in
             [(2, 290, 320, AHEAD_MAX), (3, 1, 70, 0), (4, 100, 400, 2)]
         {
-            latencies.note(node, Work::None, ms(trip));
-            latencies.note(node, Work::Write, ms(write));
+            latencies.record(node, Work::None, ms(trip));
+            latencies.record(node, Work::Write, ms(write));
             assert_eq!(latencies.appends_ahead(node), ahead, "node {node}");
         }
     }
@@ -160,13 +161,13 @@ mod tests {
             "nothing is known"
         );
 
-        (0..50).for_each(|_| latencies.note(2, Work::Write, ms(1)));
+        (0..50).for_each(|_| latencies.record(2, Work::Write, ms(1)));
         assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250));
 
         // The peer moves to another continent: each timeout lengthens the next.
         let mut missed = 0;
         while latencies.time_limit(2, Work::Write, ms(250)) < ms(600) {
-            latencies.note(
+            latencies.record(
                 2,
                 Work::Write,
                 latencies.time_limit(2, Work::Write, ms(250)),
@@ -175,7 +176,7 @@ mod tests {
         }
         assert!(missed <= 3, "{missed}");
 
-        (0..50).for_each(|_| latencies.note(2, Work::Write, ms(5_000)));
+        (0..50).for_each(|_| latencies.record(2, Work::Write, ms(5_000)));
         assert_eq!(
             latencies.time_limit(2, Work::Write, ms(250)),
             CALL_TIMEOUT_MAX

@@ -150,7 +150,7 @@ impl Links {
 
     /// The pooled channel to a peer at its present address.
     fn channel(&self, node: u64, member: &Member) -> Result<Arc<PeerChannel>, CallError> {
-        let moved = self.moved.now(node, member);
+        let moved = self.moved.current(node, member);
         let member = moved.as_ref().unwrap_or(member);
 
         let mut channels = self.channels.lock();
@@ -175,10 +175,10 @@ impl Links {
         (node, member): (u64, &Member),
         path: &str,
         request: &Q,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<A, CallError> {
         let response = self
-            .call_numbered(self.next_number(), (node, member), path, request, deadline)
+            .call_numbered(self.next_number(), (node, member), path, request, timeout)
             .await;
         response.map(|(answer, _server)| answer)
     }
@@ -198,9 +198,9 @@ impl Links {
         (node, member): (u64, &Member),
         path: &str,
         request: &Q,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
-        self.call_with(None, number, (node, member), path, request, deadline)
+        self.call_with(None, number, (node, member), path, request, timeout)
             .await
     }
 
@@ -212,12 +212,12 @@ impl Links {
         (node, member): (u64, &Member),
         path: &str,
         request: &Q,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
-        let seen_before = self.seen(node);
+        let seen_before = self.newest_call_from(node);
         let body = codec::encode(request).into();
         let (answer, server) = self
-            .exchange(header, number, (node, member), path, body, deadline)
+            .exchange(header, number, (node, member), path, body, timeout)
             .await?;
 
         if wire::is_raft(path) && self.rejoin_guard.is_expelled() {
@@ -228,7 +228,7 @@ impl Links {
         }
 
         self.check_answer((node, member), path, &answer)?;
-        self.clocks.note(
+        self.clocks.record_stamp(
             node,
             answer.headers(),
             wire::is_raft(path) && answer.status() == StatusCode::OK,
@@ -261,11 +261,11 @@ impl Links {
     }
 
     /// Whether a member serves at exactly this address, rather than through a detour.
-    pub async fn serves_at(&self, (node, member): (u64, &Member), deadline: Duration) -> bool {
+    pub async fn serves_at(&self, (node, member): (u64, &Member), timeout: Duration) -> bool {
         let Ok(channel) = channel_to(&member.peer_addr, &self.tls) else {
             return false;
         };
-        self.request_boot(&channel, (node, member), deadline)
+        self.request_boot(&channel, (node, member), timeout)
             .await
             .is_ok()
     }
@@ -274,9 +274,9 @@ impl Links {
     pub async fn serving_boot(
         &self,
         (node, member): (u64, &Member),
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Boot, CallError> {
-        self.request_boot(&*self.channel(node, member)?, (node, member), deadline)
+        self.request_boot(&*self.channel(node, member)?, (node, member), timeout)
             .await
     }
 
@@ -284,18 +284,20 @@ impl Links {
         &self,
         channel: &PeerChannel,
         to: (u64, &Member),
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Boot, CallError> {
         let headers = self.headers(self.next_number(), to.0, to.1);
         let body = codec::encode(&()).into();
         let response = channel
-            .call_whole(wire::WHO, &headers, body, deadline, wire::BODY_BYTES_MAX)
+            .call_whole(wire::WHO, &headers, body, timeout, wire::BODY_BYTES_MAX)
             .await;
 
         let (answer, _server) =
             response.map_err(|source| CallError::Channel { node: to.0, source })?;
-        let boot = named(answer.headers()).filter(|_| answer.status() == StatusCode::OK);
-        boot.ok_or_else(|| CallError::refused(to.0, &answer))
+        match named(answer.headers()) {
+            Some(boot) if answer.status() == StatusCode::OK => Ok(boot),
+            Some(_) | None => Err(CallError::refused(to.0, &answer)),
+        }
     }
 
     /// Stops this node, because peer `by` has found that it must not continue under its id.
@@ -323,7 +325,7 @@ impl Links {
         (node, member): (u64, &Member),
         path: &str,
         body: Bytes,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), CallError> {
         let channel = self.channel(node, member)?;
         let mut headers = self.headers(number, node, member);
@@ -341,7 +343,7 @@ impl Links {
                 path,
                 &headers,
                 body,
-                deadline + transfer,
+                timeout + transfer,
                 wire::BODY_BYTES_MAX,
             )
             .await;
@@ -350,8 +352,8 @@ impl Links {
             &response,
             Ok(_) | Err(ChannelError::Deadline { sent: true, .. })
         );
-        if let Some(work) = Work::of(path).filter(|_| is_measured) {
-            self.latencies.note(node, work, sent_at.elapsed());
+        if is_measured && let Some(work) = Work::of(path) {
+            self.latencies.record(node, work, sent_at.elapsed());
         }
 
         response.map_err(|source| CallError::Channel { node, source })
@@ -377,8 +379,8 @@ impl Links {
             CallError::Stranger { node, source }
         };
 
-        let Some(boot) = named(answer.headers()).filter(|_| sender(answer.headers()) == Some(node))
-        else {
+        let is_from_called_node = sender(answer.headers()) == Some(node);
+        let Some(boot) = named(answer.headers()).filter(|_| is_from_called_node) else {
             if answer.status() != StatusCode::OK {
                 // A refusal from another node or another version.
                 return Ok(());
@@ -392,10 +394,11 @@ impl Links {
         };
 
         let boot_check = if wire::requires_admitted_start(path) {
-            self.incarnations.check(node, &boot, &member.incarnation)
+            self.incarnations
+                .check_admitted(node, &boot, &member.incarnation)
         } else {
             self.incarnations
-                .judge(node, &boot, &member.incarnation)
+                .compare_boot(node, &boot, &member.incarnation)
                 .map(drop)
         };
         boot_check.map_err(reject)
@@ -421,7 +424,8 @@ impl Links {
             *calls = Calls::new(boot, sequence, now);
         }
 
-        if calls.take(sequence, now) {
+        let is_outdated = calls.record(sequence, now);
+        if is_outdated {
             // Only the peer can tell the two cases apart, by the number in the answer.
             tracing::warn!(
                 node = from,
@@ -437,7 +441,7 @@ impl Links {
         calls.lease = lease.map_or(Duration::ZERO, Duration::from_millis);
         drop(seen);
 
-        self.clocks.note(from, headers, false);
+        self.clocks.record_stamp(from, headers, false);
         self.check_own_rollback(from, headers)
     }
 
@@ -456,12 +460,12 @@ impl Links {
     }
 
     /// Time since a node's last call; `None` if it never called.
-    pub fn silence(&self, node: u64) -> Option<Duration> {
+    pub fn since_last_call(&self, node: u64) -> Option<Duration> {
         let seen = self.seen.lock();
         seen.get(&node).map(|calls| calls.last.elapsed())
     }
 
-    fn seen(&self, node: u64) -> Option<(Boot, u64)> {
+    fn newest_call_from(&self, node: u64) -> Option<(Boot, u64)> {
         let seen = self.seen.lock();
         seen.get(&node).map(|calls| (calls.boot, calls.newest))
     }
@@ -478,7 +482,7 @@ impl Links {
     }
 
     fn seen_header(&self, to: u64) -> Option<(HeaderName, HeaderValue)> {
-        let (boot, number) = self.seen(to)?;
+        let (boot, number) = self.newest_call_from(to)?;
         Some((
             HeaderName::from_static(wire::HEADER_SEEN),
             value(&format!("{}/{number}", boot.tag())),
@@ -607,7 +611,7 @@ fn detour(links: &Weak<Links>, node: u64) -> Detour {
         let links = links.upgrade();
         Box::pin(async move {
             let links = links.ok_or(io::ErrorKind::NotConnected)?;
-            if let Some(lent_tunnel) = links.tunnels.take(node) {
+            if let Some(lent_tunnel) = links.tunnels.take_lent(node) {
                 return Ok(lent_tunnel);
             }
 

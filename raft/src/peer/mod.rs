@@ -39,7 +39,7 @@ pub struct Peers {
 
 impl Peers {
     /// How long the nearest quorum takes to answer, writes to its disks and this one included.
-    pub fn pace(&self, consensus: &Consensus) -> Duration {
+    pub fn quorum_latency(&self, consensus: &Consensus) -> Duration {
         let latencies = &self.links.latencies;
         let disk = latencies
             .usual(consensus.node_id, Work::Write)

@@ -12,13 +12,13 @@ pub struct Moved {
     /// member as it is reached now.
     found: Mutex<BTreeMap<u64, (Member, Member)>>,
     /// Notified when a move is detected.
-    pub news: Notify,
+    pub changed: Notify,
 }
 
 impl Moved {
     /// Records that a member's disk answers at another address, or under another name, than
     /// `known`.
-    pub fn note(&self, node: u64, known: Member, current: Member) {
+    pub fn record(&self, node: u64, known: Member, current: Member) {
         tracing::info!(
             node,
             address = current.peer_addr,
@@ -27,12 +27,12 @@ impl Moved {
         );
 
         self.found.lock().insert(node, (known, current));
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// The member's current address and name, if it has moved from `known`. Once the membership
     /// lists anything else than it did at the move, the membership takes precedence.
-    pub fn now(&self, node: u64, known: &Member) -> Option<Member> {
+    pub fn current(&self, node: u64, known: &Member) -> Option<Member> {
         let found = self.found.lock();
         found
             .get(&node)

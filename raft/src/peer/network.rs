@@ -67,7 +67,7 @@ pub struct Network {
     wal: Arc<Wal>,
     acked: Arc<AckedPositions>,
     flushed: Flushed,
-    ends: Arc<Ends>,
+    log_ends_at_vote: Arc<Ends>,
 }
 
 /// Where the logs of peers ended when they voted for this node, and under which vote.
@@ -87,7 +87,7 @@ impl Network {
             wal,
             acked,
             flushed,
-            ends: Arc::default(),
+            log_ends_at_vote: Arc::default(),
         }
     }
 }
@@ -101,7 +101,7 @@ pub struct PeerNetwork {
     /// it.
     in_flight: VecDeque<Sent>,
     /// The newest entry that the peer is known to hold under this vote.
-    held: Option<(Vote, LogId)>,
+    peer_holds: Option<(Vote, LogId)>,
     /// The vote under which the peer was asked where its log ends, and whether that is known.
     end_known: Option<(Vote, bool)>,
 }
@@ -111,9 +111,9 @@ struct Peer {
     links: Arc<Links>,
     wal: Arc<Wal>,
     acked: Arc<AckedPositions>,
-    ends: Arc<Ends>,
+    log_ends_at_vote: Arc<Ends>,
     /// The index at which the peer's log ended when this leader first asked.
-    end: AtomicU64,
+    initial_end_index: AtomicU64,
     target: u64,
     member: Member,
 }
@@ -148,8 +148,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             links: Arc::clone(&self.links),
             wal: Arc::clone(&self.wal),
             acked: Arc::clone(&self.acked),
-            ends: Arc::clone(&self.ends),
-            end: AtomicU64::new(0),
+            log_ends_at_vote: Arc::clone(&self.log_ends_at_vote),
+            initial_end_index: AtomicU64::new(0),
             target,
             member: node.clone(),
         };
@@ -158,7 +158,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             peer: Arc::new(peer),
             flushed,
             in_flight: VecDeque::new(),
-            held: None,
+            peer_holds: None,
             end_known: None,
         }
     }
@@ -167,10 +167,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Peer {
     /// Records that the peer's disk holds this node's log up to `matched`. `committed` is this
     /// node's commit position when the append was sent.
-    fn acknowledged(&self, vote: &Vote, matched: Option<LogId>, committed: Option<LogPosition>) {
+    fn record_ack(&self, vote: &Vote, matched: Option<LogId>, committed: Option<LogPosition>) {
         let matched = matched.as_ref().map(raft_types::position);
         self.acked
-            .acknowledged(self.target, vote.leader_id().term, matched, committed);
+            .record_ack(self.target, vote.leader_id().term, matched, committed);
     }
 
     /// Whether the peer has acknowledged this entry under `vote`.
@@ -283,8 +283,8 @@ impl Peer {
         let had_acked_previous =
             request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
         if !had_acked_previous {
-            let follower = (self.target, self.end.load(Ordering::Relaxed));
-            overlap::extend(&mut request, follower, |indexes| {
+            let follower = (self.target, self.initial_end_index.load(Ordering::Relaxed));
+            overlap::prepend_entries(&mut request, follower, |indexes| {
                 overlap::read(&self.wal, indexes)
             });
         }
@@ -321,7 +321,7 @@ impl Peer {
             && is_measured
             && !response.as_ref().is_err_and(CallError::is_unreachable)
         {
-            self.links.latencies.note(
+            self.links.latencies.record(
                 self.target,
                 Work::Write,
                 sent_at.elapsed().min(CALL_TIMEOUT_MAX),
@@ -337,16 +337,16 @@ impl Peer {
         }
 
         let answer: AppendResponse = self.raft_result(response)?;
-        let sent = request
+        let last_sent = request
             .entries
             .last()
             .map(|entry| entry.log_id)
             .or(request.prev_log_id);
 
         match &answer {
-            AppendResponse::Success => self.acknowledged(&request.vote, sent, committed),
+            AppendResponse::Success => self.record_ack(&request.vote, last_sent, committed),
             AppendResponse::PartialSuccess(matched) => {
-                self.acknowledged(&request.vote, *matched, committed)
+                self.record_ack(&request.vote, *matched, committed)
             }
             // A follower that no longer holds what it acknowledged was rolled back. Passing the
             // conflict on would make openraft stop this leader.
@@ -362,9 +362,10 @@ impl Peer {
 
     /// Where the peer's log ends, if that is an entry of this log.
     async fn common_end(&self, vote: Vote) -> Result<Option<LogId>, RpcError> {
-        let voted = self.ends.lock().get(&self.target).copied();
+        let end_at_vote = self.log_ends_at_vote.lock().get(&self.target).copied();
 
-        let end = match voted.filter(|(voted_under, _)| voted_under.leader_id() == vote.leader_id())
+        let end = match end_at_vote
+            .filter(|(voted_under, _)| voted_under.leader_id() == vote.leader_id())
         {
             Some((_, end)) => end,
             None => {
@@ -385,7 +386,7 @@ impl Peer {
             }
         };
 
-        self.end
+        self.initial_end_index
             .store(end.map_or(0, |end| end.index), Ordering::Relaxed);
 
         let is_in_log = |end: &LogId| {
@@ -410,18 +411,18 @@ impl Peer {
     ) -> Option<AppendRequest> {
         let first = previous.index + 1;
         // Read errors are left to openraft.
-        let written = self
+        let records = self
             .wal
             .read(first..first + APPEND_ENTRIES_MAX, APPEND_BYTES_MAX)
             .ok()?;
-        if written.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > AHEAD_BYTES_MAX {
+        if records.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > AHEAD_BYTES_MAX {
             return None;
         }
 
-        let entries: Vec<_> = written
+        let entries: Vec<_> = records
             .iter()
-            .take_while(|(at, _)| Some(*at) <= flushed)
-            .map_while(|(at, bytes)| raft_types::decode_entry(at, bytes).ok())
+            .take_while(|(position, _)| Some(*position) <= flushed)
+            .map_while(|(position, bytes)| raft_types::decode_entry(position, bytes).ok())
             .collect();
         if entries.first()?.log_id.index != first {
             return None;
@@ -439,8 +440,8 @@ impl Peer {
 
 impl PeerNetwork {
     fn held_under(&self, vote: Vote) -> Option<LogId> {
-        self.held
-            .filter(|(under, _)| *under == vote)
+        self.peer_holds
+            .filter(|(acked_vote, _)| *acked_vote == vote)
             .map(|(_, last)| last)
     }
 
@@ -508,12 +509,12 @@ impl PeerNetwork {
         let first = self.send(request, true);
 
         // If it fails, openraft's own search follows.
-        drop(self.answer(first).await);
+        drop(self.await_answer(first).await);
         Ok(())
     }
 
     /// Awaits the answer to an append, and pipelines further ones meanwhile.
-    async fn answer(&mut self, sent: Sent) -> Result<AppendResponse, RpcError> {
+    async fn await_answer(&mut self, sent: Sent) -> Result<AppendResponse, RpcError> {
         let Sent { vote, last, .. } = sent;
         let is_heartbeat = sent.is_heartbeat();
         self.in_flight.push_front(sent);
@@ -535,10 +536,10 @@ impl PeerNetwork {
 
         match &answer {
             Ok(AppendResponse::Success) => {
-                self.held = last.max(self.held_under(vote)).map(|last| (vote, last));
+                self.peer_holds = last.max(self.held_under(vote)).map(|last| (vote, last));
             }
             Ok(AppendResponse::Conflict) => {
-                self.held = None;
+                self.peer_holds = None;
                 self.end_known = Some((vote, false));
             }
             // The heartbeat may only have queued behind a large append, so keep the appends in
@@ -568,7 +569,9 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
 
         if last_requested.is_some()
             && self.held_under(vote).is_none()
-            && self.end_known.is_none_or(|(under, _)| under != vote)
+            && self
+                .end_known
+                .is_none_or(|(asked_vote, _)| asked_vote != vote)
         {
             self.send_first_append(vote).await?;
         }
@@ -586,7 +589,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
                 break;
             };
             let is_requested_append = sent.previous == request.prev_log_id;
-            match self.answer(sent).await {
+            match self.await_answer(sent).await {
                 higher @ Ok(AppendResponse::HigherVote(_)) => return higher,
                 // The conflict is spurious if the peer has accepted the previous entry since: this
                 // append overtook that one.
@@ -600,7 +603,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         }
 
         let sent = self.send(request, false);
-        self.answer(sent).await
+        self.await_answer(sent).await
     }
 
     async fn vote(&mut self, request: VoteRequest, _: RPCOption) -> Result<VoteResponse, RpcError> {
@@ -609,7 +612,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             target,
             member,
             acked,
-            ends,
+            log_ends_at_vote,
             ..
         } = &*self.peer;
         let time_limit = links
@@ -623,9 +626,9 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         let answer: VoteResponse = self.peer.raft_result(response)?;
 
         if answer.vote_granted {
-            acked.voted(*target, request.vote.leader_id().term);
-            let mut ends = ends.lock();
-            ends.insert(*target, (request.vote, answer.last_log_id));
+            acked.record_vote(*target, request.vote.leader_id().term);
+            let mut log_ends_at_vote = log_ends_at_vote.lock();
+            log_ends_at_vote.insert(*target, (request.vote, answer.last_log_id));
         }
         Ok(answer)
     }
@@ -647,7 +650,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         if request.done && answer.vote == request.vote {
             // What a snapshot covers is committed.
             let covered = request.meta.last_log_id.as_ref().map(raft_types::position);
-            self.peer.acked.acknowledged(
+            self.peer.acked.record_ack(
                 self.peer.target,
                 request.vote.leader_id().term,
                 covered,

@@ -14,16 +14,19 @@ use std::ops::RangeInclusive;
 const ENTRIES: u64 = 8;
 
 /// Prepends earlier entries to an append, if its previous entry was written by this leader or by
-/// `follower` under an earlier vote. `end` is the index at which the follower's log ended when this
-/// leader first asked. `read` may omit entries at the start of the range.
-pub fn extend(
+/// `follower` under an earlier vote. `follower_end` is the index at which the follower's log ended when this
+/// leader first asked. `read_entries` may omit entries at the start of the range.
+pub fn prepend_entries(
     request: &mut AppendRequest,
-    (follower, end): (u64, u64),
-    read: impl FnOnce(RangeInclusive<u64>) -> Vec<Entry>,
+    (follower, follower_end): (u64, u64),
+    read_entries: impl FnOnce(RangeInclusive<u64>) -> Vec<Entry>,
 ) {
     // An append that starts past the follower's end must be left to conflict: starting it earlier
     // could make it match an entry whose content was never compared.
-    let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else {
+    let Some(previous) = request
+        .prev_log_id
+        .filter(|previous| previous.index <= follower_end)
+    else {
         return;
     };
 
@@ -33,7 +36,7 @@ pub fn extend(
         return;
     }
 
-    let entries = read(previous.index.saturating_sub(ENTRIES)..=previous.index);
+    let entries = read_entries(previous.index.saturating_sub(ENTRIES)..=previous.index);
     if let [first, repeated @ ..] = &entries[..]
         && repeated.last().is_some_and(|last| last.log_id == previous)
     {
@@ -48,13 +51,13 @@ pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
     let mut size = 0;
 
     // Read errors are left to openraft.
-    for (at, bytes) in wal
+    for (position, bytes) in wal
         .read(indexes, usize::MAX)
         .unwrap_or_default()
         .iter()
         .rev()
     {
-        let Ok(entry) = raft_types::decode_entry(at, bytes) else {
+        let Ok(entry) = raft_types::decode_entry(position, bytes) else {
             break;
         };
         entries.insert(0, entry);

@@ -34,23 +34,23 @@ pub enum PresenceChange {
 
 impl Presence {
     /// Records the result of a probe sent at `sent_at`.
-    pub fn note(
+    pub fn record_probe(
         &mut self,
         node: u64,
         sent_at: Instant,
         failure: Option<&CallError>,
     ) -> Option<PresenceChange> {
-        let fresh = |since| ProbeHistory {
+        let new_history = |since| ProbeHistory {
             since,
             missed: 0,
             is_refusal_logged: false,
         };
-        let history = self.0.entry(node).or_insert_with(|| fresh(sent_at));
+        let history = self.0.entry(node).or_insert_with(|| new_history(sent_at));
 
         let Some(failure) = failure else {
-            let before = std::mem::replace(history, fresh(Instant::now()));
-            return (before.missed >= MISSED_MAX)
-                .then(|| PresenceChange::Back(before.since.elapsed().as_secs()));
+            let previous = std::mem::replace(history, new_history(Instant::now()));
+            return (previous.missed >= MISSED_MAX)
+                .then(|| PresenceChange::Back(previous.since.elapsed().as_secs()));
         };
 
         // Ignore probes that were sent during an outage and time out after it has ended.
@@ -113,7 +113,9 @@ mod tests {
                           failure: Option<&CallError>|
          -> Vec<PresenceChange> {
             (0..count)
-                .filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure))
+                .filter_map(|_| {
+                    presence.record_probe(2, sent.unwrap_or_else(Instant::now), failure)
+                })
                 .collect()
         };
 

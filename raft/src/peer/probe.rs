@@ -44,7 +44,7 @@ impl Quality {
 
 impl Probes {
     /// Adds the result of a probe.
-    pub fn note(&self, node: u64, round_trip: Option<Duration>) {
+    pub fn record(&self, node: u64, round_trip: Option<Duration>) {
         let mut all = self.0.lock();
         let probes = all.entry(node).or_default();
         probes.push_front(round_trip);
@@ -98,7 +98,7 @@ mod tests {
         let probes = Probes::default();
         let after = |pattern: &[Option<u64>]| {
             for took in pattern.iter().cycle().take(WINDOW) {
-                probes.note(2, took.map(Duration::from_millis));
+                probes.record(2, took.map(Duration::from_millis));
             }
             let quality = probes.quality(2);
             (
@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(after(&[None]), (None, 100));
         assert_eq!(after(&[Some(1)]), (Some(1), 0));
 
-        probes.note(3, None);
+        probes.record(3, None);
         assert_eq!(probes.quality(3).loss_percent, 5);
     }
 }

@@ -214,13 +214,14 @@ impl Refusal {
 }
 
 fn describe_loss(last: Option<LogPosition>, term: u64, behind: Behind) -> String {
-    let entry = |at: LogPosition| format!("entry {} of term {}", at.index, at.term);
+    let describe_entry =
+        |position: LogPosition| format!("entry {} of term {}", position.index, position.term);
     match behind.floor.filter(|floor| last < Some(*floor)) {
         Some(floor) => {
-            let end = last.map_or_else(|| "no entry".to_owned(), entry);
+            let end = last.map_or_else(|| "no entry".to_owned(), describe_entry);
             format!(
                 "it acknowledged {}, but its log ends with {end}",
-                entry(floor)
+                describe_entry(floor)
             )
         }
         None => format!(

@@ -63,10 +63,10 @@ pub async fn take_tunnel(
         Some(to) => {
             // Relay only to members that are known to answer; the caller must try other routes
             // itself.
-            let Some(next) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
+            let Some(next_hop) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
                 return StatusCode::SERVICE_UNAVAILABLE;
             };
-            let Ok(onward) = links.tunnel(next, to, Some(addr)).await else {
+            let Ok(onward) = links.tunnel(next_hop, to, Some(addr)).await else {
                 return StatusCode::BAD_GATEWAY;
             };
             Some(onward)
@@ -81,7 +81,7 @@ pub async fn take_tunnel(
             // Errors need no handling: both ends notice when the tunnel closes.
             drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
         } else if to == Some(from) {
-            links.tunnels.keep(from, tunnel);
+            links.tunnels.store_lent(from, tunnel);
         } else if let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get() {
             tunnel_acceptor.enter(tunnel, addr, HANDSHAKE);
         }
@@ -102,8 +102,8 @@ pub struct TunnelLender {
 /// Lends a tunnel to each member that this node can reach but that does not call it, because
 /// something must be keeping that member from connecting.
 pub async fn lend_tunnels(lender: TunnelLender) {
-    let mut lent = BTreeMap::<u64, Instant>::new();
-    let mut began = Instant::now();
+    let mut lent_at = BTreeMap::<u64, Instant>::new();
+    let mut serving_since = Instant::now();
 
     loop {
         // Silence raises no event, so it must be polled.
@@ -111,40 +111,43 @@ pub async fn lend_tunnels(lender: TunnelLender) {
         lender.liveness.stability.until_unstable().await;
 
         let links = &lender.peers.links;
-        let Some(tunnel_acceptor) = links
-            .tunnels
-            .tunnel_acceptor
-            .get()
-            .filter(|_| lender.rejoin.guard.is_open())
-        else {
-            began = Instant::now();
-            continue;
+        let tunnel_acceptor = match links.tunnels.tunnel_acceptor.get() {
+            Some(acceptor) if lender.rejoin.guard.is_admitted() => acceptor,
+            Some(_) | None => {
+                serving_since = Instant::now();
+                continue;
+            }
         };
 
         // A tunnel serves only one connection. Forget it once the member has called or
         // disconnected, so that the member can be lent another.
         let is_unused = |id: u64, age: Duration| {
-            links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age)
+            links.is_connected(id)
+                && links
+                    .since_last_call(id)
+                    .is_none_or(|silence| silence >= age)
         };
-        lent.retain(|id, since| {
+        lent_at.retain(|id, since| {
             since.elapsed() < LENT_TUNNEL_TIMEOUT && is_unused(*id, since.elapsed())
         });
 
         let callers = callers(&lender.consensus);
         for (id, member, channel) in links.connected() {
-            let silence = links.silence(id).unwrap_or_else(|| began.elapsed());
+            let silence = links
+                .since_last_call(id)
+                .unwrap_or_else(|| serving_since.elapsed());
             if !callers.contains(&id)
-                || lent.contains_key(&id)
+                || lent_at.contains_key(&id)
                 || silence < SILENCE.max(lender.liveness.timing.lease / 2)
             {
                 continue;
             }
 
-            lent.insert(id, Instant::now());
-            let Ok(Some(addr)) = dial::resolve(&member.peer_addr)
-                .await
-                .map(|found| found.first().copied())
-            else {
+            lent_at.insert(id, Instant::now());
+            let Ok(addresses) = dial::resolve(&member.peer_addr).await else {
+                continue;
+            };
+            let Some(addr) = addresses.first().copied() else {
                 continue;
             };
 

@@ -36,7 +36,7 @@ impl Calls {
 
     /// Records a call. Returns `true` if its number is too old for a delayed call, which means that
     /// the process was rolled back.
-    pub fn take(&mut self, number: u64, now: Instant) -> bool {
+    pub fn record(&mut self, number: u64, now: Instant) -> bool {
         self.newest = self.newest.max(number);
         self.last = now;
 
@@ -69,15 +69,15 @@ mod tests {
         );
 
         assert!(
-            !calls.take(1_100, at(10)) && !calls.take(1_050, at(20)),
+            !calls.record(1_100, at(10)) && !calls.record(1_050, at(20)),
             "overtaken"
         );
-        assert!(!calls.take(2_000, at(3_000)) && !calls.take(1_001, at(3_010)));
+        assert!(!calls.record(2_000, at(3_000)) && !calls.record(1_001, at(3_010)));
         assert!(
-            calls.take(999, at(3_020)),
+            calls.record(999, at(3_020)),
             "nothing from before the first moment is on its way any more"
         );
-        assert!(!calls.take(2_001, at(6_000)) && calls.take(1_500, at(6_010)));
+        assert!(!calls.record(2_001, at(6_000)) && calls.record(1_500, at(6_010)));
         assert_eq!(calls.newest, 2_001);
     }
 }

@@ -77,22 +77,31 @@ impl PeerService {
     /// service.
     #[must_use]
     pub fn with_tunnel_acceptor(self, tunnel_acceptor: TunnelAcceptor) -> Self {
-        self.cluster.peers.links.tunnels.open(tunnel_acceptor);
+        self.cluster
+            .peers
+            .links
+            .tunnels
+            .set_acceptor(tunnel_acceptor);
         self
     }
 
-    async fn tunnel(&self, name: &str, request: Request<Incoming>) -> StatusCode {
+    async fn tunnel(&self, caller_name: &str, request: Request<Incoming>) -> StatusCode {
         let headers = request.headers().clone();
         let Some(addr) = request.extensions().get::<Peer>().map(|peer| peer.addr) else {
             return StatusCode::INTERNAL_SERVER_ERROR;
         };
 
-        match self.cluster.peers.guard.admit(name, &headers, wire::TUNNEL) {
+        match self
+            .cluster
+            .peers
+            .guard
+            .admit(caller_name, &headers, wire::TUNNEL)
+        {
             Ok(from) if from.is_member => {
                 take_tunnel(&self.cluster.peers, (from.node, addr), &headers, request).await
             }
             Ok(_) => StatusCode::FORBIDDEN,
-            Err(refusal) => self.refused(name, refusal).0,
+            Err(refusal) => self.handle_refusal(caller_name, refusal).0,
         }
     }
 
@@ -124,7 +133,7 @@ impl PeerService {
                 } else {
                     own_headers().collect()
                 };
-                (Err(self.refused(&name, refusal)), headers)
+                (Err(self.handle_refusal(&name, refusal)), headers)
             }
             Ok(from) => {
                 let result = self
@@ -153,7 +162,7 @@ impl PeerService {
 
     async fn answer_member(
         &self,
-        name: &str,
+        caller_name: &str,
         from: Admitted,
         headers: &HeaderMap,
         path: &str,
@@ -179,7 +188,8 @@ impl PeerService {
         }
 
         if path == wire::VOTE {
-            // Wait before checking the rejoin guard, because the guard may close during the wait.
+            // Wait before checking the rejoin guard, because this node may be expelled during the
+            // wait.
             self.cluster.liveness.elections.outwait_lease().await;
         } else if path == wire::APPEND {
             self.cluster
@@ -191,28 +201,28 @@ impl PeerService {
 
         match self.cluster.rejoin_waits_for() {
             Some(reason) if wire::is_raft(path) => {
-                Err(self.refused(name, Refusal::Starting(reason)))
+                Err(self.handle_refusal(caller_name, Refusal::Starting(reason)))
             }
             Some(_) | None => {
                 let body = read_body(body).await?;
                 match path {
                     wire::APPEND => self.append(from, &body).await,
-                    wire::AUTHORIZE => answer(
+                    wire::AUTHORIZE => encode_response(
                         &self
                             .cluster
                             .parts
                             .orderer
-                            .authorize_forwarded(read(&body)?, headers)
+                            .authorize_forwarded(decode_request(&body)?, headers)
                             .await,
                     ),
-                    wire::VOTED => answer(&self.cluster.consensus.voted()),
+                    wire::VOTED => encode_response(&self.cluster.consensus.latest_vote()),
                     wire::PING => {
                         let pong = pong(&self.cluster.consensus, &self.cluster.liveness);
                         Ok(codec::encode_named(&pong).into())
                     }
                     // Boxed, so that the frequent calls above do not carry the large futures of the
                     // rare ones.
-                    _ => Box::pin(self.answer_rare(name, from, path, body)).await,
+                    _ => Box::pin(self.answer_rare(caller_name, from, path, body)).await,
                 }
             }
         }
@@ -240,7 +250,7 @@ impl PeerService {
 
     async fn answer_rare(
         &self,
-        name: &str,
+        caller_name: &str,
         from: Admitted,
         path: &str,
         body: Bytes,
@@ -249,86 +259,97 @@ impl PeerService {
         let parts = &cluster.parts;
         match path {
             wire::VOTE => {
-                let request: raft_messages::VoteRequest = read(&body)?;
+                let request: raft_messages::VoteRequest = decode_request(&body)?;
                 self.vote(from.node, request.into()).await
             }
             wire::SNAPSHOT => {
-                let part = InstallRequest::from(read::<raft_messages::InstallRequest>(&body)?);
+                let chunk =
+                    InstallRequest::from(decode_request::<raft_messages::InstallRequest>(&body)?);
                 cluster
                     .peers
                     .guard
-                    .check_snapshot(&part)
+                    .check_snapshot(&chunk)
                     .map_err(|refusal| self.refuse_append(from, &refusal))?;
-                cluster.liveness.elections.heard(
-                    &part.vote,
+                cluster.liveness.elections.record_leader_call(
+                    &chunk.vote,
                     cluster.liveness.elections.now(),
                     false,
                 );
 
                 let reply: Reply<raft_messages::InstallResponse, InstallRejection> =
-                    raft_messages::reply(cluster.consensus.raft.install_snapshot(part).await);
-                answer(&reply)
+                    raft_messages::reply(cluster.consensus.raft.install_snapshot(chunk).await);
+                encode_response(&reply)
             }
-            wire::PRE_VOTE => answer(
+            wire::PRE_VOTE => encode_response(
                 &cluster
                     .liveness
                     .elections
-                    .pre_vote(from.node, read(&body).ok()),
+                    .pre_vote(from.node, decode_request(&body).ok()),
             ),
-            wire::GOODBYE => answer(&parts.elector.peer_said_goodbye(from.node)),
+            wire::GOODBYE => encode_response(&parts.elector.peer_said_goodbye(from.node)),
             // An older leader does not send whether an operator chose the successor.
-            wire::ELECT => answer(
+            wire::ELECT => encode_response(
                 &parts
                     .elector
-                    .stand_for_election(read(&body).unwrap_or(false)),
+                    .stand_for_election(decode_request(&body).unwrap_or(false)),
             ),
-            wire::PROPOSE => answer(&parts.proposer.propose_here(read(&body)?).await),
-            wire::BARRIER => answer(&parts.barriers.confirm_together().await),
-            wire::SETTLE => answer(
+            wire::PROPOSE => {
+                encode_response(&parts.proposer.propose_here(decode_request(&body)?).await)
+            }
+            wire::BARRIER => encode_response(&parts.barriers.confirm_together().await),
+            wire::SETTLE => encode_response(
                 &cluster
                     .keyring
-                    .wait_for_peer(&cluster.consensus, read(&body)?)
+                    .wait_for_peer(&cluster.consensus, decode_request(&body)?)
                     .await,
             ),
             wire::STATUS => {
-                Ok(codec::encode_named(&parts.reporter.status_in(read(&body).unwrap_or(0))).into())
+                let form = decode_request(&body).unwrap_or(0);
+                Ok(codec::encode_named(&parts.reporter.status_in(form)).into())
             }
             wire::RECORDED => self.recorded(&body).await,
-            wire::HELLO => match parts.greeter.greet(from, read(&body)?).await {
-                Ok(response) => answer(&response),
-                Err(refusal) => Err(self.refused(name, refusal)),
+            wire::HELLO => match parts.greeter.greet(from, decode_request(&body)?).await {
+                Ok(response) => encode_response(&response),
+                Err(refusal) => Err(self.handle_refusal(caller_name, refusal)),
             },
             wire::MEMBERS => match parts
                 .gossip
-                .receive_membership(from, name, read(&body)?)
+                .receive_membership(from, caller_name, decode_request(&body)?)
                 .await
             {
-                Ok(()) => answer(&()),
-                Err(refusal) => Err(self.refused(name, refusal)),
+                Ok(()) => encode_response(&()),
+                Err(refusal) => Err(self.handle_refusal(caller_name, refusal)),
             },
-            wire::HOLDINGS => answer(&parts.greeter.holdings()),
+            wire::HOLDINGS => encode_response(&parts.greeter.holdings()),
             wire::FLOOR_DUE => {
-                answer(&(from.is_member && parts.floor_keeper.take_floor(read(&body)?).await))
+                let is_accepted =
+                    from.is_member && parts.floor_keeper.take_floor(decode_request(&body)?).await;
+                encode_response(&is_accepted)
             }
-            wire::KEYHOLDER if from.is_member => answer(
+            wire::KEYHOLDER if from.is_member => encode_response(
                 &cluster
                     .keyring
-                    .answer_for_keyholder(from.node, read(&body)?)
+                    .answer_for_keyholder(from.node, decode_request(&body)?)
                     .await,
             ),
-            wire::AUDIT_SEARCH if from.is_member => {
-                answer(&parts.audit_search.search_audit_here(read(&body)?).await)
-            }
-            wire::WHO => answer(&()),
+            wire::AUDIT_SEARCH if from.is_member => encode_response(
+                &parts
+                    .audit_search
+                    .search_audit_here(decode_request(&body)?)
+                    .await,
+            ),
+            wire::WHO => encode_response(&()),
             wire::RESTORED => match restored_here(&cluster.storage).await {
-                Ok(restored) => answer(&restored),
+                Ok(restored) => encode_response(&restored),
                 Err(error) => Err(ErrorResponse(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     one_line(&error),
                 )),
             },
             wire::IDENTIFY => self.identify(&body).await,
-            wire::MEMBERSHIP => answer(&parts.changer.change_here(read(&body)?).await),
+            wire::MEMBERSHIP => {
+                encode_response(&parts.changer.change_here(decode_request(&body)?).await)
+            }
             _ => Err(ErrorResponse(
                 StatusCode::NOT_FOUND,
                 format!("no such call: {path}"),
@@ -360,11 +381,11 @@ impl PeerService {
 
         let reply: Reply<raft_messages::VoteResponse> =
             raft_messages::reply(self.cluster.consensus.raft.vote(request).await);
-        answer(&reply)
+        encode_response(&reply)
     }
 
     /// Logs a refusal, and stops this node if the refusal is fatal for it.
-    fn refused(&self, caller: &str, refusal: Refusal) -> ErrorResponse {
+    fn handle_refusal(&self, caller: &str, refusal: Refusal) -> ErrorResponse {
         let status = refusal.status();
         if let Refusal::NotMember(_) = &refusal {
             self.cluster.rejoin.guard.reannounce();
@@ -418,21 +439,22 @@ impl PeerService {
     /// Runs on a blocking thread, because it reads the join token from its file.
     async fn identify(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let identifier = self.cluster.parts.identifier.clone();
-        let request = read(body)?;
+        let request = decode_request(body)?;
         let identified =
             tokio::task::spawn_blocking(move || identifier.identify_myself(request)).await;
 
-        let failed = |_| {
+        let to_error_response = |_| {
             ErrorResponse(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "this node failed to identify itself".to_owned(),
             )
         };
-        Ok(codec::encode_named(&identified.map_err(failed)?).into())
+        let identified = identified.map_err(to_error_response)?;
+        Ok(codec::encode_named(&identified).into())
     }
 
     async fn recorded(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
-        let failed = |error: OutboxTaskError| match error {
+        let to_error_response = |error: OutboxTaskError| match error {
             OutboxTaskError::Busy => {
                 ErrorResponse(StatusCode::TOO_MANY_REQUESTS, error.to_string())
             }
@@ -443,16 +465,17 @@ impl PeerService {
             }
         };
 
-        answer(
-            &rows_for_peer(
-                &self.cluster.consensus,
-                &self.cluster.outbox,
-                &self.cluster.storage,
-                read(body)?,
-            )
-            .await
-            .map_err(failed)?,
+        let request = decode_request(body)?;
+        let cluster = &self.cluster;
+        let rows = rows_for_peer(
+            &cluster.consensus,
+            &cluster.outbox,
+            &cluster.storage,
+            request,
         )
+        .await
+        .map_err(to_error_response)?;
+        encode_response(&rows)
     }
 
     /// Logs why an append or a snapshot is refused. This node stops only if it is the one that was
@@ -493,7 +516,7 @@ impl PeerService {
         // A failed log write would stop this node for good. By refusing the append, it can catch up
         // later. The append still shows that the leader is alive.
         if self.cluster.disk.is_starved() {
-            self.cluster.liveness.elections.heard(
+            self.cluster.liveness.elections.record_leader_call(
                 &append.request.vote,
                 self.cluster.liveness.elections.now(),
                 false,
@@ -529,7 +552,7 @@ impl PeerService {
             return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 
-        let busy = || {
+        let busy_response = || {
             ErrorResponse(
                 StatusCode::TOO_MANY_REQUESTS,
                 "earlier appends are still being written".to_owned(),
@@ -537,13 +560,16 @@ impl PeerService {
         };
         let permit = Arc::clone(&self.appends)
             .try_acquire_owned()
-            .map_err(|_| busy())?;
+            .map_err(|_| busy_response())?;
 
         let cluster = self.cluster.clone();
         let arrived = self.cluster.liveness.elections.now();
         let vote = append.request.vote;
         // A leader that sends is alive, even if this node's disk keeps it waiting.
-        cluster.liveness.elections.heard(&vote, arrived, false);
+        cluster
+            .liveness
+            .elections
+            .record_leader_call(&vote, arrived, false);
 
         // In its own task, so the permit is held until openraft answers, even if the caller gives
         // up.
@@ -553,7 +579,10 @@ impl PeerService {
                 .as_ref()
                 .is_ok_and(|answer| !matches!(answer, AppendResponse::HigherVote(_)))
             {
-                cluster.liveness.elections.heard(&vote, arrived, true);
+                cluster
+                    .liveness
+                    .elections
+                    .record_leader_call(&vote, arrived, true);
             }
             drop(permit);
             answer
@@ -563,7 +592,7 @@ impl PeerService {
             .await
             .map_err(|error| ErrorResponse(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         let reply: Reply<raft_messages::AppendResponse> = raft_messages::reply(appended);
-        answer(&reply)
+        encode_response(&reply)
     }
 }
 
@@ -601,10 +630,10 @@ async fn read_body(body: Incoming) -> Result<Bytes, ErrorResponse> {
     }
 }
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorResponse> {
+fn decode_request<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorResponse> {
     codec::decode(body).map_err(|error| ErrorResponse(StatusCode::BAD_REQUEST, one_line(&error)))
 }
 
-fn answer<T: Serialize>(value: &T) -> Result<Bytes, ErrorResponse> {
+fn encode_response<T: Serialize>(value: &T) -> Result<Bytes, ErrorResponse> {
     Ok(codec::encode(value).into())
 }

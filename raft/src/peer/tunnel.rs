@@ -21,17 +21,17 @@ pub struct Tunnels {
 
 impl Tunnels {
     /// Sets the acceptor for incoming tunnels, once the peer listener is running.
-    pub fn open(&self, tunnel_acceptor: TunnelAcceptor) {
+    pub fn set_acceptor(&self, tunnel_acceptor: TunnelAcceptor) {
         // A process has only one peer listener.
         drop(self.tunnel_acceptor.set(tunnel_acceptor));
     }
 
     /// Keeps a tunnel that `node` lent.
-    pub fn keep(&self, node: u64, tunnel: Tunnel) {
+    pub fn store_lent(&self, node: u64, tunnel: Tunnel) {
         self.lent.lock().insert(node, tunnel);
     }
 
-    pub fn take(&self, node: u64) -> Option<Tunnel> {
+    pub fn take_lent(&self, node: u64) -> Option<Tunnel> {
         self.lent.lock().remove(&node)
     }
 }

@@ -146,7 +146,8 @@ pub fn requires_admitted_start(path: &str) -> bool {
     )
 }
 
-/// Whether a call is part of Raft. None may reach openraft while the rejoin guard is closed.
+/// Whether a call is part of Raft. None may reach openraft unless the rejoin guard has admitted
+/// this node.
 pub fn is_raft(path: &str) -> bool {
     path.starts_with("/raft/")
 }
@@ -324,11 +325,11 @@ impl Pong {
 
     /// The start of the follower's lease, if any. It is moved back by the time that the leader is
     /// overdue.
-    pub fn renews_from(&self, sent: Instant) -> Option<Instant> {
+    pub fn renews_from(&self, ping_sent_at: Instant) -> Option<Instant> {
         if self.leads {
-            Some(sent)
+            Some(ping_sent_at)
         } else {
-            self.overdue.map(|overdue| sent.before(overdue))
+            self.overdue.map(|overdue| ping_sent_at.before(overdue))
         }
     }
 }

@@ -80,16 +80,16 @@ impl Authorizer {
         // because of that.
         let deadline = Instant::now()
             + self.liveness.timing.leader_wait
-            + (self.peers.pace(&self.consensus) * 2).min(DISTANCE_ALLOWANCE_MAX);
+            + (self.peers.quorum_latency(&self.consensus) * 2).min(DISTANCE_ALLOWANCE_MAX);
 
         let mut screened = self
             .screener
             .screen(group.requests, group.admit, deadline)
             .await;
-        if screened.progress.iter().any(Progress::is_open)
+        if screened.progress.iter().any(Progress::is_undecided)
             && let Err(error) = self.agree(group, &mut screened, deadline).await
         {
-            screened.fail(Progress::is_open, &error);
+            screened.fail(Progress::is_undecided, &error);
         }
 
         screened
@@ -97,7 +97,7 @@ impl Authorizer {
             .into_iter()
             .map(|progress| match progress {
                 Progress::Done(answer) => answer,
-                Progress::Open(_) => Err(AuthorizeError::unavailable(
+                Progress::Undecided(_) => Err(AuthorizeError::unavailable(
                     "no decision was received for this request",
                 )),
             })
@@ -117,10 +117,10 @@ impl Authorizer {
         let mut last_reason = None;
         let mut min_timeout = self.liveness.timing.forward_try;
         let mut stale_retries = 0;
-        let mut leader = self.liveness.elections.watch_leader();
+        let mut leader_changes = self.liveness.elections.watch_leader();
 
-        while screened.progress.iter().any(Progress::is_open) {
-            leader.borrow_and_update();
+        while screened.progress.iter().any(Progress::is_undecided) {
+            leader_changes.borrow_and_update();
             let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 return Err(AuthorizeError::unavailable(
@@ -129,13 +129,14 @@ impl Authorizer {
             }
 
             let intents = self.intents(group, screened);
-            let retry = match self
+            let response = self
                 .try_once(intents.clone(), group.routing, min_timeout, remaining)
-                .await?
-            {
+                .await?;
+            let retry = match response {
                 Some(Ok(verdicts)) => apply_verdicts(screened, &intents, verdicts),
                 Some(Err(failure)) => Some(RetryReason::Failed(failure)),
                 None => {
+                    // The leader did not answer in time, so give the next attempt longer.
                     min_timeout = min_timeout.saturating_mul(2);
                     Some(RetryReason::Failed(Failure::Unknown))
                 }
@@ -165,7 +166,7 @@ impl Authorizer {
             };
 
             last_reason = Some(reason);
-            self.pause_for_leader(&mut leader).await;
+            self.pause_for_leader(&mut leader_changes).await;
             self.screener.readmit(group.requests, group.admit, screened);
         }
 
@@ -211,18 +212,21 @@ impl Authorizer {
         let forward = self
             .proposals
             .forwarder
-            .ask((id, member), intents, time_limit);
+            .forward((id, member), intents, time_limit);
         let response =
             tokio::time::timeout(time_limit, self.consensus.unless_deposed(id, forward)).await;
-        Ok(response
-            .ok()
-            .map(|response| response.unwrap_or(Err(Failure::Unknown))))
+        Ok(match response {
+            Ok(Some(verdicts)) => Some(verdicts),
+            // The leader changed during the call.
+            Ok(None) => Some(Err(Failure::Unknown)),
+            Err(_timed_out) => None,
+        })
     }
 
     /// Pauses between two attempts. Returns early when the leader changes.
-    async fn pause_for_leader(&self, leader: &mut watch::Receiver<Option<u64>>) {
+    async fn pause_for_leader(&self, leader_changes: &mut watch::Receiver<Option<u64>>) {
         // An error only means that the watcher has ended; the pause is short.
-        drop(tokio::time::timeout(RETRY_PAUSE, leader.changed()).await);
+        drop(tokio::time::timeout(RETRY_PAUSE, leader_changes.changed()).await);
     }
 
     /// Whether a client may be redirected to this leader. The leader must have answered recently
@@ -246,17 +250,17 @@ impl Authorizer {
             .is_ok_and(|caught_up| caught_up.is_ok())
     }
 
-    /// One intent for each open request, under the policy version that admitted it.
+    /// One intent for each undecided request, under the policy version that admitted it.
     fn intents(&self, group: RequestGroup<'_>, screened: &Screened) -> Vec<SignIntent> {
         let count = screened
             .progress
             .iter()
-            .filter(|progress| progress.is_open())
+            .filter(|progress| progress.is_undecided())
             .count();
         let peer = recorded_name(group.peer, count);
 
         let to_intent = |(request, progress): (&SignRequest, &Progress)| {
-            let Progress::Open(duty) = progress else {
+            let Progress::Undecided(duty) = progress else {
                 return None;
             };
             Some(SignIntent {
@@ -284,12 +288,13 @@ impl Authorizer {
 }
 
 /// The client's name, truncated if necessary so that this many intents fit one entry.
-fn recorded_name(name: &str, intents: usize) -> &str {
-    let end = name
+fn recorded_name(name: &str, intent_count: usize) -> &str {
+    let end_by_chars = name
         .char_indices()
         .nth(PEER_CHARS_MAX)
-        .map_or(name.len(), |(end, _)| end);
-    &name[..name.floor_char_boundary(end.min(name_bytes_max(intents)))]
+        .map_or(name.len(), |(offset, _)| offset);
+    let end = end_by_chars.min(name_bytes_max(intent_count));
+    &name[..name.floor_char_boundary(end)]
 }
 
 /// Applies the verdicts on `intents` to the undecided requests. Returns the reason to retry if any
@@ -306,10 +311,11 @@ fn apply_verdicts(
     for (progress, intent) in screened
         .progress
         .iter_mut()
-        .filter(|progress| progress.is_open())
+        .filter(|progress| progress.is_undecided())
         .zip(intents)
     {
-        match interpret_verdict(intent, verdicts.next().unwrap_or(Err(Failure::Unknown))) {
+        let verdict = verdicts.next().unwrap_or(Err(Failure::Unknown));
+        match interpret_verdict(intent, verdict) {
             Ok(answer) => *progress = Progress::Done(answer),
             Err(reason) => retry = Some(reason),
         }

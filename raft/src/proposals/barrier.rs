@@ -33,10 +33,8 @@ pub struct Barriers {
 
 impl Barriers {
     /// See [`crate::Cluster::barrier`].
-    pub async fn barrier(&self, deadline: Duration) -> Result<(), Unavailable> {
-        self.barrier_index(Instant::now() + deadline)
-            .await
-            .map(drop)
+    pub async fn barrier(&self, timeout: Duration) -> Result<(), Unavailable> {
+        self.barrier_index(Instant::now() + timeout).await.map(drop)
     }
 
     /// Like [`Self::barrier`]; returns the index that was waited for.
@@ -47,18 +45,16 @@ impl Barriers {
         loop {
             // Boxed, because this large future would otherwise inflate every sign request, though
             // few get here.
-            let attempt = Box::pin(self.proposals.barriers.ask(self.ask_commit_index()));
-            let attempt = tokio::time::timeout_at(deadline, attempt).await;
+            let attempt = Box::pin(self.proposals.barriers.run_shared(self.ask_commit_index()));
+            let commit_index = match tokio::time::timeout_at(deadline, attempt).await {
+                Ok(result) => result,
+                Err(_) => Err("no quorum confirmed the commit index in time".to_owned()),
+            };
 
-            match attempt
-                .unwrap_or_else(|_| Err("no quorum confirmed the commit index in time".to_owned()))
-            {
+            match commit_index {
                 Ok(index) => {
-                    return self
-                        .consensus
-                        .await_applied(index, deadline)
-                        .await
-                        .map(|()| index);
+                    self.consensus.await_applied(index, deadline).await?;
+                    return Ok(index);
                 }
                 Err(reason) if Instant::now() >= deadline => {
                     return Err(Unavailable::because(reason));
@@ -109,7 +105,7 @@ impl Barriers {
                 tokio::time::timeout(BARRIER_TIMEOUT, self.confirm_commit_index()).await;
             confirmed.unwrap_or(Err(Failure::Unknown))
         };
-        self.proposals.confirmations.ask(confirm).await
+        self.proposals.confirmations.run_shared(confirm).await
     }
 
     /// The leader's commit index, confirmed by a quorum after the call.
@@ -123,7 +119,7 @@ impl Barriers {
         }
 
         match self.consensus.raft.get_read_log_id().await {
-            Ok((read, _)) => Ok(read.map(|read| read.index)),
+            Ok((read_log_id, _)) => Ok(read_log_id.map(|log_id| log_id.index)),
             Err(_) => Err(Failure::NotLeader {
                 node: self.consensus.node_id,
             }),
@@ -170,8 +166,9 @@ impl Barriers {
             }
         }
 
-        let is_still_leader = vote.leader_id().node_id == own_id
-            && self.consensus.voted()?.vote.leader_id() == vote.leader_id();
+        let is_own_vote = vote.leader_id().node_id == own_id;
+        let is_still_leader =
+            is_own_vote && self.consensus.latest_vote()?.vote.leader_id() == vote.leader_id();
         is_still_leader.then(|| self.consensus.commit_index())
     }
 }

@@ -8,7 +8,7 @@
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;
 use crate::liveness::Liveness;
-use crate::peer::latency::{Work, turn};
+use crate::peer::latency::{Work, batch_hold_time};
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::proposals::entry_time::EntryClock;
@@ -103,15 +103,15 @@ impl Size {
 }
 
 /// The longest client name, in bytes, that still lets this many intents fit into one entry.
-pub fn name_bytes_max(intents: usize) -> usize {
-    ((COMMAND_BYTES_MAX - BATCH_OVERHEAD) / intents.max(1)).saturating_sub(INTENT_BYTES)
+pub fn name_bytes_max(intent_count: usize) -> usize {
+    ((COMMAND_BYTES_MAX - BATCH_OVERHEAD) / intent_count.max(1)).saturating_sub(INTENT_BYTES)
 }
 
 /// Queues commands for the log.
 pub struct Batcher {
     jobs: mpsc::UnboundedSender<Job>,
-    waiting: Arc<Semaphore>,
-    others: Arc<Semaphore>,
+    intent_capacity: Arc<Semaphore>,
+    other_capacity: Arc<Semaphore>,
     slots: Arc<Semaphore>,
 }
 
@@ -146,20 +146,20 @@ impl Batcher {
         // The channel is bounded in effect: every queued command holds a semaphore permit.
         let (jobs, arrivals) = mpsc::unbounded_channel();
         let slots = Arc::new(Semaphore::new(SLOTS as usize));
-        let line = Arc::new(Semaphore::new(1));
+        let next_entry_gate = Arc::new(Semaphore::new(1));
         let queue = Queue {
-            line,
+            next_entry_gate,
             slots: Arc::clone(&slots),
             arrivals,
             lanes: Lanes::default(),
         };
 
-        let waiting = Arc::new(Semaphore::new(WAITING_MAX));
+        let intent_capacity = Arc::new(Semaphore::new(WAITING_MAX));
         (
             Self {
                 jobs,
-                waiting,
-                others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)),
+                intent_capacity,
+                other_capacity: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)),
                 slots,
             },
             queue,
@@ -187,17 +187,17 @@ impl Batcher {
             .iter()
             .map(Size::of)
             .fold(Size::default(), Size::plus);
-        let count = u32::try_from(commands.len())
-            .ok()
-            .filter(|_| size.fits())
-            .ok_or(Failure::TooLarge)?;
+        if !size.fits() {
+            return Err(Failure::TooLarge);
+        }
+        let count = u32::try_from(commands.len()).map_err(|_| Failure::TooLarge)?;
 
         let queue_limit = if matches!(commands.first(), Some(Command::Sign(_))) {
-            &self.waiting
+            &self.intent_capacity
         } else {
-            &self.others
+            &self.other_capacity
         };
-        let waiting = Arc::clone(queue_limit)
+        let queue_permit = Arc::clone(queue_limit)
             .try_acquire_many_owned(count)
             .map_err(|error| match error {
                 TryAcquireError::NoPermits => Failure::Overloaded,
@@ -210,7 +210,7 @@ impl Batcher {
                 commands,
                 size,
                 reply,
-                _waiting: waiting,
+                _waiting: queue_permit,
             })
             .map_err(|_| Failure::Stopping)?;
         Ok(receiver)
@@ -224,8 +224,8 @@ impl Batcher {
 
     /// Stops accepting commands and waits until no entry is in flight.
     pub async fn drain(&self) {
-        self.waiting.close();
-        self.others.close();
+        self.intent_capacity.close();
+        self.other_capacity.close();
 
         // All slots are free only when no entry is in flight; closing them stops the worker.
         if let Ok(slots) = self.slots.acquire_many(SLOTS).await {
@@ -240,17 +240,17 @@ pub struct Batch {
     pub commands: Vec<Command>,
     pub replies: Replies,
     /// The single permit that holds back the next entry. It is released when this entry is
-    /// committed, or has taken longer than the disk writes need, since any further wait is network
-    /// latency. A second permit would only make entries smaller, so a burst would cost more without
-    /// finishing sooner.
-    pub place: OwnedSemaphorePermit,
+    /// committed, or once the disk writes should have finished, since any further wait is network
+    /// latency. With a second permit, entries would only be smaller: a burst would cost more, and
+    /// finish no sooner.
+    pub gate_permit: OwnedSemaphorePermit,
     /// One of [`SLOTS`].
     pub slot: OwnedSemaphorePermit,
 }
 
 /// The commands that wait for an entry.
 pub struct Queue {
-    line: Arc<Semaphore>,
+    next_entry_gate: Arc<Semaphore>,
     slots: Arc<Semaphore>,
     arrivals: mpsc::UnboundedReceiver<Job>,
     lanes: Lanes,
@@ -266,7 +266,10 @@ impl Queue {
             }
 
             let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
-            let place = Arc::clone(&self.line).acquire_owned().await.ok()?;
+            let gate_permit = Arc::clone(&self.next_entry_gate)
+                .acquire_owned()
+                .await
+                .ok()?;
 
             // Yield so that requests which have already arrived join this entry: an entry costs far
             // more than a request.
@@ -288,7 +291,7 @@ impl Queue {
                 return Some(Batch {
                     commands,
                     replies,
-                    place,
+                    gate_permit,
                     slot,
                 });
             }
@@ -322,11 +325,11 @@ impl Worker {
         // So use whichever acknowledgement is more recent.
         let silence =
             since_replication.map(|since| since.min(self.liveness.elections.quorum_silence()));
-        silence.is_some_and(|silence| silence > self.links.me().lease + self.turn())
+        silence.is_some_and(|silence| silence > self.links.me().lease + self.hold_time())
     }
 
     /// The longest time for which an entry holds back the next one.
-    fn turn(&self) -> Duration {
+    fn hold_time(&self) -> Duration {
         let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
         let quorum_latency = latencies.to_quorum(&metrics.borrow());
@@ -334,7 +337,7 @@ impl Worker {
             .usual(self.links.me().node_id, Work::Write)
             .unwrap_or_default();
         // An entry takes two disk writes in sequence: first on this node, then on the followers.
-        turn(quorum_latency).max(disk_latency * 2)
+        batch_hold_time(quorum_latency).max(disk_latency * 2)
     }
 
     /// Hands one entry to openraft and spawns a task to await the result. The hand-over itself
@@ -344,7 +347,7 @@ impl Worker {
         Batch {
             mut commands,
             mut replies,
-            place,
+            gate_permit,
             slot,
         }: Batch,
     ) {
@@ -378,12 +381,12 @@ impl Worker {
             Err(_) => answer_all(replies, &Failure::Stopping),
             Ok(written) => {
                 let raft = self.raft.clone();
-                let turn = self.turn();
+                let hold_time = self.hold_time();
                 tokio::spawn(async move {
                     let mut agreed = pin!(agree(&raft, written));
-                    let within_turn = tokio::time::timeout(turn, &mut agreed).await;
-                    drop(place);
-                    let agreed = match within_turn {
+                    let early_result = tokio::time::timeout(hold_time, &mut agreed).await;
+                    drop(gate_permit);
+                    let agreed = match early_result {
                         Ok(agreed) => agreed,
                         Err(_) => agreed.await,
                     };
@@ -412,23 +415,23 @@ impl Worker {
 /// was deposed and then caught up by snapshot, so a change of term or leader frees the slot with an
 /// unknown outcome.
 async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeConfig>>) -> Agreed {
-    let mut server = raft.server_metrics();
-    let (leader_id, id) = {
-        let metrics = server.borrow_and_update();
+    let mut server_metrics = raft.server_metrics();
+    let (leader_id, own_id) = {
+        let metrics = server_metrics.borrow_and_update();
         (*metrics.vote.leader_id(), metrics.id)
     };
-    let deposed = server.wait_for(|metrics| *metrics.vote.leader_id() != leader_id);
+    let deposed = server_metrics.wait_for(|metrics| *metrics.vote.leader_id() != leader_id);
 
     tokio::select! {
         biased;
         result = written => match result {
             // Accept the response only if this node wrote the entry in this term. Another leader
             // may have written a different entry at the same index.
-            Ok(Ok(response)) if response.log_id.leader_id == leader_id && leader_id.node_id == id => {
+            Ok(Ok(response)) if response.log_id.leader_id == leader_id && leader_id.node_id == own_id => {
                 Ok(Logged { index: response.log_id.index, answer: response.data.0 })
             }
             Ok(Ok(_)) => Err(Failure::Unknown),
-            Ok(Err(_)) => Err(Failure::NotLeader { node: id }),
+            Ok(Err(_)) => Err(Failure::NotLeader { node: own_id }),
             Err(_) => Err(Failure::Stopping),
         },
         _ = deposed => Err(Failure::Unknown),

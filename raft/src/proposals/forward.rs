@@ -4,7 +4,7 @@
 //! never holds more than fits one entry, and intents that are submitted together share a call, so
 //! the leader need not split them.
 
-use crate::peer::latency::{Work, turn};
+use crate::peer::latency::{Work, batch_hold_time};
 use crate::peer::link::Links;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::batcher::Size;
@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// How many recent calls may be unanswered before the next one is held back: one that awaits a
 /// commit, one that is being filled, and two for a leader that just changed. A call stops counting
-/// when it is answered, or after [`turn`], since any further wait is network latency.
+/// when it is answered, or after [`batch_hold_time`], since any further wait is network latency.
 const LINE: usize = 4;
 
 /// Calls in flight at once.
@@ -36,7 +36,7 @@ struct Job {
     intents: Vec<SignIntent>,
     size: Size,
     context: Option<Context>,
-    deadline: Duration,
+    timeout: Duration,
     reply: oneshot::Sender<Result<wire::Authorized, Failure>>,
     _waiting: OwnedSemaphorePermit,
 }
@@ -62,7 +62,7 @@ impl Forwarder {
     ///
     /// # Errors
     /// [`Failure`]; the outcome is unknown, the same intents may be sent again.
-    pub async fn ask(
+    pub async fn forward(
         &self,
         (leader, member): (u64, Member),
         intents: Vec<SignIntent>,
@@ -72,12 +72,12 @@ impl Forwarder {
             .iter()
             .map(Size::of_intent)
             .fold(Size::default(), Size::plus);
-        let count = u32::try_from(intents.len())
-            .ok()
-            .filter(|_| size.fits())
-            .ok_or(Failure::TooLarge)?;
+        if !size.fits() {
+            return Err(Failure::TooLarge);
+        }
+        let count = u32::try_from(intents.len()).map_err(|_| Failure::TooLarge)?;
 
-        let waiting = Arc::clone(&self.waiting)
+        let queue_permit = Arc::clone(&self.waiting)
             .try_acquire_many_owned(count)
             .map_err(|_| Failure::Overloaded)?;
 
@@ -90,9 +90,9 @@ impl Forwarder {
             intents,
             size,
             context: span.context(),
-            deadline: timeout,
+            timeout,
             reply,
-            _waiting: waiting,
+            _waiting: queue_permit,
         };
 
         self.jobs.send(job).map_err(|_| Failure::Stopping)?;
@@ -104,22 +104,22 @@ impl Forwarder {
 }
 
 async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
-    let line = Arc::new(Semaphore::new(LINE));
-    let calls = Arc::new(Semaphore::new(CALLS));
-    let mut held_over = None;
+    let recent_calls = Arc::new(Semaphore::new(LINE));
+    let calls_in_flight = Arc::new(Semaphore::new(CALLS));
+    let mut deferred_job = None;
 
     loop {
-        if held_over.is_none() {
-            held_over = queue.recv().await;
+        if deferred_job.is_none() {
+            deferred_job = queue.recv().await;
         }
-        let Some(first) = held_over.take() else {
+        let Some(first) = deferred_job.take() else {
             return;
         };
 
-        let Ok(call_permit) = Arc::clone(&calls).acquire_owned().await else {
+        let Ok(call_permit) = Arc::clone(&calls_in_flight).acquire_owned().await else {
             return;
         };
-        let Ok(line_permit) = Arc::clone(&line).acquire_owned().await else {
+        let Ok(recent_call_permit) = Arc::clone(&recent_calls).acquire_owned().await else {
             return;
         };
 
@@ -139,7 +139,7 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
                 traced_count += usize::from(job.context.is_some());
                 jobs.push(job);
             } else {
-                held_over = Some(job);
+                deferred_job = Some(job);
                 break;
             }
         }
@@ -149,17 +149,16 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
             let links = Arc::clone(&links);
             tokio::spawn(async move {
                 let leader = jobs.first().map_or(0, |job| job.leader);
-                let turn = turn(
-                    links
-                        .latencies
-                        .usual(leader, Work::None)
-                        .unwrap_or_default(),
-                );
+                let round_trip = links
+                    .latencies
+                    .usual(leader, Work::None)
+                    .unwrap_or_default();
+                let hold_time = batch_hold_time(round_trip);
 
                 let mut sending = pin!(send(&links, jobs));
-                let within_turn = tokio::time::timeout(turn, &mut sending).await;
-                drop(line_permit);
-                if within_turn.is_err() {
+                let early_result = tokio::time::timeout(hold_time, &mut sending).await;
+                drop(recent_call_permit);
+                if early_result.is_err() {
                     sending.await;
                 }
 
@@ -174,11 +173,7 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let leader = first.leader;
     let member = first.member.clone();
 
-    let deadline = jobs
-        .iter()
-        .map(|job| job.deadline)
-        .max()
-        .unwrap_or_default();
+    let timeout = jobs.iter().map(|job| job.timeout).max().unwrap_or_default();
     let intents: wire::Authorize = jobs
         .iter()
         .flat_map(|job| job.intents.iter().cloned())
@@ -199,7 +194,7 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
             (leader, &member),
             wire::AUTHORIZE,
             &intents,
-            deadline,
+            timeout,
         );
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
         tokio::select! {

@@ -46,7 +46,7 @@ impl Orderer {
             intents,
         )
         .await?;
-        self.liveness.elections.quorum_acked(submitted_at);
+        self.liveness.elections.record_quorum_ack(submitted_at);
 
         let to_verdict = |outcome| {
             if let Outcome::Judged(answer) = outcome {
@@ -141,10 +141,10 @@ pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intents: Vec<SignI
         .submit(intents.into_iter().map(Command::Sign).collect())
         .await?;
 
-    // A quorum has acknowledged an entry that was proposed after `submitted_at`, which proves as
-    // much as a lease confirmation requested at that time. On slow disks, entries get through while
-    // the confirmations queued behind them do not, and a committed signature must not have to wait
-    // for those before it is released.
+    // A quorum has acknowledged an entry that was proposed after `submitted_at`. That proves as
+    // much as a lease confirmation requested at that time. Renewing here matters on slow disks,
+    // where confirmations queue behind entries, and would delay the release of a committed
+    // signature.
     lease.renew(me, submitted_at);
     Ok(agreed)
 }

@@ -72,12 +72,14 @@ fn mismatched_outcome() -> Unavailable {
 /// error.
 fn read_outcome<T>(
     outcome: Outcome,
-    read: fn(Outcome) -> Option<T>,
+    extract_answer: fn(Outcome) -> Option<T>,
 ) -> Result<Result<T, Rejection>, Unavailable> {
     if let Outcome::Rejected(rejection) = outcome {
         return Ok(Err(rejection));
     }
-    read(outcome).map(Ok).ok_or_else(mismatched_outcome)
+    extract_answer(outcome)
+        .map(Ok)
+        .ok_or_else(mismatched_outcome)
 }
 
 fn waiting(nodes: &[u64]) -> String {
@@ -115,9 +117,9 @@ impl Proposer {
     pub async fn commit<T>(
         &self,
         proposal: Proposal<T>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Logged<T>, ProposeError> {
-        let committed = self.commit_all(vec![proposal], deadline).await?.pop();
+        let committed = self.commit_all(vec![proposal], timeout).await?.pop();
         let Logged { index, answer } = committed.ok_or_else(mismatched_outcome)?;
         Ok(Logged {
             index,
@@ -129,23 +131,20 @@ impl Proposer {
     pub async fn commit_all<T>(
         &self,
         proposals: Vec<Proposal<T>>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Logged<Result<T, Rejection>>>, ProposeError> {
-        let (commands, readers): (_, Vec<_>) = proposals
+        let (commands, extractors): (_, Vec<_>) = proposals
             .into_iter()
             .map(|proposal| (proposal.command, proposal.answer))
             .unzip();
 
-        let mut answers = Vec::with_capacity(readers.len());
-        for (Logged { index, answer }, read) in self
-            .propose_logged(commands, deadline)
-            .await?
-            .into_iter()
-            .zip(readers)
-        {
+        let outcomes = self.propose_logged(commands, timeout).await?;
+
+        let mut answers = Vec::with_capacity(extractors.len());
+        for (Logged { index, answer }, extract_answer) in outcomes.into_iter().zip(extractors) {
             answers.push(Logged {
                 index,
-                answer: read_outcome(answer, read)?,
+                answer: read_outcome(answer, extract_answer)?,
             });
         }
 
@@ -156,9 +155,9 @@ impl Proposer {
     pub async fn propose(
         &self,
         commands: Vec<Command>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Outcome>, ProposeError> {
-        let outcomes = self.propose_logged(commands, deadline).await?;
+        let outcomes = self.propose_logged(commands, timeout).await?;
         Ok(outcomes.into_iter().map(|logged| logged.answer).collect())
     }
 
@@ -166,9 +165,9 @@ impl Proposer {
     pub async fn propose_logged(
         &self,
         commands: Vec<Command>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
-        let deadline = Instant::now() + deadline;
+        let deadline = Instant::now() + timeout;
         self.await_rules_for(&commands, deadline).await?;
 
         let mut outcomes = Vec::with_capacity(commands.len());
@@ -301,15 +300,16 @@ impl Proposer {
                 Err(failure) => Err(failure),
             };
             results.push(agreed.and_then(|Logged { index, mut answer }| {
-                answer
-                    .pop()
-                    .map(|answer| Logged { index, answer })
-                    .ok_or(Failure::Unknown)
+                let outcome = answer.pop().ok_or(Failure::Unknown)?;
+                Ok(Logged {
+                    index,
+                    answer: outcome,
+                })
             }));
         }
 
         if results.iter().any(Result::is_ok) {
-            self.liveness.elections.quorum_acked(submitted_at);
+            self.liveness.elections.record_quorum_ack(submitted_at);
         }
         results
     }

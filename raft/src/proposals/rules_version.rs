@@ -40,22 +40,22 @@ pub async fn raise_rules(proposer: Proposer) {
     }
     drop(applied);
 
-    let mut pauses = POLL_BACKOFF;
+    let mut backoff = POLL_BACKOFF;
     loop {
         if proposer.liveness.leadership(&proposer.consensus) == Leadership::This {
             raise_as_leader(&proposer).await;
         }
 
         // A member's upgrade raises no event here, so the leader must ask again.
-        tokio::time::sleep(pauses.next_pause()).await;
+        tokio::time::sleep(backoff.next_pause()).await;
     }
 }
 
 async fn raise_as_leader(proposer: &Proposer) {
     let current = proposer.consensus.read(|state| state.rules_version());
     if current < supported_rules() {
-        let known = known_to_all(&proposer.rules_known().await);
-        if let Some(version) = known.filter(|known| *known > current) {
+        let supported_by_all = known_to_all(&proposer.rules_known().await);
+        if let Some(version) = supported_by_all.filter(|version| *version > current) {
             raise(proposer, version.min(supported_rules())).await;
         }
     }
@@ -112,19 +112,15 @@ type MemberRules = BTreeMap<u64, Option<u32>>;
 /// The newest rules version that every member supports. `None` if any member did not answer,
 /// because that member may not have been upgraded yet.
 fn known_to_all(members: &MemberRules) -> Option<u32> {
-    members
-        .values()
-        .copied()
-        .collect::<Option<Vec<u32>>>()?
-        .into_iter()
-        .min()
+    let versions: Option<Vec<u32>> = members.values().copied().collect();
+    versions?.into_iter().min()
 }
 
 /// The members that do not support the version, or did not answer.
 fn lacking(members: &MemberRules, needed: u32) -> Vec<u64> {
     members
         .iter()
-        .filter(|(_, known)| known.unwrap_or(0) < needed)
+        .filter(|(_, supported)| supported.unwrap_or(0) < needed)
         .map(|(id, _)| *id)
         .collect()
 }
@@ -151,12 +147,12 @@ impl Proposer {
 
     /// Asks every member, including learners, for the newest rules version that it supports.
     async fn rules_known(&self) -> MemberRules {
-        let known = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
+        let supported_version = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
         self.reporter
             .cluster_status()
             .await
             .into_iter()
-            .map(|(id, status)| (id, status.ok().map(known)))
+            .map(|(id, status)| (id, status.ok().map(supported_version)))
             .collect()
     }
 
@@ -167,18 +163,18 @@ impl Proposer {
         deadline: Instant,
     ) -> Result<(), ProposeError> {
         let needed = needed_by(commands);
-        let current = || self.consensus.read(|state| state.rules_version());
+        let current_version = || self.consensus.read(|state| state.rules_version());
 
         // An uninitialised cluster cannot raise its rules version, so do not wait. The command will
         // be rejected because the cluster has no identity.
-        if current() >= needed || self.consensus.read(|state| state.identity().is_none()) {
+        if current_version() >= needed || self.consensus.read(|state| state.identity().is_none()) {
             return Ok(());
         }
 
         let mut applied = self.consensus.applied.watch_index();
-        let raised = applied.wait_for(|_| current() >= needed);
-        let until = deadline.min(Instant::now() + RULES_WAIT);
-        if tokio::time::timeout_at(until, raised)
+        let raised = applied.wait_for(|_| current_version() >= needed);
+        let wait_deadline = deadline.min(Instant::now() + RULES_WAIT);
+        if tokio::time::timeout_at(wait_deadline, raised)
             .await
             .is_ok_and(|raised| raised.is_ok())
         {
@@ -188,7 +184,7 @@ impl Proposer {
         let waiting_for = self.members_lacking_rules(needed).await;
         Err(ProposeError::NeedsRules {
             needed,
-            current: current(),
+            current: current_version(),
             waiting_for,
         })
     }

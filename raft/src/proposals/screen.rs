@@ -16,14 +16,14 @@ use tokio::time::Instant;
 /// How far a request has come.
 pub enum Progress {
     /// It waits for a verdict.
-    Open(AgreedDuty),
+    Undecided(AgreedDuty),
     /// It has its answer.
     Done(Result<Authorization, AuthorizeError>),
 }
 
 impl Progress {
-    pub const fn is_open(&self) -> bool {
-        matches!(self, Self::Open(_))
+    pub const fn is_undecided(&self) -> bool {
+        matches!(self, Self::Undecided(_))
     }
 
     /// Whether this answer may be given only under a live lease. That applies to denials, and to
@@ -37,9 +37,9 @@ impl Progress {
         )
     }
 
-    /// A key that is not held here may have just been imported elsewhere. So a node answers
-    /// "unknown" only after applying everything that the leader had committed when the request
-    /// arrived.
+    /// Whether this answer may be given only after a read barrier. A key that is not held here may
+    /// have just been imported elsewhere. So a node answers "unknown" only after applying
+    /// everything that the leader had committed when the request arrived.
     const fn needs_barrier(&self) -> bool {
         matches!(self, Self::Done(Err(AuthorizeError::UnknownKey(_))))
     }
@@ -49,8 +49,8 @@ impl Progress {
 pub struct Screened {
     /// One for each request, in order.
     pub progress: Vec<Progress>,
-    /// The policy version under which the open requests were admitted. It is read under the same
-    /// lock, so no policy change can come in between.
+    /// The policy version under which the undecided requests were admitted. It is read under the
+    /// same lock, so no policy change can come in between.
     pub policy_version: u64,
 }
 
@@ -102,8 +102,9 @@ impl Screener {
 
             // If some requests still need a verdict, spend at most a quarter of the remaining time
             // on the lease or the barrier, so that those requests keep most of their time.
-            let wait_deadline = if screened.progress.iter().any(Progress::is_open) {
-                deadline - deadline.saturating_duration_since(Instant::now()) * 3 / 4
+            let wait_deadline = if screened.progress.iter().any(Progress::is_undecided) {
+                let remaining = deadline.saturating_duration_since(Instant::now());
+                deadline - remaining * 3 / 4
             } else {
                 deadline
             };
@@ -116,11 +117,8 @@ impl Screener {
             } else if barrier_result.is_none()
                 && screened.progress.iter().any(Progress::needs_barrier)
             {
-                barrier_result = Some(
-                    self.barriers
-                        .barrier(wait_deadline.saturating_duration_since(Instant::now()))
-                        .await,
-                );
+                let timeout = wait_deadline.saturating_duration_since(Instant::now());
+                barrier_result = Some(self.barriers.barrier(timeout).await);
             } else {
                 if let Some(error) = lease_error {
                     screened.fail(Progress::needs_lease, &error.into());
@@ -134,7 +132,7 @@ impl Screener {
         }
     }
 
-    /// Checks the open requests again under the current policy.
+    /// Checks the undecided requests again under the current policy.
     pub(super) fn readmit(
         &self,
         requests: &[SignRequest],
@@ -144,7 +142,7 @@ impl Screener {
         self.consensus.read(|state| {
             screened.policy_version = state.cluster().policy_version;
             for (request, progress) in requests.iter().zip(&mut screened.progress) {
-                if progress.is_open()
+                if progress.is_undecided()
                     && let Err(reason) = admit(state, request)
                 {
                     *progress = Progress::Done(Err(AuthorizeError::Denied { reason }));
@@ -158,7 +156,7 @@ fn screen_request(
     state: &State,
     request: &SignRequest,
     admit: Admit<'_>,
-    network: &Result<(), Unavailable>,
+    network_check: &Result<(), Unavailable>,
 ) -> Result<Progress, AuthorizeError> {
     admit(state, request).map_err(|reason| AuthorizeError::Denied { reason })?;
 
@@ -166,7 +164,7 @@ fn screen_request(
         return Err(AuthorizeError::UnknownKey(request.public_key));
     }
 
-    network.clone()?;
+    network_check.clone()?;
     let identity = state
         .identity()
         .ok_or_else(|| AuthorizeError::unavailable("the cluster is not initialised yet"))?;
@@ -183,7 +181,7 @@ fn screen_request(
     }
 
     match (&request.path, request.unslashable()) {
-        (SignPath::Agreed(duty), _) => Ok(Progress::Open(*duty)),
+        (SignPath::Agreed(duty), _) => Ok(Progress::Undecided(*duty)),
         (SignPath::Local(_), Some(unslashable)) => {
             Ok(Progress::Done(Ok(Authorization::Local(unslashable))))
         }

@@ -30,7 +30,7 @@ impl<A: Clone> SingleFlight<A> {
     /// Returns the answer to a query that started after this call. `query` runs only if no other
     /// caller of the same round has run its own. If that caller is cancelled, the next one of the
     /// round takes over.
-    pub async fn ask(&self, query: impl Future<Output = A>) -> A {
+    pub async fn run_shared(&self, query: impl Future<Output = A>) -> A {
         let round = self.join();
         let _turn = self.turn.lock().await;
         if let Some(answer) = round.get() {

@@ -12,30 +12,30 @@ use std::collections::BTreeMap;
 /// What each peer has acknowledged to this process.
 #[derive(Debug, Default)]
 pub struct AckedPositions {
-    seen: Mutex<BTreeMap<u64, Acked>>,
+    by_peer: Mutex<BTreeMap<u64, Acked>>,
     /// Positions that leaders had recorded in entries not yet applied when this process started.
-    noted: BTreeMap<u64, NodePosition>,
+    recorded_positions: BTreeMap<u64, NodePosition>,
 }
 
 impl AckedPositions {
-    /// Starts with only `noted`, the positions recorded in the log.
-    pub fn new(noted: BTreeMap<u64, NodePosition>) -> Self {
+    /// Starts with only the positions that are recorded in the log.
+    pub fn new(recorded_positions: BTreeMap<u64, NodePosition>) -> Self {
         Self {
-            noted,
+            recorded_positions,
             ..Self::default()
         }
     }
 
     /// Records that follower `node` holds this leader's log up to `matched`. `term` is the leader's
     /// term, and `committed` its commit position.
-    pub fn acknowledged(
+    pub fn record_ack(
         &self,
         node: u64,
         term: u64,
         matched: Option<LogPosition>,
         committed: Option<LogPosition>,
     ) {
-        self.seen
+        self.by_peer
             .lock()
             .entry(node)
             .or_default()
@@ -43,13 +43,13 @@ impl AckedPositions {
     }
 
     /// Records that `node` voted for this node in `term`.
-    pub fn voted(&self, node: u64, term: u64) {
-        self.seen.lock().entry(node).or_default().voted(term);
+    pub fn record_vote(&self, node: u64, term: u64) {
+        self.by_peer.lock().entry(node).or_default().voted(term);
     }
 
     /// The newest committed position that a peer acknowledged to this process.
     pub fn committed(&self, node: u64) -> Option<LogPosition> {
-        self.seen
+        self.by_peer
             .lock()
             .get(&node)
             .and_then(|acked| acked.committed)
@@ -57,7 +57,7 @@ impl AckedPositions {
 
     /// What a peer acknowledged to this node as the leader of this term.
     pub fn matched(&self, node: u64, term: u64) -> Option<LogPosition> {
-        self.seen
+        self.by_peer
             .lock()
             .get(&node)
             .and_then(|acked| acked.matched(term))
@@ -65,15 +65,20 @@ impl AckedPositions {
 
     /// The position that a peer's disk must reach, from this process's observations and the
     /// recorded positions.
-    pub fn behind(&self, node: u64, recorded: Option<NodePosition>, term: u64) -> Behind {
-        let acked = self.seen.lock().get(&node).copied().unwrap_or_default();
-        let recorded = recorded.max(self.noted.get(&node).copied());
-        acked.behind(recorded.map(position), term)
+    pub fn required_position(
+        &self,
+        node: u64,
+        recorded: Option<NodePosition>,
+        term: u64,
+    ) -> Behind {
+        let acked = self.by_peer.lock().get(&node).copied().unwrap_or_default();
+        let recorded = recorded.max(self.recorded_positions.get(&node).copied());
+        acked.behind(recorded.map(to_log_position), term)
     }
 }
 
 /// Converts a position recorded in the replicated state into a log position.
-pub fn position(recorded: NodePosition) -> LogPosition {
+pub fn to_log_position(recorded: NodePosition) -> LogPosition {
     LogPosition {
         term: recorded.term,
         node: recorded.leader,
@@ -82,7 +87,7 @@ pub fn position(recorded: NodePosition) -> LogPosition {
 }
 
 /// Converts a log position into the form that the replicated state records.
-pub fn noted(position: LogPosition) -> NodePosition {
+pub fn to_node_position(position: LogPosition) -> NodePosition {
     NodePosition {
         term: position.term,
         leader: position.node,

@@ -44,7 +44,7 @@ impl Completeness {
     }
 
     /// Records that this node had applied everything committed at `since`.
-    pub fn complete(&self, since: Instant) {
+    pub fn mark_complete(&self, since: Instant) {
         self.observations.lock().complete(since.0);
     }
 
@@ -59,7 +59,7 @@ impl Completeness {
     }
 
     /// Records a poll of all other voters that began at `started`.
-    pub fn look(
+    pub fn record_voter_states(
         &self,
         voters: &[BTreeSet<u64>],
         me: u64,

@@ -34,19 +34,20 @@ impl Greeter {
             return Ok(RejoinResponse::Welcome(self.welcome()));
         };
 
-        self.rejoin.guard.hear(node, hello.last);
-        let boot_order = self
-            .rejoin
-            .incarnations
-            .judge(node, &from.boot, &member.incarnation)?;
+        self.rejoin.guard.record_hello(node, hello.last);
+        let boot_order =
+            self.rejoin
+                .incarnations
+                .compare_boot(node, &from.boot, &member.incarnation)?;
 
-        // Check the log position even if this boot is already known: this node may have learned of
-        // the boot from a member that knew of fewer acknowledgements.
+        // Check the log position even if this boot is already known. This node may have learned of
+        // the boot from another member, which may not have known everything that the peer had
+        // acknowledged.
         let recorded_position = self.consensus.read(|state| state.position_of(node));
         let minimum = self
             .rejoin
             .acked
-            .behind(node, recorded_position, hello.term);
+            .required_position(node, recorded_position, hello.term);
         if minimum.is_rolled_back(hello.last, hello.term) {
             let reason = Refusal::RolledBack {
                 node,
@@ -80,30 +81,30 @@ impl Greeter {
         if !hello.register {
             // The first round stores nothing. It only checks that no other boot of this node is
             // serving at the member's address.
-            let deadline = SERVING_BOOT_TIMEOUT + self.peers.links.probes.round_trip(node);
+            let timeout = SERVING_BOOT_TIMEOUT + self.peers.links.probes.round_trip(node);
             let serving_boot = self
                 .peers
                 .links
-                .serving_boot((node, &member), deadline)
+                .serving_boot((node, &member), timeout)
                 .await
                 .ok();
-            return match serving_boot.filter(|serving_boot| *serving_boot != from.boot) {
-                Some(_) => Err(Refusal::TwoStarts {
+            if serving_boot.is_some_and(|boot| boot != from.boot) {
+                return Err(Refusal::TwoStarts {
                     node,
                     address: member.peer_addr,
-                }),
-                None => Ok(RejoinResponse::Welcome(self.welcome())),
-            };
+                });
+            }
+            return Ok(RejoinResponse::Welcome(self.welcome()));
         }
 
         let incarnations = Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
-        let stored = tokio::task::spawn_blocking(move || {
+        let store_result = tokio::task::spawn_blocking(move || {
             incarnations.let_in(node, &boot, &member.incarnation)
         })
         .await;
-        match stored {
-            Ok(stored) => stored?,
+        match store_result {
+            Ok(admission) => admission?,
             Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),
         }
 
@@ -113,8 +114,8 @@ impl Greeter {
         Ok(RejoinResponse::Welcome(self.welcome()))
     }
 
-    /// Reports a rollback only if the peer's log is still behind when it is asked again. The hello
-    /// of a running node may arrive after its next acknowledgement, which looks like a rollback but
+    /// Reports a rollback only if the peer's log is still behind when it is asked again. A running
+    /// node's hello can be overtaken by its next acknowledgement. That looks like a rollback, but
     /// must not alert an operator.
     async fn report_unless_overtaken(
         self,
@@ -145,7 +146,7 @@ impl Greeter {
 
     fn welcome(&self) -> Welcome {
         Welcome {
-            boots: self.rejoin.incarnations.all(),
+            boots: self.rejoin.incarnations.all_boots(),
             members: self.consensus.members(),
         }
     }
@@ -153,8 +154,9 @@ impl Greeter {
     /// This node's log status, for a peer that is rejoining.
     pub fn holdings(&self) -> LogStatusReply {
         let is_floor_due = self.floor.is_due();
-        let is_complete =
-            self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();
+        let is_complete = self.rejoin.guard.is_admitted()
+            && !is_floor_due
+            && self.rejoin.completeness.is_complete();
 
         LogStatusReply {
             last: self.consensus.disk_position().0,

@@ -13,40 +13,39 @@ use tokio::sync::Notify;
 /// The marker file that keeps a node from starting again once a peer has reported its rollback.
 pub const ROLLED_BACK: &str = "rolled-back";
 
-/// Decides whether this node may take part in Raft. The guard is closed at boot, is opened by the
-/// join handshake or by the operator, and closes permanently when this node is expelled.
+/// Decides whether this node may take part in Raft. A node is not admitted at boot. The join
+/// handshake or the operator admits it, and an expulsion revokes the admission permanently.
 #[derive(Default)]
 pub struct RejoinGuard {
     /// The [`ROLLED_BACK`] marker file; `None` once it has been written.
-    note: Mutex<Option<Note>>,
-    is_open: AtomicBool,
+    rollback_marker: Mutex<Option<Note>>,
+    is_admitted: AtomicBool,
     waiting: Mutex<Waiting>,
-    /// Notified when the guard opens or closes permanently, or when this boot must be announced
-    /// again.
-    pub(super) news: Notify,
+    /// Notified when this node is admitted or expelled, or when this boot must be announced again.
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// What the guard waits for, as text.
+    /// What this node waits for, as text.
     reason: String,
     /// Members that gave no answer in the last round.
     silent: BTreeSet<u64>,
     /// A member answers but does not admit this node yet.
     is_held_back: bool,
-    /// Why this node was expelled. If set, the guard never opens again.
+    /// Why this node was expelled. If set, it is never admitted again.
     expelled: Option<String>,
     /// Members that may have forgotten this boot.
     to_reannounce: BTreeSet<u64>,
     /// See [`RejoinGuard::reannounce`].
     reannounce_all: bool,
     /// For each member that sent a hello, admitted or not: when it did, and where its log ended.
-    heard: BTreeMap<u64, (Duration, Option<LogPosition>)>,
+    hellos: BTreeMap<u64, (Duration, Option<LogPosition>)>,
     /// The membership claimed by a node that is not in this node's membership.
     claim: Option<MembershipClaim>,
     /// The required position. Until its own log reaches it, this node does not stand for election,
     /// and only votes for or follows nodes whose logs reach it.
-    reach: Option<LogPosition>,
+    required_position: Option<LogPosition>,
 }
 
 /// A claim by an unknown node that it joined while this node was down. The claimant knows this
@@ -83,47 +82,50 @@ pub enum AcceptRestartError {
 }
 
 impl RejoinGuard {
-    /// Pass `is_open` if there are no members to ask for admission.
-    pub fn new(is_open: bool) -> Self {
+    /// Pass `is_admitted` if there are no members to ask for admission.
+    pub fn new(is_admitted: bool) -> Self {
         let guard = Self {
-            is_open: AtomicBool::new(is_open),
+            is_admitted: AtomicBool::new(is_admitted),
             ..Self::default()
         };
         let reason = "this node has started and has not asked the other members yet".to_owned();
         // The operator cannot override before the members have been asked.
-        guard.wait(reason, BTreeSet::new(), true);
+        guard.record_wait(reason, BTreeSet::new(), true);
         guard
     }
 
     /// Names the file that [`Self::expel_for_good`] writes.
     #[must_use]
-    pub fn with_note(self, note: Note) -> Self {
+    pub fn with_note(self, marker_file: Note) -> Self {
         Self {
-            note: Mutex::new(Some(note)),
+            rollback_marker: Mutex::new(Some(marker_file)),
             ..self
         }
     }
 
     /// Whether this node may vote, stand for election, and accept appends.
-    pub fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::Acquire)
+    pub fn is_admitted(&self) -> bool {
+        self.is_admitted.load(Ordering::Acquire)
     }
 
-    /// What the guard is waiting for; `None` when it is open.
+    /// What this node is waiting for; `None` once it is admitted.
     pub fn waits_for(&self) -> Option<String> {
-        if self.is_open() {
+        if self.is_admitted() {
             return None;
         }
 
         let waiting = self.lock();
-        let reason = || match &waiting.claim {
+        if let Some(reason) = &waiting.expelled {
+            return Some(reason.clone());
+        }
+
+        Some(match &waiting.claim {
             Some(claim) => format!("{}; {claim}", waiting.reason),
             None => waiting.reason.clone(),
-        };
-        Some(waiting.expelled.clone().unwrap_or_else(reason))
+        })
     }
 
-    /// Whether the guard is closed permanently.
+    /// Whether this node's admission is revoked permanently.
     pub fn is_expelled(&self) -> bool {
         self.lock().expelled.is_some()
     }
@@ -134,56 +136,62 @@ impl RejoinGuard {
         self.expel(reason);
 
         // The lock keeps a second caller from ending the process during the write.
-        let mut marker_file = self.note.lock();
-        if let Some(Err(error)) = marker_file
-            .take()
-            .map(|marker_file| marker_file.write(&format!("{reason}\n")))
+        let mut unwritten_marker = self.rollback_marker.lock();
+        if let Some(marker_file) = unwritten_marker.take()
+            && let Err(error) = marker_file.write(&format!("{reason}\n"))
         {
             tracing::error!(%error, "could not record the rollback on the disk; do not start this node again");
         }
     }
 
-    /// Closes the guard until the process ends.
+    /// Revokes this node's admission until the process ends.
     pub fn expel(&self, reason: &str) {
         let mut waiting = self.lock();
         waiting.expelled.get_or_insert_with(|| reason.to_owned());
-        self.is_open.store(false, Ordering::Release);
+        self.is_admitted.store(false, Ordering::Release);
         drop(waiting);
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
-    /// Opens the guard, unless this node was expelled. See
-    /// [`consigner_safety::admission::Admission::Enter`] for `reach`.
-    pub fn open(&self, reach: Option<LogPosition>) {
+    /// Admits this node, unless it was expelled. For `required_position`, see `reach` in
+    /// [`consigner_safety::admission::Admission::Enter`].
+    pub fn admit(&self, required_position: Option<LogPosition>) {
         let mut waiting = self.lock();
         if waiting.expelled.is_none() {
-            waiting.reach = reach;
-            self.is_open.store(true, Ordering::Release);
+            waiting.required_position = required_position;
+            self.is_admitted.store(true, Ordering::Release);
         }
         drop(waiting);
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
-    pub(super) fn wait(&self, reason: String, silent: BTreeSet<u64>, is_held_back: bool) {
+    /// Sleeps for `timeout`, or until this node is admitted or expelled, or must announce its boot
+    /// again.
+    pub(super) async fn wait_for_change(&self, timeout: Duration) {
+        drop(tokio::time::timeout(timeout, self.changed.notified()).await);
+    }
+
+    /// Records why this node is not admitted yet.
+    pub(super) fn record_wait(&self, reason: String, silent: BTreeSet<u64>, is_held_back: bool) {
         let mut waiting = self.lock();
         waiting.reason = reason;
         waiting.silent = silent;
         waiting.is_held_back = is_held_back;
     }
 
-    /// Opens the guard although too few members answer. Returns the silent members, and any claim
-    /// that the operator accepts.
+    /// Admits this node on the operator's authority, although too few members answer. Returns the
+    /// silent members, and any claim that the operator accepts.
     pub(super) fn accept(
         &self,
     ) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let mut waiting = self.lock();
-        let is_open = self.is_open();
+        let is_admitted = self.is_admitted();
         match &waiting.expelled {
             Some(reason) => return Err(AcceptRestartError::Refused(reason.clone())),
-            None if is_open && waiting.claim.is_none() => {
+            None if is_admitted && waiting.claim.is_none() => {
                 return Err(AcceptRestartError::NotWaiting);
             }
-            None if !is_open && waiting.is_held_back => {
+            None if !is_admitted && waiting.is_held_back => {
                 return Err(AcceptRestartError::Refused(waiting.reason.clone()));
             }
             None => {}
@@ -191,36 +199,40 @@ impl RejoinGuard {
 
         let accepted = (waiting.silent.clone(), waiting.claim.take());
         drop(waiting);
-        if !is_open {
-            self.open(None);
+        if !is_admitted {
+            self.admit(None);
         }
         Ok(accepted)
     }
 
-    /// Whether this node's log, which ends at `last`, has just reached the required position. True
-    /// only once.
-    pub fn reaches(&self, last: Option<LogPosition>) -> bool {
+    /// Drops the required position once this node's log, which ends at `last`, has reached it.
+    /// Returns whether this call dropped it.
+    pub fn clear_requirement_if_reached(&self, last: Option<LogPosition>) -> bool {
         let mut waiting = self.lock();
-        let has_reached = waiting.reach.is_some_and(|reach| last >= Some(reach));
+        let has_reached = waiting
+            .required_position
+            .is_some_and(|required| last >= Some(required));
         if has_reached {
-            waiting.reach = None;
+            waiting.required_position = None;
         }
         has_reached
     }
 
     /// For each member that sent a hello: when it did, and where its log ended.
-    pub fn heard(&self) -> BTreeMap<u64, (Duration, Option<LogPosition>)> {
-        self.lock().heard.clone()
+    pub fn hellos(&self) -> BTreeMap<u64, (Duration, Option<LogPosition>)> {
+        self.lock().hellos.clone()
     }
 
     /// Records where the log of a starting member ends.
-    pub fn hear(&self, node: u64, last: Option<LogPosition>) {
-        self.lock().heard.insert(node, (clock::since_boot(), last));
+    pub fn record_hello(&self, node: u64, last: Option<LogPosition>) {
+        self.lock().hellos.insert(node, (clock::since_boot(), last));
     }
 
     /// Whether this node's log, which ends at `last`, is still short of the required position.
-    pub fn lags(&self, last: Option<LogPosition>) -> bool {
-        self.lock().reach.is_some_and(|reach| last < Some(reach))
+    pub fn lacks_required_entries(&self, last: Option<LogPosition>) -> bool {
+        self.lock()
+            .required_position
+            .is_some_and(|required| last < Some(required))
     }
 
     /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at
@@ -230,7 +242,7 @@ impl RejoinGuard {
         other_last: Option<LogPosition>,
         last: Option<LogPosition>,
     ) -> bool {
-        !self.lags(last) || !self.lags(other_last)
+        !self.lacks_required_entries(last) || !self.lacks_required_entries(other_last)
     }
 
     /// Stores an unknown node's claim, unless a claim to a newer membership is already stored.
@@ -258,10 +270,10 @@ impl RejoinGuard {
         self.lock().claim = None;
     }
 
-    /// A member has restarted and may not know this boot.
+    /// Schedules announcing this boot to a member that has restarted, and so may not know it.
     pub(super) fn reannounce_to(&self, node: u64) {
         self.lock().to_reannounce.insert(node);
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// Schedules announcing this boot to all members again, because the membership changed or an

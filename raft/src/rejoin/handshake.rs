@@ -79,12 +79,12 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
     rejoiner.network_watch.compare_network_at_start().await;
 
     let mut handshake = Handshake::new(rejoiner.consensus.node_id, rejoiner.floor.is_due());
-    if !rejoiner.rejoin.guard.is_open() {
+    if !rejoiner.rejoin.guard.is_admitted() {
         // A sole voter is a quorum by itself, so no other voter can vouch for its disk.
         if rejoin_quorum.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(SOLE_VOTER_DELAY).await;
             if rejoiner.nobody_objects(&rejoin_quorum).await && rejoiner.is_alone().await {
-                rejoiner.rejoin.guard.open(None);
+                rejoiner.rejoin.guard.admit(None);
             }
         } else {
             rejoiner
@@ -92,7 +92,7 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
                 .await;
         }
 
-        if rejoiner.rejoin.guard.is_open() {
+        if rejoiner.rejoin.guard.is_admitted() {
             rejoiner.entered();
         }
     }
@@ -101,14 +101,13 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
 }
 
 impl Rejoiner {
-    /// Returns when the members or the operator have opened the rejoin guard, or it is closed for
-    /// good.
+    /// Returns when the members or the operator have admitted this node, or when it is expelled.
     async fn await_admission(&self, handshake: &mut Handshake, rejoin_quorum: &RejoinQuorum) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
-        let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut register = false;
 
-        while !self.rejoin.guard.is_open() && !self.rejoin.guard.is_expelled() {
+        while !self.rejoin.guard.is_admitted() && !self.rejoin.guard.is_expelled() {
             let round = self.request_admission(rejoin_quorum, register).await;
             let action = handshake.step(&self.local_view(rejoin_quorum), &round);
             register = action == Action::Register;
@@ -117,7 +116,7 @@ impl Rejoiner {
                 Action::Register => continue,
                 Action::Wait(wait) => wait,
                 Action::Enter(terms) => {
-                    if self.enter(rejoin_quorum, &round, terms).await {
+                    if self.try_admit(rejoin_quorum, &round, terms).await {
                         return;
                     }
                     Wait::Members
@@ -125,18 +124,18 @@ impl Rejoiner {
             };
 
             let reason = wait_reason(&round, &wait);
-            let pause = pauses.next_pause();
+            let pause = backoff.next_pause();
             if pause >= PAUSE_MAX {
                 tracing::warn!(reason, "the other members have not admitted this node yet");
             }
 
-            self.rejoin.guard.wait(
+            self.rejoin.guard.record_wait(
                 reason,
                 round.silent.into_keys().collect(),
                 !round.held_back.is_empty(),
             );
             // Any event, such as the operator's acceptance, ends the pause early.
-            drop(tokio::time::timeout(pause, self.rejoin.guard.news.notified()).await);
+            self.rejoin.guard.wait_for_change(pause).await;
         }
     }
 
@@ -147,24 +146,22 @@ impl Rejoiner {
             last: self.consensus.wal.last(),
             is_floor_due: self.floor.is_due(),
             has_genesis_time: self.floor.has_clock(),
-            hellos: self.rejoin.guard.heard(),
+            hellos: self.rejoin.guard.hellos(),
         }
     }
 
     /// Sends a hello to all other members, and asks each for its log status.
     async fn request_admission(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
         let calls = rejoin_quorum.others().map(|(id, member)| async move {
-            (
-                id,
-                tokio::join!(
-                    self.hello(id, member, register),
-                    self.request_log_status(id, member)
-                ),
-            )
+            let (answer, log_status) = tokio::join!(
+                self.send_hello(id, member, register),
+                self.request_log_status(id, member)
+            );
+            (id, answer, log_status)
         });
 
         let mut round = Round::default();
-        for (id, (answer, log_status)) in futures::future::join_all(calls).await {
+        for (id, answer, log_status) in futures::future::join_all(calls).await {
             let answer = match (answer, log_status) {
                 (Answer::Welcome, None) => {
                     Answer::Silent("it did not report its log position".to_owned())
@@ -172,16 +169,16 @@ impl Rejoiner {
                 (answer, _) => answer,
             };
             round.add(id, answer);
-            round
-                .holdings
-                .extend(log_status.map(|log_status| (id, log_status)));
+            if let Some(log_status) = log_status {
+                round.holdings.insert(id, log_status);
+            }
         }
         round
     }
 
-    /// Opens the rejoin guard and returns `true`, unless the terms require a floor and no quorum
-    /// stores it as due.
-    async fn enter(&self, rejoin_quorum: &RejoinQuorum, round: &Round, terms: Terms) -> bool {
+    /// Admits this node and returns `true`, unless the terms require a floor and no quorum stores
+    /// it as due.
+    async fn try_admit(&self, rejoin_quorum: &RejoinQuorum, round: &Round, terms: Terms) -> bool {
         if let Some(eligible) = &terms.floor_with
             && !self.demand_floor_with(rejoin_quorum, eligible).await
         {
@@ -201,10 +198,12 @@ impl Rejoiner {
         }
 
         if terms.is_complete {
-            self.rejoin.completeness.complete(clock::Instant::now());
+            self.rejoin
+                .completeness
+                .mark_complete(clock::Instant::now());
         }
 
-        self.rejoin.guard.open(terms.reach);
+        self.rejoin.guard.admit(terms.reach);
         true
     }
 
@@ -222,18 +221,14 @@ impl Rejoiner {
         let members = rejoin_quorum
             .others()
             .filter(|(id, _)| eligible.contains(id));
-        let announced = members.map(|(id, member)| async move {
-            self.floor_keeper
-                .announce_floor(id, member)
-                .await
-                .then_some(id)
+        let announcements = members.map(|(id, member)| async move {
+            let has_accepted = self.floor_keeper.announce_floor(id, member).await;
+            has_accepted.then_some(id)
         });
-        let announced = futures::future::join_all(announced)
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
-        rejoin_quorum.is_enough(&announced)
+        let results = futures::future::join_all(announcements).await;
+
+        let accepted_by = results.into_iter().flatten().collect();
+        rejoin_quorum.is_enough(&accepted_by)
     }
 
     /// Requests a member's log status; `None` if the request fails.
@@ -282,13 +277,13 @@ impl Rejoiner {
         }
     }
 
-    /// Whether no other member objects to this sole voter. Learners are asked because, if this disk
-    /// is old, they may have become voters since.
+    /// Waits until no other member objects to this sole voter; `false` if it is expelled instead.
+    /// Learners are asked because, if this disk is old, they may have become voters since.
     async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
         let deadline = tokio::time::Instant::now() + LEARNERS_WAIT;
 
         loop {
-            let round = self.round(rejoin_quorum, true).await;
+            let round = self.send_hellos(rejoin_quorum, true).await;
             if round.is_expelled || self.rejoin.guard.is_expelled() {
                 return false;
             }
@@ -300,7 +295,7 @@ impl Rejoiner {
 
             let reason = wait_reason(&round, &Wait::Members);
             tracing::warn!(reason, "the only voter is waiting for its learners");
-            self.rejoin.guard.wait(
+            self.rejoin.guard.record_wait(
                 reason,
                 round.silent.into_keys().collect(),
                 !round.held_back.is_empty(),
@@ -310,10 +305,10 @@ impl Rejoiner {
     }
 
     /// Sends a hello to all other members concurrently.
-    async fn round(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
+    async fn send_hellos(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
         let calls = rejoin_quorum
             .others()
-            .map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
+            .map(|(id, member)| async move { (id, self.send_hello(id, member, register).await) });
 
         let mut round = Round::default();
         for (id, answer) in futures::future::join_all(calls).await {
@@ -322,7 +317,7 @@ impl Rejoiner {
         round
     }
 
-    async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
+    async fn send_hello(&self, node: u64, member: &Member, register: bool) -> Answer {
         let (last, request_term) = self.consensus.disk_position();
         let request = Hello {
             last,
@@ -330,15 +325,15 @@ impl Rejoiner {
             register,
         };
 
-        let deadline = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
+        let timeout = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
         let response = self
             .peers
             .links
-            .call((node, member), wire::HELLO, &request, deadline)
+            .call((node, member), wire::HELLO, &request, timeout)
             .await;
 
         match response {
-            Ok(RejoinResponse::Welcome(welcome)) => self.learn(node, welcome).await,
+            Ok(RejoinResponse::Welcome(welcome)) => self.record_welcome(node, welcome).await,
             // The peer may be on an abandoned branch of the log, so its objection does not count.
             Ok(RejoinResponse::Behind { reason, .. })
                 if !self.peers.links.clocks.trusts_rollback_claims(node) =>
@@ -351,14 +346,15 @@ impl Rejoiner {
                 reason,
             }) => {
                 let last = self.consensus.disk_position().0;
-                let vote = log_store::read_vote(&self.consensus.wal)
+                let stored_vote = log_store::read_vote(&self.consensus.wal)
                     .ok()
                     .flatten()
                     .unwrap_or_default();
-                let vote = (vote.leader_id().term, vote.leader_id().node_id);
+                let voted_for = stored_vote.leader_id();
+                let vote = (voted_for.term, voted_for.node_id);
 
-                let answer =
-                    Behind { floor, term }.judge(node, request_term, last, vote, reason.clone());
+                let required = Behind { floor, term };
+                let answer = required.judge(node, request_term, last, vote, reason.clone());
                 if matches!(answer, Answer::Expelled) {
                     self.peers.links.expelled(node, &reason);
                 }
@@ -389,7 +385,7 @@ impl Rejoiner {
     }
 
     /// Stores the members and boots that a peer reports in its welcome.
-    async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
+    async fn record_welcome(&self, from: u64, welcome: Welcome) -> Answer {
         let me = self.consensus.node_id;
         self.peers.guard.learn_members(from, welcome.members);
         if !self.peers.links.clocks.trusts_rollback_claims(from) {
@@ -405,7 +401,7 @@ impl Rejoiner {
             .collect();
 
         let store = Arc::clone(&self.rejoin.incarnations);
-        match tokio::task::spawn_blocking(move || store.learn(reported_boots)).await {
+        match tokio::task::spawn_blocking(move || store.record_newer_boots(reported_boots)).await {
             Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
                 self.tasks.stop_for(&error);
@@ -448,11 +444,13 @@ impl Rejoiner {
                 .iter()
                 .filter(|(node, _)| **node != self.consensus.node_id && !announced.contains(*node));
             let calls = unannounced.map(|(node, member)| async move {
-                let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
-                (is_welcome && self.gossip.send_membership(*node, member).await).then_some(*node)
+                let is_welcome =
+                    matches!(self.send_hello(*node, member, true).await, Answer::Welcome);
+                let is_announced = is_welcome && self.gossip.send_membership(*node, member).await;
+                is_announced.then_some(*node)
             });
             announced.extend(futures::future::join_all(calls).await.into_iter().flatten());
-            drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
+            self.rejoin.guard.wait_for_change(ANNOUNCE_EVERY).await;
         }
     }
 
@@ -460,14 +458,14 @@ impl Rejoiner {
     /// leader has supplied the missing entries for too long, tries to continue without them.
     async fn check_required_position(&self, handshake: &mut Handshake) {
         let last = self.consensus.wal.last();
-        if self.rejoin.guard.reaches(last) {
+        if self.rejoin.guard.clear_requirement_if_reached(last) {
             self.entered();
         }
 
         // Check for a leader's calls rather than for a lease: catching up may take long, and this
         // node has no lease until it has caught up.
-        let lags_without_leader =
-            self.rejoin.guard.lags(last) && !self.liveness.elections.hears_leader();
+        let lags_without_leader = self.rejoin.guard.lacks_required_entries(last)
+            && !self.liveness.elections.hears_leader();
         if !handshake.is_stranded(clock::since_boot(), lags_without_leader) {
             return;
         }
@@ -478,7 +476,7 @@ impl Rejoiner {
 
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
             Ok(terms) => {
-                if self.enter(&rejoin_quorum, &round, terms).await {
+                if self.try_admit(&rejoin_quorum, &round, terms).await {
                     self.entered();
                 }
             }
@@ -490,11 +488,15 @@ impl Rejoiner {
         }
     }
 
-    /// Called once the rejoin guard is open.
+    /// Called once this node is admitted: clears the waiting gauge, and enables openraft's own
+    /// elections if they are configured.
     pub(super) fn entered(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
         if self.liveness.timing.election == Election::Builtin
-            && !self.rejoin.guard.lags(self.consensus.wal.last())
+            && !self
+                .rejoin
+                .guard
+                .lacks_required_entries(self.consensus.wal.last())
         {
             self.consensus.raft.runtime_config().elect(true);
         }
@@ -511,7 +513,9 @@ impl Rejoiner {
             self.peers.guard.learn_members(*by, members.clone());
         } else {
             // The next node to start may rely on this disk.
-            self.rejoin.completeness.complete(clock::Instant::now());
+            self.rejoin
+                .completeness
+                .mark_complete(clock::Instant::now());
         }
 
         let follows = claim.as_ref().map(|claim| claim.by);

@@ -118,26 +118,31 @@ impl PeerIncarnations {
         }
     }
 
-    /// Compares the `claimed` boot with the node's known boot. `admitted` is the node's incarnation
+    /// Compares the `claimed` boot with the node's known boot. `admitted_disk` is the node's incarnation
     /// in the membership; empty if the membership has none.
     ///
     /// # Errors
     /// [`BootRefusal`], never `NotLetIn` or `Memory`.
-    pub fn judge(
+    pub fn compare_boot(
         &self,
         node: u64,
         claimed: &Boot,
-        admitted: &str,
+        admitted_disk: &str,
     ) -> Result<BootOrder, BootRefusal> {
         let known = self.known.read();
-        judge(node, claimed, admitted, known.get(&node))
+        compare_with_known_boot(node, claimed, admitted_disk, known.get(&node))
     }
 
-    /// Checks that a boot is admitted. The first boot seen of a node is stored.
-    pub fn check(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
-        match self.judge(node, claimed, admitted)? {
+    /// Checks that a boot is admitted. If no boot of the node is known yet, this one is stored.
+    pub fn check_admitted(
+        &self,
+        node: u64,
+        claimed: &Boot,
+        admitted_disk: &str,
+    ) -> Result<(), BootRefusal> {
+        match self.compare_boot(node, claimed, admitted_disk)? {
             BootOrder::Same => Ok(()),
-            BootOrder::First => self.let_in(node, claimed, admitted),
+            BootOrder::First => self.let_in(node, claimed, admitted_disk),
             BootOrder::Newer => Err(BootRefusal::NotLetIn {
                 node,
                 claimed: claimed.counter,
@@ -147,9 +152,14 @@ impl PeerIncarnations {
 
     /// Durably replaces the known boot of a node. Fails if another boot was admitted meanwhile.
     /// Blocks for a disk write.
-    pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
+    pub fn let_in(
+        &self,
+        node: u64,
+        claimed: &Boot,
+        admitted_disk: &str,
+    ) -> Result<(), BootRefusal> {
         let mut book = self.book.lock();
-        judge(node, claimed, admitted, book.boots().get(&node))?;
+        compare_with_known_boot(node, claimed, admitted_disk, book.boots().get(&node))?;
 
         book.record([(node, *claimed)])
             .map_err(BootRefusal::Memory)?;
@@ -158,7 +168,10 @@ impl PeerIncarnations {
     }
 
     /// Stores the boots that another node reports, where they are newer. Blocks for a disk write.
-    pub fn learn(&self, claimed: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
+    pub fn record_newer_boots(
+        &self,
+        claimed: impl IntoIterator<Item = (u64, Boot)>,
+    ) -> Result<(), BootRefusal> {
         let mut book = self.book.lock();
         let newer: Vec<_> = claimed
             .into_iter()
@@ -171,7 +184,7 @@ impl PeerIncarnations {
     }
 
     /// Every node's newest boot, for others to learn.
-    pub fn all(&self) -> Vec<(u64, String, String)> {
+    pub fn all_boots(&self) -> Vec<(u64, String, String)> {
         let known = self.known.read();
         known
             .iter()
@@ -184,21 +197,21 @@ impl PeerIncarnations {
     }
 }
 
-/// Like [`PeerIncarnations::judge`], with the known boot passed in.
-pub fn judge(
+/// Like [`PeerIncarnations::compare_boot`], with the known boot passed in.
+pub fn compare_with_known_boot(
     node: u64,
     claimed: &Boot,
-    admitted: &str,
+    admitted_disk: &str,
     known: Option<&Boot>,
 ) -> Result<BootOrder, BootRefusal> {
-    let wiped = |known: String| BootRefusal::Wiped {
+    let wiped_error = |known: String| BootRefusal::Wiped {
         node,
         claimed: claimed.incarnation_hex(),
         known,
     };
 
-    if !admitted.is_empty() && claimed.incarnation_hex() != admitted {
-        return Err(wiped(admitted.to_owned()));
+    if !admitted_disk.is_empty() && claimed.incarnation_hex() != admitted_disk {
+        return Err(wiped_error(admitted_disk.to_owned()));
     }
 
     let Some(known) = known else {
@@ -208,8 +221,8 @@ pub fn judge(
     if known.incarnation != claimed.incarnation {
         // The incarnation in the membership takes precedence over one that was stored before the
         // membership was known.
-        return if admitted.is_empty() {
-            Err(wiped(known.incarnation_hex()))
+        return if admitted_disk.is_empty() {
+            Err(wiped_error(known.incarnation_hex()))
         } else {
             Ok(BootOrder::First)
         };

@@ -5,10 +5,10 @@
 //!   a member       -> refuses: another disk, an older boot, a copy, a position below what was acknowledged
 //!                  -> admits: remembers the boot on its disk, and answers with the boots that it knows
 //! a quorum with this node has admitted it, and no member that answers has refused
-//!   -> one of them holds every committed record, or all voters were heard -> the guard opens
-//!   -> nobody can know -> after a while the guard opens, and a floor is set first ([`crate::due_floor`])
+//!   -> one of them holds every committed record, or all voters were heard -> admitted
+//!   -> nobody can know -> admitted after a while, and a floor is set first ([`crate::due_floor`])
 //! ```
-//! Until the guard opens, this node grants no vote, does not stand for election, and accepts no
+//! Until it is admitted, this node grants no vote, does not stand for election, and accepts no
 //! append or snapshot. A refused node stops and logs the reason and the remedy. Nothing here needs
 //! a leader, so all nodes may start at once.
 //!
@@ -45,7 +45,7 @@ pub struct Rejoin {
 }
 
 impl Rejoin {
-    /// The guard starts closed, unless the disk knows no members to ask.
+    /// This node starts out not admitted, unless its disk knows no members to ask.
     pub fn new(
         incarnations: Arc<PeerIncarnations>,
         quorum: &RejoinQuorum,
@@ -55,7 +55,7 @@ impl Rejoin {
         Self {
             guard: Arc::new(RejoinGuard::new(quorum.is_empty()).with_note(rolled_back)),
             incarnations,
-            acked: Arc::new(AckedPositions::new(quorum.noted().clone())),
+            acked: Arc::new(AckedPositions::new(quorum.recorded_positions().clone())),
             completeness: Completeness::new(lease),
         }
     }

@@ -47,22 +47,23 @@ pub struct PositionRecorder {
 pub async fn note_positions(recorder: PositionRecorder) {
     let required_rules_version = Command::NotePositions(Positions::new()).rules_needed();
     let mut tick = Ticker::new(POLL_INTERVAL);
-    let mut due = Instant::now();
+    let mut next_record_at = Instant::now();
     let mut last_record_index = 0;
-    let mut awaited = None;
+    let mut awaited_gap = None;
 
     loop {
         tick.tick().await;
         // A stable cluster has no gap to close, so sleep until the next record is due.
         let _is_due =
-            tokio::time::timeout_at(due, recorder.liveness.stability.until_unstable()).await;
+            tokio::time::timeout_at(next_record_at, recorder.liveness.stability.until_unstable())
+                .await;
 
         let now = Instant::now();
-        if now < due && open_gap(&recorder.local, &recorder.consensus).is_none() {
+        if now < next_record_at && open_gap(&recorder.local, &recorder.consensus).is_none() {
             continue;
         }
 
-        due = now + RECORD_INTERVAL;
+        next_record_at = now + RECORD_INTERVAL;
         if recorder.liveness.leadership(&recorder.consensus) != Leadership::This
             || recorder.consensus.read(|state| state.rules_version()) < required_rules_version
         {
@@ -77,13 +78,13 @@ pub async fn note_positions(recorder: PositionRecorder) {
             )
         });
 
-        let news = news(&acknowledged, &recorded, last_record_index);
-        let voters_returned_command = recorder.voters_returned(&mut awaited);
-        if news.is_empty() && voters_returned_command.is_none() && !is_gap_rule_on {
+        let new_positions = positions_to_record(&acknowledged, &recorded, last_record_index);
+        let voters_returned_command = recorder.voters_returned(&mut awaited_gap);
+        if new_positions.is_empty() && voters_returned_command.is_none() && !is_gap_rule_on {
             continue;
         }
 
-        let commands = [Command::NotePositions(news)]
+        let commands = [Command::NotePositions(new_positions)]
             .into_iter()
             .chain(voters_returned_command)
             .collect();
@@ -108,7 +109,11 @@ pub async fn note_positions(recorder: PositionRecorder) {
 
 /// The positions worth recording. Empty if members have only advanced by receiving the previous
 /// record, at index `last_record_index`: otherwise each record would cause another.
-fn news(acknowledged: &Positions, recorded: &Positions, last_record_index: u64) -> Positions {
+fn positions_to_record(
+    acknowledged: &Positions,
+    recorded: &Positions,
+    last_record_index: u64,
+) -> Positions {
     let has_advanced = |(node, position): &(&u64, &NodePosition)| {
         recorded
             .get(node)
@@ -137,12 +142,12 @@ fn news(acknowledged: &Positions, recorded: &Positions, last_record_index: u64) 
 
 impl PositionRecorder {
     /// Returns the command that lifts the floor's bound on the source epoch, once every voter has
-    /// acknowledged an index after the gap. `awaited` remembers the gap and that index between
+    /// acknowledged an index after the gap. `awaited_gap` remembers the gap and that index between
     /// calls.
     ///
     /// A voter with a committed record that this log lacks refuses the log, and so never reaches
     /// that index.
-    fn voters_returned(&self, awaited: &mut Option<(u64, u64)>) -> Option<Command> {
+    fn voters_returned(&self, awaited_gap: &mut Option<(u64, u64)>) -> Option<Command> {
         let (gap, applied, required_nodes) =
             self.consensus.applied.read_with_meta(|state, meta| {
                 let membership = meta.membership.membership();
@@ -159,14 +164,14 @@ impl PositionRecorder {
                     required_nodes,
                 ))
             })?;
-        awaited.take_if(|(earlier, _)| *earlier != gap);
-        let (_, index) = *awaited.get_or_insert((gap, applied));
+        awaited_gap.take_if(|(earlier_gap, _)| *earlier_gap != gap);
+        let (_, required_index) = *awaited_gap.get_or_insert((gap, applied));
 
         let acknowledged = self.acknowledged_positions();
         let has_returned = |node: &u64| {
             acknowledged
                 .get(node)
-                .is_some_and(|position| position.index >= index)
+                .is_some_and(|position| position.index >= required_index)
         };
 
         required_nodes
@@ -190,7 +195,7 @@ impl PositionRecorder {
 
         members
             .into_keys()
-            .filter_map(|node| Some((node, acked::noted(position_of(node)?))))
+            .filter_map(|node| Some((node, acked::to_node_position(position_of(node)?))))
             .collect()
     }
 }
@@ -218,30 +223,30 @@ mod tests {
     #[test]
     fn an_idle_cluster_notes_nothing_and_a_member_that_catches_up_is_noted() {
         assert_eq!(
-            news(&at(&[(1, 5), (2, 4)]), &at(&[]), 0),
+            positions_to_record(&at(&[(1, 5), (2, 4)]), &at(&[]), 0),
             at(&[(1, 5), (2, 4)]),
             "the first"
         );
         let noted = at(&[(1, 5), (2, 4)]);
         // The note was entry 6; everybody has it.
         assert_eq!(
-            news(&at(&[(1, 6), (2, 4)]), &noted, 6),
+            positions_to_record(&at(&[(1, 6), (2, 4)]), &noted, 6),
             at(&[]),
             "the note alone moved"
         );
         assert_eq!(
-            news(&at(&[(1, 6), (2, 6)]), &noted, 6),
+            positions_to_record(&at(&[(1, 6), (2, 6)]), &noted, 6),
             at(&[(1, 6), (2, 6)]),
             "node 2 was behind"
         );
         let noted = at(&[(1, 6), (2, 6)]);
         assert_eq!(
-            news(&at(&[(1, 7), (2, 7)]), &noted, 7),
+            positions_to_record(&at(&[(1, 7), (2, 7)]), &noted, 7),
             at(&[]),
             "quiet again"
         );
         assert_eq!(
-            news(&at(&[(1, 8), (2, 7)]), &noted, 7),
+            positions_to_record(&at(&[(1, 8), (2, 7)]), &noted, 7),
             at(&[(1, 8), (2, 7)]),
             "activity"
         );

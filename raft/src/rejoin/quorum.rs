@@ -16,7 +16,7 @@ pub struct RejoinQuorum {
     /// Sets of voters; a majority of each decides. More than one while the membership changes.
     configs: Vec<BTreeSet<u64>>,
     members: BTreeMap<u64, Member>,
-    noted: BTreeMap<u64, NodePosition>,
+    recorded_positions: BTreeMap<u64, NodePosition>,
 }
 
 impl RejoinQuorum {
@@ -24,24 +24,26 @@ impl RejoinQuorum {
     pub fn of(me: u64, applied: &StoredMembership, wal: &Wal) -> Result<Self, WalError> {
         let next_index = applied.log_id().map_or(0, |log_id| log_id.index + 1);
         let mut newest = Self::from_membership(me, applied.membership());
-        let mut noted = BTreeMap::new();
+        let mut recorded_positions = BTreeMap::new();
 
-        for (position, bytes) in wal.read(
-            next_index.max(wal.first().map_or(0, |first| first.index))..,
-            usize::MAX,
-        )? {
+        let first_stored_index = wal.first().map_or(0, |first| first.index);
+        let start_index = next_index.max(first_stored_index);
+        for (position, bytes) in wal.read(start_index.., usize::MAX)? {
             // Unreadable entries can be skipped here: they stop this node later, when they are
             // applied.
             match raft_types::decode_entry(&position, &bytes).map(|entry| entry.payload) {
                 Ok(EntryPayload::Membership(membership)) => {
                     newest = Self::from_membership(me, &membership)
                 }
-                Ok(EntryPayload::Normal(proposal)) => note(&mut noted, &proposal.0),
+                Ok(EntryPayload::Normal(proposal)) => note(&mut recorded_positions, &proposal.0),
                 Ok(EntryPayload::Blank) | Err(_) => {}
             }
         }
 
-        Ok(Self { noted, ..newest })
+        Ok(Self {
+            recorded_positions,
+            ..newest
+        })
     }
 
     /// Built from one membership.
@@ -51,7 +53,7 @@ impl RejoinQuorum {
             me,
             configs: membership.get_joint_config().clone(),
             members,
-            noted: BTreeMap::new(),
+            recorded_positions: BTreeMap::new(),
         }
     }
 
@@ -70,8 +72,8 @@ impl RejoinQuorum {
 
     /// Positions that a leader recorded in entries not yet applied. They were committed at that
     /// time, whatever happens to the entry that records them.
-    pub const fn noted(&self) -> &BTreeMap<u64, NodePosition> {
-        &self.noted
+    pub const fn recorded_positions(&self) -> &BTreeMap<u64, NodePosition> {
+        &self.recorded_positions
     }
 
     /// The incarnation with which a member was admitted; empty if the membership has none.
@@ -92,13 +94,13 @@ impl RejoinQuorum {
     }
 }
 
-fn note(noted: &mut BTreeMap<u64, NodePosition>, batch: &CommandBatch) {
+fn note(recorded_positions: &mut BTreeMap<u64, NodePosition>, batch: &CommandBatch) {
     for command in &batch.commands {
         let Command::NotePositions(positions) = command else {
             continue;
         };
         for (node, position) in positions {
-            let newest = noted.entry(*node).or_insert(*position);
+            let newest = recorded_positions.entry(*node).or_insert(*position);
             *newest = (*newest).max(*position);
         }
     }

@@ -40,14 +40,14 @@ impl Rejoiner {
             .peers
             .guard
             .member(node)
-            .filter(|member_at_old_address| member_at_old_address.peer_addr != *own_address);
+            .filter(|member| member.peer_addr != *own_address);
         let remedy = format!(
             "once that node is gone for good, run `consigner cluster accept-restart --id {node}`"
         );
 
         let started = Instant::now();
         let mut is_copy = self.floor.is_due();
-        while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_open() {
+        while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_admitted() {
             let original = self.find_original(member_at_old_address.as_ref()).await;
             is_copy |= original != Original::Silent;
             if !is_copy && (member_at_old_address.is_none() || started.elapsed() >= RESTART_MAX) {
@@ -57,8 +57,8 @@ impl Rejoiner {
             if is_copy {
                 // Demand the floor again in each round, because the original may sign until it
                 // stops.
-                let is_held_back = !self.floor_keeper.demand_floor().await
-                    || matches!(original, Original::Serving(_));
+                let is_floor_stored = self.floor_keeper.demand_floor().await;
+                let is_held_back = !is_floor_stored || matches!(original, Original::Serving(_));
                 let reason = match original {
                     Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::PossiblyRunning(address) => {
@@ -77,13 +77,13 @@ impl Rejoiner {
                 }
                 self.rejoin
                     .guard
-                    .wait(reason, BTreeSet::new(), is_held_back);
+                    .record_wait(reason, BTreeSet::new(), is_held_back);
             }
 
-            drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
+            self.rejoin.guard.wait_for_change(ANNOUNCE_EVERY).await;
         }
 
-        self.rejoin.guard.is_open()
+        self.rejoin.guard.is_admitted()
     }
 
     /// Probes this node's own address, and the one stored on its disk.

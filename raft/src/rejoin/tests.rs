@@ -1,4 +1,4 @@
-use super::acked::{AckedPositions, noted};
+use super::acked::{AckedPositions, to_node_position};
 use super::guard::{AcceptRestartError, RejoinGuard};
 use super::quorum::RejoinQuorum;
 use crate::consensus::raft_types::{self, Entry, StoredMembership};
@@ -87,7 +87,7 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
         payload,
     };
     let grown = EntryPayload::Membership(membership(&[&[1, 2, 3]], &[]));
-    let positions = BTreeMap::from([(2, noted(at(1, 1).unwrap()))]);
+    let positions = BTreeMap::from([(2, to_node_position(at(1, 1).unwrap()))]);
     let commands = vec![consigner_rules::Command::NotePositions(positions.clone())];
     let batch = consigner_rules::CommandBatch {
         proposed_at_ms: 0,
@@ -120,40 +120,44 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
     let rejoin_quorum = RejoinQuorum::of(1, &applied, &wal).unwrap();
 
     assert!(!lets_in(&rejoin_quorum, &[]) && lets_in(&rejoin_quorum, &[2]));
-    assert_eq!(rejoin_quorum.noted(), &positions);
+    assert_eq!(rejoin_quorum.recorded_positions(), &positions);
 
-    let acked = AckedPositions::new(rejoin_quorum.noted().clone());
+    let acked = AckedPositions::new(rejoin_quorum.recorded_positions().clone());
     assert!(
-        acked.behind(2, None, 1).is_rolled_back(at(1, 0), 1)
-            && !acked.behind(2, None, 1).is_rolled_back(at(1, 1), 1)
+        acked
+            .required_position(2, None, 1)
+            .is_rolled_back(at(1, 0), 1)
+            && !acked
+                .required_position(2, None, 1)
+                .is_rolled_back(at(1, 1), 1)
     );
 }
 
 #[test]
 fn the_operator_overrides_silence_but_no_refusal() {
     let guard = RejoinGuard::new(false);
-    assert!(!guard.is_open() && guard.waits_for().is_some());
+    assert!(!guard.is_admitted() && guard.waits_for().is_some());
 
-    guard.wait("node 3 objects".to_owned(), BTreeSet::from([2]), true);
+    guard.record_wait("node 3 objects".to_owned(), BTreeSet::from([2]), true);
     assert_eq!(
         guard.accept(),
         Err(AcceptRestartError::Refused("node 3 objects".to_owned()))
     );
 
-    guard.wait("nobody answers".to_owned(), BTreeSet::from([2, 3]), false);
+    guard.record_wait("nobody answers".to_owned(), BTreeSet::from([2, 3]), false);
     assert_eq!(guard.accept(), Ok((BTreeSet::from([2, 3]), None)));
-    assert!(guard.is_open() && guard.waits_for().is_none());
+    assert!(guard.is_admitted() && guard.waits_for().is_none());
     assert_eq!(guard.accept(), Err(AcceptRestartError::NotWaiting));
 }
 
 #[test]
-fn a_guard_that_was_shut_for_good_never_opens() {
+fn an_expelled_node_is_never_admitted() {
     let guard = RejoinGuard::new(true);
 
     guard.expel("the disk went back");
-    guard.open(None);
+    guard.admit(None);
 
-    assert!(!guard.is_open() && guard.is_expelled());
+    assert!(!guard.is_admitted() && guard.is_expelled());
     assert_eq!(guard.waits_for().as_deref(), Some("the disk went back"));
     assert_eq!(
         guard.accept(),

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes each member's answer in `round`, and what will end the wait.
 pub fn wait_reason(round: &Round, wait: &Wait) -> String {
-    let welcomed = if round.welcomed.is_empty() {
+    let vouching_members = if round.welcomed.is_empty() {
         "none".to_owned()
     } else {
         list(&round.welcomed)
     };
     let mut parts = vec![format!(
-        "this node has started and waits until enough members vouch for its disk (so far: {welcomed})"
+        "this node has started and waits until enough members vouch for its disk (so far: {vouching_members})"
     )];
 
     parts.extend(reasons("not admitted yet by", &round.held_back));

@@ -13,7 +13,7 @@ use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
 use consigner_safety::admission::completeness::VoterState;
 use http::StatusCode;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,45 +28,52 @@ pub struct VoterWatch {
 
 /// Polls the other voters until it is cancelled.
 pub async fn watch_voters(watch: VoterWatch) {
-    let pause = watch.liveness.lease.length() / POLLS_PER_LEASE;
+    let poll_interval = watch.liveness.lease.length() / POLLS_PER_LEASE;
     loop {
-        if !watch.rejoin.guard.is_open() {
-            // Until it is admitted, this node sends only hellos: on any other call, a member could
-            // store this boot as admitted.
-            tokio::time::sleep(pause).await;
+        if !watch.rejoin.guard.is_admitted() {
+            // Do not poll before admission: a peer could take any RPC other than hello as proof
+            // that this restarted node was admitted.
+            tokio::time::sleep(poll_interval).await;
             continue;
         }
 
         let membership = watch.consensus.membership();
-        let me = watch.consensus.node_id;
         let started = Instant::now();
-        let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
-        let polls = others.into_iter().filter_map(|node| {
-            let member = membership.get_node(&node)?.clone();
-            let watch = &watch;
-            Some(async move { (node, watch.poll_voter(node, &member, pause).await) })
-        });
-        let voter_states = futures::future::join_all(polls).await.into_iter().collect();
-
-        watch
-            .rejoin
-            .completeness
-            .look(membership.get_joint_config(), me, started, &voter_states);
+        let voter_states = watch.poll_other_voters(&membership, poll_interval).await;
+        watch.rejoin.completeness.record_voter_states(
+            membership.get_joint_config(),
+            watch.consensus.node_id,
+            started,
+            &voter_states,
+        );
 
         // No event tells this node when another voter loses or finds a leader, so keep polling.
-        if watch.liveness.stability.is_stable() {
-            watch
-                .liveness
-                .stability
-                .rest(watch.liveness.timing.renewal_interval() * 2)
-                .await;
+        let stability = &watch.liveness.stability;
+        if stability.is_stable() {
+            let stable_interval = watch.liveness.timing.renewal_interval() * 2;
+            stability.sleep_while_stable(stable_interval).await;
         } else {
-            tokio::time::sleep(pause.saturating_sub(started.elapsed())).await;
+            tokio::time::sleep(poll_interval.saturating_sub(started.elapsed())).await;
         }
     }
 }
 
 impl VoterWatch {
+    /// Polls all other voters concurrently.
+    async fn poll_other_voters(
+        &self,
+        membership: &openraft::Membership<u64, Member>,
+        min_timeout: Duration,
+    ) -> BTreeMap<u64, VoterState> {
+        let me = self.consensus.node_id;
+        let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
+        let polls = others.into_iter().filter_map(|node| {
+            let member = membership.get_node(&node)?.clone();
+            Some(async move { (node, self.poll_voter(node, &member, min_timeout).await) })
+        });
+        futures::future::join_all(polls).await.into_iter().collect()
+    }
+
     async fn poll_voter(&self, node: u64, member: &Member, min_timeout: Duration) -> VoterState {
         // Skip the poll between leader and follower, which call each other anyway. `Active` is the
         // safe result, because it never counts as proof that nothing was committed.
@@ -77,8 +84,8 @@ impl VoterWatch {
             return VoterState::Active;
         }
 
-        // Cap the timeout, so that two polls fit into the time for which this node counts as
-        // complete without an answer.
+        // Cap the timeout. Without answers, this node soon stops counting as holding every
+        // committed record, and two polls must fit into that time.
         let timeout = self
             .peers
             .links

@@ -199,20 +199,20 @@ pub fn newest_epoch(network: &Network, history: &HistoryImport) -> Option<Epoch>
     votes.max(history.block.map(|block| network.epoch_at_slot(block.slot)))
 }
 
-/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `begun_s` is the
+/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `genesis_time_s` is the
 /// genesis time, or 0 if unknown: no chain started before 1970.
 pub fn check_ahead<'h>(
     network: &Network,
-    begun_s: u64,
+    genesis_time_s: u64,
     now_ms: u64,
     histories: impl IntoIterator<Item = &'h HistoryImport>,
 ) -> Result<(), FarAhead> {
-    let current = network
+    let current_epoch = network
         .clone()
-        .with_genesis_time(begun_s)
+        .with_genesis_time(genesis_time_s)
         .epoch_at_time(now_ms)
         .unwrap_or_default();
-    let latest = current.saturating_add(AHEAD_MAX);
+    let latest = current_epoch.saturating_add(AHEAD_MAX);
 
     for history in histories {
         if let Some(epoch) = newest_epoch(network, history).filter(|epoch| *epoch > latest) {
@@ -231,13 +231,13 @@ pub fn check_ahead<'h>(
 /// The floor under which nothing is signed before the first slot of an epoch.
 #[must_use]
 pub const fn floor_before(network: &Network, epoch: Epoch) -> Floor {
-    let last = epoch.saturating_sub(1);
+    let previous_epoch = epoch.saturating_sub(1);
     Floor {
         slot: epoch
             .saturating_mul(network.slots_per_epoch())
             .saturating_sub(1),
-        source: last,
-        target: last,
+        source: previous_epoch,
+        target: previous_epoch,
     }
 }
 
@@ -278,15 +278,15 @@ pub fn resume_floor(
     allow_future: bool,
 ) -> Result<Resumption, FloorError> {
     let network = clock.ok_or(FloorError::NoGenesisTime)?;
-    let current = network
+    let current_epoch = network
         .epoch_at_time(now_ms)
         .ok_or(FloorError::NoGenesisTime)?;
 
     // With very short epochs, the old cluster's ceiling may have allowed signing beyond the margin,
     // so start above that too.
-    let highest_signable =
-        Floor::covering(network.clock().ok_or(FloorError::NoGenesisTime)?, now_ms).target;
-    let earliest = current
+    let slot_clock = network.clock().ok_or(FloorError::NoGenesisTime)?;
+    let highest_signable = Floor::covering(slot_clock, now_ms).target;
+    let earliest = current_epoch
         .saturating_add(RESUME_MARGIN)
         .max(highest_signable.saturating_add(1));
     let requested = match at {
@@ -300,7 +300,7 @@ pub fn resume_floor(
     if requested < earliest {
         return Err(FloorError::TooEarly {
             asked: requested,
-            current,
+            current: current_epoch,
             least: earliest,
         });
     }
@@ -322,8 +322,8 @@ pub fn resume_floor(
 
     let seconds = begins_ms.saturating_sub(now_ms) / 1000;
     let wait = Wait {
-        current_epoch: current,
-        epochs: requested - current,
+        current_epoch,
+        epochs: requested - current_epoch,
         seconds,
         until: format_ms(begins_ms),
     };
@@ -374,12 +374,13 @@ fn check_clock_by_records(
         return Ok(());
     };
 
-    let earliest = Some(newest + 1).filter(|above| above - earliest <= AHEAD_MAX);
+    // Suggest the epoch after those records only if it is near enough to wait for.
+    let suggested_epoch = Some(newest + 1).filter(|epoch| epoch - earliest <= AHEAD_MAX);
     Err(FloorError::SlowClock {
         asked: requested,
         now: format_ms(now_ms),
         ahead: epochs.len(),
         validators,
-        least: earliest,
+        least: suggested_epoch,
     })
 }

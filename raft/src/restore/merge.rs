@@ -116,8 +116,8 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         .map(|position| position.index);
 
     let mut restored = Restored::default();
-    let mut rest = sources.into_iter();
-    let (mut state, identity, mut reports) = match rest.next() {
+    let mut remaining_sources = sources.into_iter();
+    let (mut state, identity, mut reports) = match remaining_sources.next() {
         Some(base) => {
             let report = report(&base, true, Maxima::of(&base.state).validators);
             restored.merge(base.restored);
@@ -136,7 +136,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     };
 
     let mut removed = Vec::new();
-    for source in rest {
+    for source in remaining_sources {
         let saw_deletion = |key: &PublicKey| {
             source.state.deletions(key) > state.deletions(key) && !source.state.holds(key)
         };
@@ -149,7 +149,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
 
         removed.extend(deleted.iter().filter(|key| state.holds(key)));
         delete_keys(&mut state, &deleted);
-        let raised = merge(&mut state, &source.name, source.state.histories().collect())?;
+        let raised = merge_histories(&mut state, &source.name, source.state.histories().collect())?;
         reports.push(report(&source, false, raised));
         restored.merge(source.restored);
     }
@@ -168,7 +168,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         removed.extend(remove(&mut state, base_index, &removals));
         missing.extend(held.into_iter().filter(|key| !state.holds(key)));
         let maxima = maxima_of(&histories);
-        let raised = merge(&mut state, &name, histories)?;
+        let raised = merge_histories(&mut state, &name, histories)?;
 
         restored.merge(Restored {
             newest_ms,
@@ -264,22 +264,22 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
 /// the key does not import it again.
 fn remove(state: &mut State, base_index: Option<u64>, removals: &[Removal]) -> Vec<PublicKey> {
     let is_later = |removal: &&Removal| removal.index.is_none_or(|index| Some(index) > base_index);
-    let later = removals
+    let removed_after_base = removals
         .iter()
         .filter(is_later)
         .map(|removal| removal.public_key);
-    let deleted: Vec<PublicKey> = later
+    let deleted: Vec<PublicKey> = removed_after_base
         .filter(|key| state.holds(key) || state.deletions(key) == 0)
         .collect();
 
-    let held = deleted
+    let previously_held = deleted
         .iter()
         .filter(|key| state.holds(key))
         .copied()
         .collect();
 
     delete_keys(state, &deleted);
-    held
+    previously_held
 }
 
 /// Deletes keys from a state that is being assembled. The deletion of a key that it does not hold
@@ -321,7 +321,11 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
 }
 
 /// Merges by the same rule as an import. Returns how many histories were raised.
-fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result<u64, Error> {
+fn merge_histories(
+    state: &mut State,
+    name: &str,
+    histories: Vec<HistoryImport>,
+) -> Result<u64, Error> {
     let commands: Vec<Command> = histories.into_iter().map(Command::ImportHistory).collect();
     let applied = state.apply(&CommandBatch {
         proposed_at_ms: 0,

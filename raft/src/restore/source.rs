@@ -125,7 +125,9 @@ impl Source {
         let uncommitted = position.map_or(0, |last| last.index.saturating_sub(committed));
         let name = dir.display().to_string();
 
-        let newest_ms = match state.timeline().rules().and(state.timeline().newest_ms()) {
+        let timeline = state.timeline();
+        let replicated_ms = timeline.rules().and(timeline.newest_ms());
+        let newest_ms = match replicated_ms {
             // Prefer the replicated time: unlike the timestamps of entries and files, it is reset
             // when the operator corrects a wrong clock.
             Some(agreed_ms) => agreed_ms,
@@ -234,26 +236,31 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     }
 
     let mut digests = RecentDigests::default();
-    let mut next = snapshot_index.map_or(0, |snapshot_index| snapshot_index.saturating_add(1));
+    let mut next_index =
+        snapshot_index.map_or(0, |snapshot_index| snapshot_index.saturating_add(1));
     loop {
         let entries = survivor
             .wal
-            .read(next.., READ_BYTES)
+            .read(next_index.., READ_BYTES)
             .context("the log cannot be read")?;
         let Some((last, _)) = entries.last() else {
             return Ok(replayed);
         };
-        next = last.index.saturating_add(1);
+        next_index = last.index.saturating_add(1);
 
         // Entries that lost an election may remain after an installed snapshot. Their leader is
         // older than the committed position, so they never were and never will be committed.
-        let is_superseded = |at: &LogPosition| {
+        let is_superseded = |position_in_log: &LogPosition| {
             snapshot_position.is_some_and(|snapshot_position| {
-                (at.term, at.node) < (snapshot_position.term, snapshot_position.node)
+                (position_in_log.term, position_in_log.node)
+                    < (snapshot_position.term, snapshot_position.node)
             })
         };
-        for (at, bytes) in entries.iter().filter(|(at, _)| !is_superseded(at)) {
-            match raft_types::decode_entry(at, bytes)
+        for (position_in_log, bytes) in entries
+            .iter()
+            .filter(|(position_in_log, _)| !is_superseded(position_in_log))
+        {
+            match raft_types::decode_entry(position_in_log, bytes)
                 .context(UNREADABLE_ENTRY)?
                 .payload
             {
@@ -261,8 +268,8 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
                 EntryPayload::Membership(membership) => replayed.members = addresses(&membership),
                 EntryPayload::Blank => {}
             }
-            digests.push(at.index, replayed.state.digest());
-            replayed.position = Some(*at);
+            digests.push(position_in_log.index, replayed.state.digest());
+            replayed.position = Some(*position_in_log);
         }
     }
 }

@@ -29,9 +29,9 @@ pub async fn take_backup(
     consensus: &Consensus,
     barriers: &Barriers,
     now_ms: u64,
-    deadline: Duration,
+    timeout: Duration,
 ) -> Result<(BackupSummary, Vec<u8>), BackupError> {
-    barriers.barrier(deadline).await?;
+    barriers.barrier(timeout).await?;
     let (state, applied_meta) = consensus
         .applied
         .read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));

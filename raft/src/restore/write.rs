@@ -49,10 +49,10 @@ const LOST_AND_FOUND: &str = "lost+found";
 
 /// Checks that a restore may write here. Call it before anything else.
 pub fn check_vacant(dir: &Path) -> Result<(), Error> {
-    if !RealDisk
+    let exists = RealDisk
         .exists(dir)
-        .with_context(failed(dir, "checking whether it exists"))?
-    {
+        .with_context(failed(dir, "checking whether it exists"))?;
+    if !exists {
         return Ok(());
     }
 

@@ -33,7 +33,7 @@ impl NetworkWatch {
     /// Asks the other members before this node rejoins with a network that its disk has not
     /// recorded.
     pub async fn compare_network_at_start(&self) {
-        if !self.network.is_noted() && !self.rejoin.guard.is_open() {
+        if !self.network.is_recorded() && !self.rejoin.guard.is_admitted() {
             self.compare_networks().await;
         }
     }
@@ -53,15 +53,17 @@ impl NetworkWatch {
         }
 
         while !self.rejoin.guard.is_expelled() {
-            if self.compare_networks().await && !self.network.is_noted() {
+            let majority_agrees = self.compare_networks().await;
+            if majority_agrees && !self.network.is_recorded() {
                 self.record_network().await;
             }
-            tokio::time::sleep(if self.network.is_noted() {
+
+            let interval = if self.network.is_recorded() {
                 POLL_INTERVAL
             } else {
                 INITIAL_POLL_INTERVAL
-            })
-            .await;
+            };
+            tokio::time::sleep(interval).await;
         }
     }
 
@@ -72,7 +74,7 @@ impl NetworkWatch {
     /// has changed or missed a fork.
     async fn compare_networks(&self) -> bool {
         let network = &self.network;
-        let Some(own) = &network.own else {
+        let Some(own_network) = &network.own else {
             return false;
         };
 
@@ -85,15 +87,15 @@ impl NetworkWatch {
             let Ok(status) = status else { continue };
 
             // Older releases do not report their network. Assume that they agree.
-            let peer_network = status.description.network.as_ref().unwrap_or(own);
-            let differences = own.differences(peer_network).join(", ");
-            let compatibility = own.check(peer_network, now_ms());
-            if let Err(other) = &compatibility {
+            let peer_network = status.description.network.as_ref().unwrap_or(own_network);
+            let differences = own_network.differences(peer_network).join(", ");
+            let compatibility = own_network.check(peer_network, now_ms());
+            if let Err(conflict) = &compatibility {
                 differing.insert(
                     node,
                     format!(
                         "node {node} is configured for a different network than this node: \
-                         {other}"
+                         {conflict}"
                     ),
                 );
             } else if !differences.is_empty() {
@@ -109,17 +111,19 @@ impl NetworkWatch {
                 // A member that lacks a past fork is compatible, but does not count as agreeing. So
                 // while most voters lack the fork, the network recorded on disk remains one that
                 // their release can start with.
-                Ok(()) => agreeing += usize::from(peer_network.shares_past_with(own, now_ms())),
-                Err(other) => voter_conflicts.push(other),
+                Ok(()) => {
+                    agreeing += usize::from(peer_network.shares_past_with(own_network, now_ms()))
+                }
+                Err(conflict) => voter_conflicts.push(conflict),
             }
         }
 
         *network.differing() = differing;
         if voter_conflicts.len() * 2 > voters.len()
-            && !network.is_noted()
-            && let Some(other) = voter_conflicts.pop()
+            && !network.is_recorded()
+            && let Some(conflict) = voter_conflicts.pop()
         {
-            self.stop_for_wrong_network(&WrongNetwork::Cluster(Box::new(other)));
+            self.stop_for_wrong_network(&WrongNetwork::Cluster(Box::new(conflict)));
         }
 
         agreeing * 2 > voters.len()
@@ -127,14 +131,16 @@ impl NetworkWatch {
 
     async fn record_network(&self) {
         let network = Arc::clone(&self.network);
-        let write = move || match network
-            .own
-            .iter()
-            .try_for_each(|own| note::write(&network.dir, own))
-        {
-            Ok(()) => network.is_noted.store(true, Ordering::Relaxed),
-            Err(error) => {
-                tracing::warn!(%error, "failed to record the network in the data directory; will retry")
+        let write = move || {
+            let result = match &network.own {
+                Some(own) => note::write(&network.dir, own),
+                None => Ok(()),
+            };
+            match result {
+                Ok(()) => network.is_recorded.store(true, Ordering::Relaxed),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to record the network in the data directory; will retry")
+                }
             }
         };
 

@@ -43,16 +43,16 @@ pub enum WrongNetwork {
 /// identical. An unreadable record is treated as missing; the state and the members are still
 /// compared.
 pub fn check_noted_network(dir: &Path, network: &NetworkSpec) -> Result<bool, WrongNetwork> {
-    let Ok(Some(noted)) = note::read(dir) else {
+    let Ok(Some(recorded)) = note::read(dir) else {
         return Ok(false);
     };
 
-    let wrong = |other| WrongNetwork::Disk {
+    let to_error = |other| WrongNetwork::Disk {
         dir: dir.to_owned(),
         other: Box::new(other),
     };
-    network.check(&noted, now_ms()).map_err(wrong)?;
-    Ok(noted == *network)
+    network.check(&recorded, now_ms()).map_err(to_error)?;
+    Ok(recorded == *network)
 }
 
 /// This node's network, and what is known of the others'.
@@ -61,7 +61,7 @@ pub struct SameNetwork {
     pub own: Option<NetworkSpec>,
     dir: PathBuf,
     /// Whether the disk records exactly this network.
-    is_noted: AtomicBool,
+    is_recorded: AtomicBool,
     /// How each member's network differs, as a warning.
     differing: Mutex<BTreeMap<u64, String>>,
 }
@@ -72,23 +72,23 @@ impl SameNetwork {
         let mut same = Self {
             own,
             dir: dir.to_owned(),
-            is_noted: AtomicBool::new(false),
+            is_recorded: AtomicBool::new(false),
             differing: Mutex::default(),
         };
 
         same.check_state(state)?;
-        same.is_noted = same
-            .own
-            .as_ref()
-            .map_or(Ok(true), |own| check_noted_network(dir, own))?
-            .into();
+        let is_recorded = match &same.own {
+            Some(own) => check_noted_network(dir, own)?,
+            None => true,
+        };
+        same.is_recorded = AtomicBool::new(is_recorded);
         Ok(same)
     }
 
     /// Fails if the applied state belongs to a different network than the configured one. The node
     /// then stops anyway; this check prevents signing in the moment before it does.
     pub fn signs_for_its_network(&self, consensus: &Consensus) -> Result<(), Unavailable> {
-        if self.is_noted() {
+        if self.is_recorded() {
             return Ok(());
         }
 
@@ -105,8 +105,8 @@ impl SameNetwork {
             .map_err(|other| WrongNetwork::Cluster(Box::new(other)))
     }
 
-    fn is_noted(&self) -> bool {
-        self.is_noted.load(Ordering::Relaxed)
+    fn is_recorded(&self) -> bool {
+        self.is_recorded.load(Ordering::Relaxed)
     }
 
     /// A warning for each member whose network differs, by node id.

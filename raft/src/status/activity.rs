@@ -113,7 +113,7 @@ impl Ring {
     }
 
     fn add(&self, minute: u64) {
-        let next = |cell: u64| {
+        let increment = |cell: u64| {
             Some(if cell >> 32 == minute {
                 cell + 1
             } else {
@@ -121,9 +121,9 @@ impl Ring {
             })
         };
 
-        let _always = self
-            .cell(minute)
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _always =
+            self.cell(minute)
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment);
     }
 
     fn get(&self, minute: u64) -> u64 {
@@ -195,13 +195,13 @@ impl ActivityLog {
             &self.other_refusals
         };
         let mut list = list.lock();
-        let series = list.iter().position(|last| {
+        let series_index = list.iter().position(|last| {
             (&last.cause, &last.client) == (&refusal.cause, &refusal.client)
                 && (!refusal.slashable || last.pubkey == refusal.pubkey)
                 && refusal.time_ms.saturating_sub(last.time_ms) < MINUTES * MINUTE_MS
         });
 
-        refusal.times = series
+        refusal.times = series_index
             .and_then(|found| list.remove(found))
             .map_or(1, |last| last.times + 1);
         list.push_front(refusal);

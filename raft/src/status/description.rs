@@ -137,7 +137,7 @@ impl Sealing {
             .iter()
             .any(|(_, one)| nodes.iter().any(|(_, other)| differ(one, other)));
 
-        let each = nodes.iter().map(|(id, node)| {
+        let descriptions = nodes.iter().map(|(id, node)| {
             format!(
                 "node {id} has {} {}",
                 node.in_use,
@@ -147,7 +147,7 @@ impl Sealing {
         disagree.then(|| {
             format!(
                 "the members disagree on the master key: {}",
-                each.collect::<Vec<_>>().join(", ")
+                descriptions.collect::<Vec<_>>().join(", ")
             )
         })
     }

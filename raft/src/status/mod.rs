@@ -215,9 +215,9 @@ impl StatusReporter {
 /// Records the leader of each term after `known_term` in the activity log. Runs until it is
 /// cancelled.
 pub async fn note_elections(consensus: Consensus, activity: Arc<ActivityLog>, known_term: u64) {
-    let mut server = consensus.raft.server_metrics();
+    let mut server_metrics = consensus.raft.server_metrics();
     loop {
-        let vote = server.borrow_and_update().vote;
+        let vote = server_metrics.borrow_and_update().vote;
         let leader = vote.leader_id();
         if vote.is_committed() && leader.term > known_term {
             activity.elected(Elected {
@@ -227,7 +227,7 @@ pub async fn note_elections(consensus: Consensus, activity: Arc<ActivityLog>, kn
             });
         }
 
-        if server.changed().await.is_err() {
+        if server_metrics.changed().await.is_err() {
             return;
         }
     }

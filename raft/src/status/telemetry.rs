@@ -34,7 +34,7 @@ pub fn start_at_zero() {
 }
 
 /// Counts what a batch changed.
-pub fn changes(changes: &[Change]) {
+pub fn record_changes(changes: &[Change]) {
     for change in changes {
         if let Some(record) = change.signed() {
             metrics::counter!("consigner_recorded_total", "duty" => duty_name(&record.duty))
@@ -149,7 +149,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
 }
 
 /// Publishes the links to the other members.
-pub fn links(links: &BTreeMap<u64, Quality>) {
+pub fn publish_links(links: &BTreeMap<u64, Quality>) {
     for (node, quality) in links {
         let labels = [("node", node.to_string())];
         metrics::gauge!("consigner_peer_round_trip_seconds", &labels)

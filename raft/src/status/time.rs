@@ -61,12 +61,11 @@ fn floor_alert(local: &LocalNode, state: &State) -> Option<String> {
 /// The reason not to sign while the newest log entry is so old that the next one may reveal a
 /// gap, which would set a floor or pause the cluster.
 pub fn open_gap(local: &LocalNode, consensus: &Consensus) -> Option<&'static str> {
-    consensus
-        .read(|state| {
-            local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)
-        })
-        .then_some(
-            "this node has no recent log entry, so records may be missing; if this persists, check \
+    let is_gap = consensus.read(|state| {
+        local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)
+    });
+    is_gap.then_some(
+        "this node has no recent log entry, so records may be missing; if this persists, check \
          the clocks and the disks",
-        )
+    )
 }

@@ -54,9 +54,9 @@ struct Probe {
 
 fn warnings(
     links: &BTreeMap<u64, Quality>,
-    write: Option<Duration>,
+    write_latency: Option<Duration>,
 ) -> BTreeMap<WarningKind, String> {
-    let too_long = |time: Option<Duration>| {
+    let describe_if_slow = |time: Option<Duration>| {
         let millis = time?.as_millis();
         let max = DELAY_MAX.as_millis();
         (millis > max).then(|| format!("takes {millis} ms; beyond {max} ms requests may fail"))
@@ -64,7 +64,7 @@ fn warnings(
 
     let mut warnings = BTreeMap::new();
     for (node, link) in links {
-        if let Some(slowness) = too_long(link.round_trip) {
+        if let Some(slowness) = describe_if_slow(link.round_trip) {
             warnings.insert(
                 WarningKind::Far(*node),
                 format!("the round trip to node {node} {slowness}"),
@@ -80,7 +80,7 @@ fn warnings(
         }
     }
 
-    if let Some(slowness) = too_long(write) {
+    if let Some(slowness) = describe_if_slow(write_latency) {
         warnings.insert(
             WarningKind::SlowDisk,
             format!("a write to the disk {slowness}"),
@@ -112,7 +112,10 @@ impl LinkProber {
         while !self.rejoin.guard.is_expelled() {
             let next_round = async {
                 tick.tick().await;
-                self.liveness.stability.rest(PROBE_EVERY_WHILE_STABLE).await;
+                self.liveness
+                    .stability
+                    .sleep_while_stable(PROBE_EVERY_WHILE_STABLE)
+                    .await;
             };
             tokio::select! {
                 Some(probe) = probes.next() => {
@@ -135,7 +138,7 @@ impl LinkProber {
                 .values_mut()
                 .for_each(|quality| *quality = Quality::default());
             published.extend(self.peers.link_qualities(&self.consensus));
-            crate::status::telemetry::links(&published);
+            crate::status::telemetry::publish_links(&published);
 
             // Suppress the warning about a lossy link while a peer is down, and for a while after
             // it returns: the outage has been logged already.
@@ -178,9 +181,9 @@ impl LinkProber {
         self.peers
             .links
             .probes
-            .note(node, round_trip.as_ref().ok().copied());
+            .record(node, round_trip.as_ref().ok().copied());
 
-        match presence.note(node, began, round_trip.as_ref().err()) {
+        match presence.record_probe(node, began, round_trip.as_ref().err()) {
             Some(PresenceChange::Gone(reason)) => {
                 tracing::warn!(reason, "node {node} ({name}) does not answer")
             }
@@ -217,7 +220,7 @@ pub fn current_warnings(
         network
             .differing()
             .iter()
-            .map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())),
+            .map(|(node, warning)| (WarningKind::OtherNetwork(*node), warning.clone())),
     );
 
     let clocks = peers.links.clocks.disagreements();

@@ -104,7 +104,7 @@ async fn makes_no_quorum(lab: &mut Lab, id: u64, target: u64) {
     assert_ne!(lab.cluster(id).status().role, Role::Leader);
 }
 
-async fn is_open(lab: &Lab, id: u64) {
+async fn await_admission(lab: &Lab, id: u64) {
     let deadline = Deadline::default();
     while let Some(reason) = lab.cluster(id).rejoin_waits_for() {
         deadline.pause(format!("not let in: {reason}")).await;
@@ -201,7 +201,7 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
         for _ in 0..starts {
             lab.stop(behind).await;
             lab.start(behind).await;
-            is_open(&lab, behind).await;
+            await_admission(&lab, behind).await;
         }
 
         lab.stop(behind).await;
@@ -217,7 +217,7 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
         std::fs::remove_dir_all(lab.data_dir(behind)).unwrap();
         std::fs::rename(&newest, lab.data_dir(behind)).unwrap();
         lab.start(behind).await;
-        is_open(&lab, behind).await;
+        await_admission(&lab, behind).await;
     }
 
     sign_targets(&lab, leader, 1..=2).await;
@@ -309,7 +309,7 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
     sign_targets(&lab, leader, 9..=10).await;
 
     lab.start(copied).await;
-    is_open(&lab, copied).await;
+    await_admission(&lab, copied).await;
     copy.stop().await;
 }
 
@@ -365,7 +365,7 @@ async fn of_two_machines_with_one_image_the_second_is_refused() {
     lab.stop(copied).await;
     let copy = image(&lab, copied, "copy");
     lab.start(copied).await;
-    is_open(&lab, copied).await;
+    await_admission(&lab, copied).await;
     until("both to know it", async || {
         lab.cluster(copied).ready().is_ok()
     })
@@ -408,11 +408,16 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
     })
     .await;
 
-    let open = [&first, &second]
+    let admitted = [&first, &second]
         .iter()
         .filter(|node| node.cluster.rejoin_waits_for().is_none())
         .count();
-    assert!(open <= 1, "both: {:?} {:?}", first.fatal(), second.fatal());
+    assert!(
+        admitted <= 1,
+        "both: {:?} {:?}",
+        first.fatal(),
+        second.fatal()
+    );
     sign_targets(&lab, leader, 1..=3).await;
 
     let copy_goes_on = second.cluster.rejoin_waits_for().is_none();
@@ -426,7 +431,7 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
         std::fs::rename(copy, lab.data_dir(copied)).unwrap();
     }
     lab.start(copied).await;
-    is_open(&lab, copied).await;
+    await_admission(&lab, copied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -482,7 +487,7 @@ async fn a_node_comes_back_while_another_is_down() {
     sign_targets(&lab, others[1], 4..=5).await;
 
     lab.start(others[0]).await;
-    is_open(&lab, others[0]).await;
+    await_admission(&lab, others[0]).await;
     assert!(lab.nodes.values().all(|node| node.fatal().is_empty()));
 }
 
@@ -525,7 +530,7 @@ async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
     lab.start(2).await;
     sign_targets(&lab, 1, 4..=5).await;
     lab.start(3).await;
-    is_open(&lab, 3).await;
+    await_admission(&lab, 3).await;
     assert!(lab.nodes.values().all(|node| node.fatal().is_empty()));
 }
 
@@ -548,7 +553,7 @@ async fn starts_that_were_counted_and_told_nobody_do_no_harm() {
     }
 
     lab.start(crashed).await;
-    is_open(&lab, crashed).await;
+    await_admission(&lab, crashed).await;
     sign_targets(&lab, leader, 1..=2).await;
     assert_eq!(lab.nodes[&crashed].fatal(), "");
 }
@@ -597,7 +602,7 @@ async fn a_restart_of_a_follower_disturbs_nobody_and_takes_no_time() {
     for round in 1..=3_u64 {
         lab.stop(restarted).await;
         lab.start(restarted).await;
-        is_open(&lab, restarted).await;
+        await_admission(&lab, restarted).await;
         lab.cluster(restarted).barrier(DEADLINE).await.unwrap();
         sign_targets(&lab, restarted, round..=round).await;
     }

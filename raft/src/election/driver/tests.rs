@@ -465,7 +465,7 @@ fn a_node_that_waits_to_rejoin_neither_stands_nor_agrees() {
     sim.run(ms(5_000));
     assert_eq!(sim.stood, []);
 
-    sim.nodes.get_mut(&others[0]).unwrap().entry.open(None);
+    sim.nodes.get_mut(&others[0]).unwrap().entry.admit(None);
     assert!(sim.until_led(&others) < ms(1_000));
 }
 

@@ -386,25 +386,25 @@ fn the_membership_says_which_disk_counts() {
 
     assert!(
         matches!(
-            incarnations.check(2, &there, &admitted),
+            incarnations.check_admitted(2, &there, &admitted),
             Err(BootRefusal::Wiped { node: 2, .. })
         ),
         "before any was seen"
     );
 
-    incarnations.check(2, &here, &admitted).unwrap();
+    incarnations.check_admitted(2, &here, &admitted).unwrap();
     assert_eq!(
-        incarnations.judge(2, &here, &admitted).unwrap(),
+        incarnations.compare_boot(2, &here, &admitted).unwrap(),
         BootOrder::Same
     );
     assert!(matches!(
-        incarnations.check(2, &there, &admitted),
+        incarnations.check_admitted(2, &there, &admitted),
         Err(BootRefusal::Wiped { .. })
     ));
 
     // A membership without incarnations accepts the first one seen, and then no other.
     assert!(matches!(
-        incarnations.check(2, &there, ""),
+        incarnations.check_admitted(2, &there, ""),
         Err(BootRefusal::Wiped { .. })
     ));
 }
@@ -412,13 +412,13 @@ fn the_membership_says_which_disk_counts() {
 #[test]
 fn of_two_copies_that_start_together_one_is_let_in() {
     let incarnations = boots();
-    incarnations.check(2, &boot(2, 1, 1), "").unwrap();
+    incarnations.check_admitted(2, &boot(2, 1, 1), "").unwrap();
     let (one, other) = (boot(2, 2, 7), boot(2, 2, 8));
 
     assert_eq!(
         (
-            incarnations.judge(2, &one, "").unwrap(),
-            incarnations.judge(2, &other, "").unwrap()
+            incarnations.compare_boot(2, &one, "").unwrap(),
+            incarnations.compare_boot(2, &other, "").unwrap()
         ),
         (BootOrder::Newer, BootOrder::Newer)
     );
@@ -437,33 +437,35 @@ fn of_two_copies_that_start_together_one_is_let_in() {
 #[test]
 fn what_others_know_is_learned_where_it_is_newer() {
     let incarnations = boots();
-    incarnations.check(2, &boot(2, 5, 1), "").unwrap();
+    incarnations.check_admitted(2, &boot(2, 5, 1), "").unwrap();
 
     incarnations
-        .learn([(2, boot(2, 4, 9)), (3, boot(3, 1, 1))])
+        .record_newer_boots([(2, boot(2, 4, 9)), (3, boot(3, 1, 1))])
         .unwrap();
     assert_eq!(
-        incarnations.judge(2, &boot(2, 5, 1), "").unwrap(),
+        incarnations.compare_boot(2, &boot(2, 5, 1), "").unwrap(),
         BootOrder::Same,
         "older news"
     );
     assert_eq!(
-        incarnations.judge(3, &boot(3, 1, 1), "").unwrap(),
+        incarnations.compare_boot(3, &boot(3, 1, 1), "").unwrap(),
         BootOrder::Same
     );
 
     incarnations
-        .learn([(2, boot(2, 5, 9)), (2, boot(8, 9, 9))])
+        .record_newer_boots([(2, boot(2, 5, 9)), (2, boot(8, 9, 9))])
         .unwrap();
     assert_eq!(
-        incarnations.judge(2, &boot(2, 5, 1), "").unwrap(),
+        incarnations.compare_boot(2, &boot(2, 5, 1), "").unwrap(),
         BootOrder::Same,
         "a copy and another disk are no news"
     );
 
-    incarnations.learn([(2, boot(2, 6, 1))]).unwrap();
+    incarnations
+        .record_newer_boots([(2, boot(2, 6, 1))])
+        .unwrap();
     assert!(matches!(
-        incarnations.judge(2, &boot(2, 5, 1), ""),
+        incarnations.compare_boot(2, &boot(2, 5, 1), ""),
         Err(BootRefusal::Older {
             claimed: 5,
             known: 6,
@@ -687,7 +689,7 @@ fn a_former_leader_that_wrote_an_entry_anew_stops_and_its_successor_does_not() {
         "the log ids are the same"
     );
 
-    overlap::extend(&mut first.request, (1, 1), |indexes| {
+    overlap::prepend_entries(&mut first.request, (1, 1), |indexes| {
         overlap::read(&successor.wal, indexes)
     });
     let refusal = former.check_append(from, &first).unwrap().unwrap_err();

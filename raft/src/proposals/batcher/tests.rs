@@ -145,5 +145,5 @@ async fn what_is_submitted_together_shares_an_entry_and_gets_its_own_outcomes() 
     let [_, _, _, three, _] = waiting;
     let answer = [600, 601, 602].map(Outcome::PolicyRenewed).to_vec();
     assert_eq!(three.await.unwrap(), Ok(Logged { index: 2, answer }));
-    assert_eq!(batcher.waiting.available_permits(), WAITING_MAX);
+    assert_eq!(batcher.intent_capacity.available_permits(), WAITING_MAX);
 }

@@ -28,12 +28,12 @@ impl Counter {
 async fn callers_that_wait_share_one_question_and_never_one_that_began_before_they_came() {
     let (rounds, counter) = (SingleFlight::default(), Counter(AtomicU64::new(0)));
     let (open, gate) = oneshot::channel();
-    let mut first = pin!(rounds.ask(counter.held(gate)));
+    let mut first = pin!(rounds.run_shared(counter.held(gate)));
     for _ in 0..3 {
         assert_eq!(poll_immediate(&mut first).await, None);
     }
 
-    let mut late = pin!(join_all((0..100).map(|_| rounds.ask(counter.ask()))));
+    let mut late = pin!(join_all((0..100).map(|_| rounds.run_shared(counter.ask()))));
     assert!(poll_immediate(&mut late).await.is_none());
     assert_eq!(
         counter.0.load(Ordering::Relaxed),
@@ -48,20 +48,20 @@ async fn callers_that_wait_share_one_question_and_never_one_that_began_before_th
         vec![2; 100],
         "one question for all who came meanwhile, and not the first"
     );
-    assert_eq!(rounds.ask(counter.ask()).await, 3);
+    assert_eq!(rounds.run_shared(counter.ask()).await, 3);
 }
 
 #[tokio::test]
 async fn when_the_one_who_asks_gives_up_the_next_of_the_round_asks() {
     let (rounds, counter) = (SingleFlight::default(), Counter(AtomicU64::new(0)));
     let (open, gate) = oneshot::channel();
-    let mut first = pin!(rounds.ask(counter.held(gate)));
+    let mut first = pin!(rounds.run_shared(counter.held(gate)));
     assert_eq!(poll_immediate(&mut first).await, None);
 
     let (_never, closed) = oneshot::channel();
-    let mut gives_up = Box::pin(rounds.ask(counter.held(closed)));
+    let mut gives_up = Box::pin(rounds.run_shared(counter.held(closed)));
     assert_eq!(poll_immediate(&mut gives_up).await, None);
-    let mut others = pin!(join_all((0..3).map(|_| rounds.ask(counter.ask()))));
+    let mut others = pin!(join_all((0..3).map(|_| rounds.run_shared(counter.ask()))));
     assert!(poll_immediate(&mut others).await.is_none());
 
     open.send(()).unwrap();

@@ -142,7 +142,7 @@ impl Node {
             return Ok(());
         }
 
-        match incarnations::judge(node, &boot, ADMITTED, known.as_ref())? {
+        match incarnations::compare_with_known_boot(node, &boot, ADMITTED, known.as_ref())? {
             _ if matches!(question, Question::Hello(_)) => {}
             BootOrder::First => *known = Some(boot),
             BootOrder::Same => {}
@@ -195,7 +195,7 @@ impl Node {
             Question::Goodbye => return self.notice(Input::Gone(call.from)),
             Question::Authorize(intent) => return self.request(intent.clone(), Some(call)),
             Question::Ping => Reply::Pong(self.pong()),
-            _ if !self.entry.is_open() => Reply::Closed,
+            _ if !self.entry.is_admitted() => Reply::Closed,
             Question::Append(append, _) => self.append(&call, append),
             Question::Vote(candidate, _) => match self.driver.answer(self.now) {
                 PreVote {

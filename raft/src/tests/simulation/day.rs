@@ -448,8 +448,8 @@ impl Day {
         let takes_part = |node: &Node| {
             is_sound(node)
                 && node.frozen_until <= *now
-                && node.entry.is_open()
-                && !node.entry.lags(node.disk.last())
+                && node.entry.is_admitted()
+                && !node.entry.lacks_required_entries(node.disk.last())
         };
         let elects = |voter: &Node, node: &Node| {
             takes_part(voter)

@@ -217,7 +217,7 @@ impl Node {
     pub fn elect(&mut self) {
         assert!(
             !self.leads
-                && self.entry.is_open()
+                && self.entry.is_admitted()
                 && self.voters.iter().any(|set| set.contains(&self.id))
         );
 
@@ -254,7 +254,7 @@ impl Node {
     }
 
     pub fn granted(&mut self, call: &Call, vote: Vote, tally: &Tally) {
-        self.acked.voted(call.to, vote.leader_id.term);
+        self.acked.record_vote(call.to, vote.leader_id.term);
         if vote == self.disk.vote && self.completes(tally, call.to) {
             self.lead();
         }
@@ -319,7 +319,7 @@ impl Node {
         };
 
         let follower = (to, self.peers[to as usize].end);
-        overlap::extend(&mut request, follower, |indexes| {
+        overlap::prepend_entries(&mut request, follower, |indexes| {
             indexes.map(|index| log[index as usize].clone()).collect()
         });
 
@@ -439,7 +439,7 @@ impl Node {
                 self.send_entries(call.to, tally.cloned());
             }
             Reply::Appended => {
-                self.acknowledged(call.to, previous + request.entries.len());
+                self.record_ack(call.to, previous + request.entries.len());
                 if tally.is_some_and(|tally| self.completes(tally, call.to)) {
                     self.obeyed = self.obeyed.max(call.sent);
                     self.renew(self.id, call.sent);
@@ -464,13 +464,13 @@ impl Node {
         }
     }
 
-    fn acknowledged(&mut self, node: u64, length: usize) {
+    fn record_ack(&mut self, node: u64, length: usize) {
         if length <= self.peers[node as usize].matched {
             return;
         }
 
         self.peers[node as usize].matched = length;
-        self.acked.acknowledged(
+        self.acked.record_ack(
             node,
             self.disk.term(),
             self.disk.position(length),

@@ -132,7 +132,7 @@ impl Sim {
             self.random.below(u64::MAX),
         );
 
-        node.entry.open(None);
+        node.entry.admit(None);
         self.launch(node);
         self.nodes.values_mut().for_each(|node| node.members = id);
     }

@@ -190,7 +190,7 @@ impl Node {
         } = self;
         format!(
             "node {id}: alive {is_alive}, admitted {}, start {}, knows starts {:?}, vote {}, log {:?}, {} applied",
-            self.entry.is_open(),
+            self.entry.is_admitted(),
             disk.boot.counter,
             disk.boots.map(|boot| boot.map_or(0, |boot| boot.counter)),
             disk.vote,
@@ -224,7 +224,7 @@ impl Node {
                 self.after(TICK, Event::Tick { renews: !renews });
             }
             Event::Watch => self.watch_voters(),
-            Event::Hello => self.say_hello(self.entry.is_open()),
+            Event::Hello => self.say_hello(self.entry.is_admitted()),
             Event::HelloOver(asked) => self.end_hello(asked),
             Event::TurnOver(index) => self.leave_line(index),
             Event::Dropped(node) if self.disk.leader() == Some(node) => {
@@ -268,8 +268,8 @@ impl Node {
                 self.voters.clone()
             },
             last,
-            may_vote: self.entry.is_open(),
-            lags: self.entry.lags(last),
+            may_vote: self.entry.is_admitted(),
+            lags: self.entry.lacks_required_entries(last),
             quorum_silence: self.leads.then(|| self.obeyed.age()),
             pace: self.pace,
             is_stable: false,

@@ -46,7 +46,7 @@ impl Oracle {
             known.is_some_and(|known| known != *boot && known.counter >= boot.counter);
         let is_behind = peer
             .acked
-            .behind(node.id, None, node.disk.term())
+            .required_position(node.id, None, node.disk.term())
             .is_rolled_back(node.disk.last(), node.disk.term());
         // A process that was reverted with its memory says no hello, so nobody tells it of newer
         // starts again.

@@ -26,7 +26,7 @@ pub struct Greeting {
     holdings: LogStatus,
 }
 
-/// A round of hellos before the rejoin guard opens.
+/// A round of hellos before the node is admitted.
 struct Asking {
     asked: Now,
     unanswered: BTreeSet<u64>,
@@ -37,7 +37,7 @@ struct Asking {
 pub struct Rejoin {
     asking: Option<Asking>,
     pause: Duration,
-    /// Who has welcomed this start since the rejoin guard opened.
+    /// Who has welcomed this start since the node was admitted.
     told: BTreeSet<u64>,
     /// When the running poll of the voters began, and what it has shown.
     watched: Option<Instant>,
@@ -55,15 +55,16 @@ impl Node {
 
     pub fn say_hello(&mut self, register: bool) {
         let last = self.disk.last();
-        self.entry.reaches(last);
-        let lags_without_leader = self.entry.lags(last) && !self.driver.hears_leader(self.now);
+        self.entry.clear_requirement_if_reached(last);
+        let lags_without_leader =
+            self.entry.lacks_required_entries(last) && !self.driver.hears_leader(self.now);
         let is_stranded = self.handshake.is_stranded(self.now, lags_without_leader);
 
         let is_asked =
             |node: &u64| !self.disk.is_fresh() && (is_stranded || !self.rejoin.told.contains(node));
         let unanswered: BTreeSet<u64> = self.others().filter(is_asked).collect();
         self.call_each(unanswered.iter().copied(), &self.hello(register));
-        if self.entry.is_open() && !is_stranded {
+        if self.entry.is_admitted() && !is_stranded {
             return self.after(ANNOUNCE_EVERY, Event::Hello);
         }
 
@@ -76,8 +77,8 @@ impl Node {
     }
 
     pub fn greet(&mut self, node: u64, boot: Boot, hello: &Hello) -> Reply {
-        self.entry.hear(node, hello.last);
-        let behind = self.acked.behind(node, None, hello.term);
+        self.entry.record_hello(node, hello.last);
+        let behind = self.acked.required_position(node, None, hello.term);
         let welcome = if behind.is_rolled_back(hello.last, hello.term) {
             Err(behind)
         } else {
@@ -91,7 +92,7 @@ impl Node {
             self.call(node, self.hello(true));
         }
 
-        let is_complete = self.entry.is_open() && self.completeness.is_complete();
+        let is_complete = self.entry.is_admitted() && self.completeness.is_complete();
         let holdings = LogStatus {
             last: self.disk.last(),
             is_complete,
@@ -120,7 +121,7 @@ impl Node {
             (Answer::Expelled, _) => {
                 self.stop(format!("node {} says that its disk is behind", call.to))
             }
-            (Answer::Welcome, None) if hello.register && self.entry.is_open() => {
+            (Answer::Welcome, None) if hello.register && self.entry.is_admitted() => {
                 self.rejoin.told.insert(call.to);
             }
             (answer, Some(asking))
@@ -163,10 +164,10 @@ impl Node {
             last: self.disk.last(),
             is_floor_due: false,
             has_genesis_time: true,
-            hellos: self.entry.heard(),
+            hellos: self.entry.hellos(),
         };
 
-        if self.entry.is_open() {
+        if self.entry.is_admitted() {
             if let Ok(terms) = self.handshake.give_up_reach(&local, &round) {
                 self.enter(&terms);
             }
@@ -195,20 +196,24 @@ impl Node {
             self.enter_branch_term();
         }
         if terms.is_complete {
-            self.completeness.complete(Instant::now());
+            self.completeness.mark_complete(Instant::now());
         }
 
-        self.entry.open(terms.reach);
+        self.entry.admit(terms.reach);
     }
 
     /// Ends one look and begins the next.
     pub fn watch_voters(&mut self) {
         if let Some(asked) = self.rejoin.watched.take() {
-            self.completeness
-                .look(&self.voters, self.id, asked, &self.rejoin.voter_states);
+            self.completeness.record_voter_states(
+                &self.voters,
+                self.id,
+                asked,
+                &self.rejoin.voter_states,
+            );
         }
 
-        if self.entry.is_open() && !self.disk.is_fresh() {
+        if self.entry.is_admitted() && !self.disk.is_fresh() {
             self.rejoin.watched = Some(Instant::now());
             for node in self.others() {
                 self.rejoin.voter_states.insert(node, VoterState::Silent);

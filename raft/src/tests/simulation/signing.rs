@@ -3,7 +3,7 @@
 use super::calls::{Call, Question, Reply};
 use super::node::{Event, Node, Output};
 use crate::clock::Instant;
-use crate::peer::latency::turn;
+use crate::peer::latency::batch_hold_time;
 use crate::peer::wire::Pong;
 use crate::proposals::batcher::{Agreed, Batch, Batcher, Queue, Replies, answer_each};
 use crate::proposals::order::order;
@@ -26,7 +26,7 @@ struct Order {
 struct Proposed {
     index: usize,
     replies: Replies,
-    place: Option<OwnedSemaphorePermit>,
+    gate_permit: Option<OwnedSemaphorePermit>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -100,7 +100,7 @@ impl Node {
         while let Some(Batch {
             commands,
             replies,
-            place,
+            gate_permit,
             slot,
         }) = next_batch(&mut self.signing.queue)
         {
@@ -114,12 +114,12 @@ impl Node {
             self.signing.proposed.push(Proposed {
                 index,
                 replies,
-                place: Some(place),
+                gate_permit: Some(gate_permit),
                 _slot: slot,
             });
             self.write(note.into_iter().chain(commands).collect());
             self.replicate(None);
-            self.after(turn(self.pace), Event::TurnOver(index));
+            self.after(batch_hold_time(self.pace), Event::TurnOver(index));
         }
     }
 
@@ -130,7 +130,7 @@ impl Node {
             .iter_mut()
             .find(|proposed| proposed.index == index)
         {
-            proposed.place = None;
+            proposed.gate_permit = None;
             self.propose();
         }
     }
@@ -272,7 +272,7 @@ impl Node {
 
     pub fn renew(&self, leader: u64, since: Instant) {
         self.lease.renew(leader, since);
-        self.completeness.complete(since);
+        self.completeness.mark_complete(since);
     }
 }
 
