@@ -56,7 +56,8 @@ impl AccessArgs {
     }
 
     /// Whether a cluster is specified in any way, for commands that also work without one. An
-    /// invalid profile counts as specified, so that [`Self::admin_client`] gets to report the error.
+    /// invalid profile counts as specified, so that [`Self::admin_client`] gets to report the
+    /// error.
     #[must_use]
     pub fn specifies_cluster(&self) -> bool {
         if self.dir.is_some() {

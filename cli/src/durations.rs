@@ -16,7 +16,8 @@ pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Parses like [`parse_seconds`], but also accepts a bare number of seconds, as earlier releases did.
+/// Parses like [`parse_seconds`], but also accepts a bare number of seconds, as earlier releases
+/// did.
 pub(crate) fn parse_seconds_or_number(text: &str) -> Result<Duration, String> {
     text.parse()
         .map(Duration::from_secs)
@@ -38,7 +39,8 @@ pub(crate) fn parse_days(text: &str) -> Result<u16, String> {
         .ok_or_else(|| format!("not a duration in whole days from 1d to {DAYS_MAX}d"))
 }
 
-/// Parses like [`parse_seconds`], but also accepts a date, which gives the time from now until then.
+/// Parses like [`parse_seconds`], but also accepts a date, which gives the time from now until
+/// then.
 pub(crate) fn parse_lifetime(text: &str) -> Result<Duration, String> {
     let Some(end_ms) = time::parse(text) else {
         return parse_seconds(text).map_err(|error| {

@@ -198,7 +198,7 @@ impl Node {
             listen
         };
 
-        let metrics_port = listen_address("metrics.listen").map(|metrics_port| metrics_port.port());
+        let metrics_port = listen_address("metrics.listen").map(|address| address.port());
         // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
         let first_spare_port = listen
             .port()

@@ -21,8 +21,8 @@ pub(super) fn new_backup_path(dir: &Path, now_ms: u64) -> PathBuf {
     dir.join(backup_file_name(now_ms))
 }
 
-/// Deletes the oldest backups until `keep` are left. The backup `new_backup` is always kept, even if a
-/// wrong clock gave it a name that sorts before the others.
+/// Deletes the oldest backups until `keep` are left. The backup `new_backup` is always kept, even
+/// if a wrong clock gave it a name that sorts before the others.
 pub(super) fn prune(dir: &Path, new_backup: &Path, keep: NonZeroUsize) -> Result<()> {
     let read_error = || {
         format!(

@@ -204,14 +204,14 @@ pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec
 /// or if the chain's genesis time is unknown.
 fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
     let network = Network::by_root(&records.genesis_validators_root?)?;
-    let attestation = records
+    let attestations = records
         .validators
         .iter()
         .filter_map(|validator| validator.history.as_ref()?.attestation);
     let current_epoch = network.epoch_at_time(now_s.saturating_mul(1000))?;
 
     // Ignore attestations in the future: a single one would hide how old all the others are.
-    let newest_target = attestation
+    let newest_target = attestations
         .map(|attestation| attestation.max_target_epoch)
         .filter(|target| *target <= current_epoch + 1)
         .max()?;

@@ -23,8 +23,8 @@ pub(super) fn parse_idle_for(text: &str) -> Result<IdleFor, String> {
             .filter(|count| *count > 0)
             .map(IdleFor::Epochs),
         None => {
-            // Round to the nearest second, because `parse_time_or_age` reads the clock slightly later
-            // than `now`.
+            // Round to the nearest second, because `parse_time_or_age` reads the clock slightly
+            // later than `now`.
             let seconds = parse_time_or_age(text)
                 .ok()
                 .and_then(|then| now.checked_sub(then))

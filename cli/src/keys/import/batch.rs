@@ -23,8 +23,8 @@ pub(in crate::keys) struct OpenedKey {
     pub(in crate::keys) secret: SecretKey,
 }
 
-/// Sends batches until the channel closes. After the first failure, stores the reason in `abort_reason`
-/// and reports all remaining keys as unconfirmed.
+/// Sends batches until the channel closes. After the first failure, stores the reason in
+/// `abort_reason` and reports all remaining keys as unconfirmed.
 pub(super) async fn send_all(
     importer: &Importer,
     history: Option<&History>,

@@ -30,8 +30,8 @@ const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(in crate::keys) enum SendError {
     /// The call failed.
     Call(CallError),
-    /// Some nodes failed the trust check. `is_transient` is set if other nodes were merely unavailable,
-    /// so that a retry may succeed.
+    /// Some nodes failed the trust check. `is_transient` is set if other nodes were merely
+    /// unavailable, so that a retry may succeed.
     Refused {
         reasons: BTreeSet<String>,
         is_transient: bool,
@@ -97,14 +97,12 @@ impl Importer {
     /// Fails if no endpoint can be trusted with secrets, or if one is an enclave and the operator
     /// specified no measurements.
     pub(in crate::keys) async fn check_and_rank_nodes(&mut self) -> Result<(), SendError> {
-        let fetch_evidence = async |node| match tokio::time::timeout(
-            EVIDENCE_TIMEOUT,
-            keyholder::show(node),
-        )
-        .await
-        {
-            Ok(Ok(evidence)) => Some(evidence),
-            Ok(Err(_)) | Err(_) => None,
+        let fetch_evidence = async |node| {
+            let response = tokio::time::timeout(EVIDENCE_TIMEOUT, keyholder::show(node)).await;
+            match response {
+                Ok(Ok(evidence)) => Some(evidence),
+                Ok(Err(_)) | Err(_) => None,
+            }
         };
         let evidence = join_all(self.nodes.iter().map(fetch_evidence)).await;
 

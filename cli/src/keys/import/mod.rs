@@ -260,8 +260,8 @@ async fn merge_unsent(
     }
 }
 
-/// Decrypts the keys and forwards them in batches, until `abort_reason` is set. Returns the outcomes of
-/// the keys that were not forwarded.
+/// Decrypts the keys and forwards them in batches, until `abort_reason` is set. Returns the
+/// outcomes of the keys that were not forwarded.
 async fn decrypt_all(
     mut loading: Loading,
     conflicting: &BTreeSet<PublicKey>,
