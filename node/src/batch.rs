@@ -98,7 +98,7 @@ impl Batch {
     }
 
     /// Adds a file to an existing folder, unless the file exists. This is for commands that can be
-    /// run again: the next run keeps whatever it finds, so the file appears atomically.
+    /// run again. The file is created atomically, because the next run would keep a partial one.
     pub fn ensure(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
         let entry = self.entry(file, content.as_ref(), mode);
         if !entry.path.exists() {
@@ -161,7 +161,7 @@ impl Batch {
         }
 
         for entry in &self.created {
-            create(entry, created_paths).with_context(|| write_failed(&entry.path))?;
+            create_with_folders(entry, created_paths).with_context(|| write_failed(&entry.path))?;
         }
 
         for entry in &self.replaced {
@@ -176,10 +176,8 @@ impl Batch {
 /// Reads a small text file.
 pub fn read(path: &Path) -> Result<Zeroizing<String>> {
     let text = consigner_base::text::read(path, FILE_BYTES_MAX);
-    Ok(Zeroizing::new(
-        text.with_context(|| format!("{} cannot be read", path.display()))?
-            .to_string(),
-    ))
+    let text = text.with_context(|| format!("{} cannot be read", path.display()))?;
+    Ok(Zeroizing::new(text.to_string()))
 }
 
 /// Reads a small file of any kind.
@@ -190,17 +188,12 @@ pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
 
 /// The entry names in a folder, sorted.
 pub fn list(folder: &Path) -> Result<Vec<String>> {
-    let unreadable = || format!("{} cannot be read", folder.display());
+    let read_failed = || format!("{} cannot be read", folder.display());
 
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(folder).with_context(unreadable)? {
-        names.push(
-            entry
-                .with_context(unreadable)?
-                .file_name()
-                .to_string_lossy()
-                .into_owned(),
-        );
+    for entry in std::fs::read_dir(folder).with_context(read_failed)? {
+        let name = entry.with_context(read_failed)?.file_name();
+        names.push(name.to_string_lossy().into_owned());
     }
     names.sort();
     Ok(names)
@@ -212,7 +205,7 @@ pub fn write_failed(path: &Path) -> String {
 }
 
 /// Creates a file and its missing folders, and records each in `created_paths`.
-fn create(entry: &Entry, created_paths: &mut Vec<PathBuf>) -> io::Result<()> {
+fn create_with_folders(entry: &Entry, created_paths: &mut Vec<PathBuf>) -> io::Result<()> {
     let folders: Vec<&Path> = entry
         .path
         .ancestors()

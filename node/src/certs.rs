@@ -34,8 +34,7 @@ const LONG_VALIDITY: Validity = Validity {
     until: 2_524_521_600,
 };
 
-/// A certificate is valid this many seconds before it is issued, for machines whose clocks are
-/// behind.
+/// How many seconds a certificate is backdated, so that machines whose clocks are behind accept it.
 const BACKDATING: u64 = 3600;
 
 /// When a certificate is valid, in seconds since 1970.
@@ -159,11 +158,11 @@ impl Key {
 }
 
 fn holds_key(certificate: &CertificateInfo, key: &KeyPair) -> bool {
-    let public = key.public_key_raw();
+    let public_key = key.public_key_raw();
     certificate
         .der
-        .windows(public.len())
-        .any(|bytes| bytes == public)
+        .windows(public_key.len())
+        .any(|bytes| bytes == public_key)
 }
 
 /// A CA that issues leaf certificates only, never intermediate CAs.
@@ -286,19 +285,19 @@ impl Authority {
     /// would reissue it periodically.
     pub fn revocation_list(&self, revoked: &[CertificateInfo]) -> Result<String> {
         let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
-        let issued = date(time::now_secs().saturating_sub(BACKDATING));
+        let issued_at = date(time::now_secs().saturating_sub(BACKDATING));
         let revoked_certs = revoked
             .iter()
             .map(|certificate| RevokedCertParams {
                 serial_number: certificate.serial.clone().into(),
-                revocation_time: issued,
+                revocation_time: issued_at,
                 reason_code: None,
                 invalidity_date: None,
             })
             .collect();
 
         let params = CertificateRevocationListParams {
-            this_update: issued,
+            this_update: issued_at,
             next_update: date(self.until),
             crl_number: time::now_ms().into(),
             issuing_distribution_point: None,
@@ -405,10 +404,10 @@ impl CertificateDir {
             .hosts
             .iter()
             .map(|host| consigner_base::host::unbracketed(host));
-        let others = extra_hosts.filter(|host| !NODE_SUBJECTS.contains(host));
+        let non_loopback_hosts = extra_hosts.filter(|host| !NODE_SUBJECTS.contains(host));
         let hosts: Vec<String> = NODE_SUBJECTS
             .into_iter()
-            .chain(others)
+            .chain(non_loopback_hosts)
             .map(str::to_owned)
             .collect();
 

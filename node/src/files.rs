@@ -70,20 +70,20 @@ pub fn open_secret_for(
 }
 
 fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
-    let failed = |source| PrivateFileError::Read {
+    let read_error = |source| PrivateFileError::Read {
         path: path.to_owned(),
         source,
     };
 
     // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes
     // nothing.
-    let no_wait = OFlags::NONBLOCK.bits().cast_signed();
+    let nonblocking_flag = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new()
         .read(true)
-        .custom_flags(no_wait)
+        .custom_flags(nonblocking_flag)
         .open(path)
-        .map_err(failed)?;
-    let metadata = file.metadata().map_err(failed)?;
+        .map_err(read_error)?;
+    let metadata = file.metadata().map_err(read_error)?;
 
     if !metadata.is_file() {
         return Err(PrivateFileError::NotAFile(path.to_owned()));

@@ -130,10 +130,12 @@ pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
         ),
     ];
 
-    let flaw = |error| format!("{error}; no key of this source is imported");
     checks
         .into_iter()
-        .filter_map(|(key, check)| Some((key, flaw(check?.err()?))))
+        .filter_map(|(key, check)| {
+            let error = check?.err()?;
+            Some((key, format!("{error}; no key of this source is imported")))
+        })
         .collect()
 }
 

@@ -42,9 +42,10 @@ impl User {
 
     /// Parses `--user`: a name, `UID` or `UID:GID`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (user, group) = text
-            .split_once(':')
-            .map_or((text, None), |(user, group)| (user, Some(group)));
+        let (user, group) = match text.split_once(':') {
+            Some((user, group)) => (user, Some(group)),
+            None => (text, None),
+        };
 
         let mut reader = login_user(parse_id(USERS, user, user)?);
         if let Some(group) = group {
@@ -66,9 +67,13 @@ impl User {
             return this_process;
         }
 
+        let lock_holder_user = || {
+            let pid = lock_holder(&data_dir?.join("lock"))?;
+            Self::of_process(pid)
+        };
         pid_file
             .and_then(Self::from_pid_file)
-            .or_else(|| Self::of_process(lock_holder(&data_dir?.join("lock"))?))
+            .or_else(lock_holder_user)
             .or_else(|| Self::owner_of(data_dir?))
             .filter(|user| user.reader.uid != 0)
             .unwrap_or(this_process)
@@ -82,23 +87,23 @@ impl User {
     /// The user of a process, if that process is a node. A stale pid may belong to anything.
     fn of_process(pid: u32) -> Option<Self> {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-        let values = |field: &str| {
+        let field_values = |field: &str| {
             status
                 .lines()
                 .find_map(|line| line.strip_prefix(field))
                 .map(str::split_whitespace)
         };
 
-        if !values("Name:")?.next()?.starts_with("consigner") {
+        if !field_values("Name:")?.next()?.starts_with("consigner") {
             return None;
         }
 
         // The second value on the `Uid:` and `Gid:` lines is the effective id.
-        let uid = values("Uid:")?.nth(1)?.parse().ok()?;
-        let gid = values("Gid:")?.nth(1);
+        let uid = field_values("Uid:")?.nth(1)?.parse().ok()?;
+        let gid = field_values("Gid:")?.nth(1);
         let groups = gid
             .into_iter()
-            .chain(values("Groups:")?)
+            .chain(field_values("Groups:")?)
             .filter_map(|id| id.parse().ok())
             .collect();
 

@@ -36,7 +36,7 @@ const READ_ROWS: usize = 10_000;
 /// each time.
 const DUTY_ROWS_MAX: usize = 10_000;
 
-/// The name of an export's connection in `pg_stat_activity`.
+/// The application name that reading connections show in `pg_stat_activity`.
 const READER: &str = "consigner history export";
 
 /// The archive of a node that exports to Postgres.
@@ -89,19 +89,17 @@ pub fn start(
 /// Restarts the exporter after a panic, which must not take the node down.
 async fn supervise(exporter: Exporter) {
     let status = exporter.status.clone();
-    let _lag = AbortOnDropHandle::new(tokio::spawn(measure_lag(
+    let _lag_task = AbortOnDropHandle::new(tokio::spawn(measure_lag(
         status.clone(),
         exporter.cluster.clone(),
     )));
 
     let exporter = Arc::new(Mutex::new(exporter));
     loop {
-        let running = exporter.clone();
-        let running =
-            AbortOnDropHandle::new(tokio::spawn(
-                async move { running.lock().await.run().await },
-            ));
-        if let Err(panic) = running.await {
+        let shared_exporter = exporter.clone();
+        let export = async move { shared_exporter.lock().await.run().await };
+        let export_task = AbortOnDropHandle::new(tokio::spawn(export));
+        if let Err(panic) = export_task.await {
             let reason = format!("a bug in this program: {panic}");
             tracing::error!(reason, "the exporter crashed and will restart");
             status.failed(&ErrorKind::Other.error(reason), now_ms());
@@ -125,13 +123,9 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
                 // The outbox's row count is up to a second old, so it may include rows that are
                 // already archived or miss the entry just read. Clamp it to the possible range.
                 let entries_after_cursor = cluster.applied_index().saturating_sub(cursor);
-                (
-                    cluster
-                        .outbox_status()
-                        .rows
-                        .clamp(1, entries_after_cursor.max(1)),
-                    seconds_waited(now_ms(), oldest.proposed_at_ms),
-                )
+                let outbox_rows = cluster.outbox_status().rows;
+                let entries = outbox_rows.clamp(1, entries_after_cursor.max(1));
+                (entries, seconds_waited(now_ms(), oldest.proposed_at_ms))
             });
             status.lag(cursor, entries, seconds);
         }
@@ -164,7 +158,7 @@ impl DatabaseArchive {
         // Read the cursor before the database's head. Otherwise a cursor that advances in between
         // would make the database appear to have lost rows.
         let cursor = self.cluster.archive_cursor();
-        let (mut archive, clusters) = self.connect().await.map_err(away)?;
+        let (mut archive, clusters) = self.connect().await.map_err(archive_unavailable)?;
         let archived = clusters
             .into_iter()
             .find(|archived| archived.cluster_id == cluster_id);
@@ -173,7 +167,7 @@ impl DatabaseArchive {
         })?;
 
         if let Some(cursor) = cursor {
-            let head = archive.head(&archived).await.map_err(away)?;
+            let head = archive.head(&archived).await.map_err(archive_unavailable)?;
             check_head_covers_cursor(&cursor, head.as_ref()).map_err(ArchiveAccessError::Away)?;
         }
 
@@ -244,7 +238,7 @@ impl ArchiveAccess for DatabaseArchive {
                 let page = archive
                     .rows_after(&archived, after, upto, READ_ROWS)
                     .await
-                    .map_err(away)?;
+                    .map_err(archive_unavailable)?;
                 let Some(last) = page.last() else { break };
                 after = last.index;
                 rows_read += page.len();
@@ -272,11 +266,12 @@ impl ArchiveAccess for DatabaseArchive {
 
             let (mut archive, _) = self.connect_complete().await?;
             let mut entries = Vec::new();
-            for cluster in archive.clusters().await.map_err(away)? {
-                add_entries(
-                    &mut entries,
-                    archive.show(&cluster, &filter).await.map_err(away)?,
-                );
+            for cluster in archive.clusters().await.map_err(archive_unavailable)? {
+                let rows = archive
+                    .show(&cluster, &filter)
+                    .await
+                    .map_err(archive_unavailable)?;
+                add_entries(&mut entries, rows);
             }
             Ok(entries)
         })
@@ -285,21 +280,21 @@ impl ArchiveAccess for DatabaseArchive {
     fn complete_after(&self) -> ArchiveCall<'_, u64> {
         Box::pin(async {
             let (mut archive, archived) = self.connect_complete().await?;
-            let gaps = archive.gaps(&archived).await.map_err(away)?;
+            let gaps = archive.gaps(&archived).await.map_err(archive_unavailable)?;
             Ok(gaps.iter().map(|gap| gap.upto).max().unwrap_or(0))
         })
     }
 
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>> {
         Box::pin(async {
-            let (mut archive, clusters) = self.connect().await.map_err(away)?;
+            let (mut archive, clusters) = self.connect().await.map_err(archive_unavailable)?;
             if let Some(genesis_root) = self
                 .cluster
                 .read(|state| Some(state.identity()?.genesis_validators_root))
             {
-                check_network(&clusters, genesis_root).map_err(away)?;
+                check_network(&clusters, genesis_root).map_err(archive_unavailable)?;
             }
-            archive.maxima_of(keys).await.map_err(away)
+            archive.maxima_of(keys).await.map_err(archive_unavailable)
         })
     }
 
@@ -307,7 +302,7 @@ impl ArchiveAccess for DatabaseArchive {
         Box::pin(async move {
             check_leads(&self.cluster)?;
 
-            let (answer, outcome) = oneshot::channel();
+            let (answer, reply) = oneshot::channel();
             let sent = self
                 .requests
                 .try_send(BackfillRequest { accept_gap, answer });
@@ -315,14 +310,14 @@ impl ArchiveAccess for DatabaseArchive {
                 ArchiveAccessError::Refused("another backfill is running on this node".to_owned())
             })?;
 
-            outcome.await.unwrap_or_else(|_| {
+            reply.await.unwrap_or_else(|_| {
                 Err(ArchiveAccessError::Away("the node is stopping".to_owned()))
             })
         })
     }
 }
 
-fn away(error: ArchiveError) -> ArchiveAccessError {
+fn archive_unavailable(error: ArchiveError) -> ArchiveAccessError {
     ArchiveAccessError::Away(error.message)
 }
 

@@ -49,16 +49,16 @@ pub(super) async fn backfill(
         let plan = plan_recovery(writer, &head, &cursor, &gaps, accept_gap == Some(true)).await?;
         report.unheard = plan.answers.unheard();
 
-        let after = head
+        let compare_after = head
             .index
             .min(cursor.index)
             .saturating_sub(COMPARED_ENTRIES);
-        let mut newest = Comparison {
-            after,
+        let mut comparison = Comparison {
+            after: compare_after,
             upto: head.index,
         };
-        while !newest.is_done() {
-            newest.step(writer, &head).await?;
+        while !comparison.is_done() {
+            comparison.step(writer, &head).await?;
         }
 
         if head.index < cursor.index {
@@ -70,8 +70,8 @@ pub(super) async fn backfill(
             position = recover(writer, head, plan, &cursor, &mut report).await?;
         }
     }
-    // This node's outbox may lack rows that are not archived yet. Those become a gap only if every
-    // member answered, even if the operator passed `--accept-gap`.
+    // This node's outbox may lack rows that are not archived yet. Record those as a gap only if
+    // every member answered; `--accept-gap` does not override that.
     if let Some(upto) = hole_end(cluster, position.index).await? {
         let plan = RecoveryPlan::make(cluster, position, upto).await;
         if !plan.is_uncertain() {
@@ -81,9 +81,9 @@ pub(super) async fn backfill(
 
     if position != cursor {
         if position.index <= cursor.index {
-            // The cursor can only move forward, so write one more batch to get past it. That is
-            // always possible, because the log entry that set the cursor comes after the position
-            // that it names.
+            // The cursor can only move forward, so write one more batch to get past it. Such a
+            // batch always exists: the log entry that set the cursor comes after the index that the
+            // cursor points to.
             let batch = writer.read(position, cluster.applied_index()).await?;
             writer.write(&batch).await?;
             report.rows += batch.rows.len() as u64;
@@ -117,8 +117,8 @@ async fn plan_recovery(
 
     match check_plan(head, cursor, &plan, gaps, accept_gap) {
         Err(error) if error.kind == ErrorKind::Conflict => {
-            let chain = if is_ahead { head } else { &plan.reached };
-            if is_own_chain(writer, chain).await {
+            let candidate_chain = if is_ahead { head } else { &plan.reached };
+            if is_own_chain(writer, candidate_chain).await {
                 Ok(plan)
             } else {
                 Err(error)
@@ -148,11 +148,12 @@ fn check_plan(
         return Ok(());
     }
 
-    // An earlier backfill wrote a gap and died before it moved the cursor.
-    if gaps
+    // The chains also differ if an earlier backfill wrote a gap and died before it moved the
+    // cursor. That is no conflict.
+    let has_unfinished_gap = gaps
         .iter()
-        .any(|gap| gap.reason.ends_with(&gap_reason_suffix(cursor)))
-    {
+        .any(|gap| gap.reason.ends_with(&gap_reason_suffix(cursor)));
+    if has_unfinished_gap {
         return Ok(());
     }
 
@@ -246,7 +247,7 @@ async fn copy_rows(
         };
 
         let rows_before = position.rows;
-        for batch in batches(position, &page, writer.batch_size.rows()) {
+        for batch in split_into_batches(position, &page, writer.batch_size.rows()) {
             writer.write(&batch).await?;
             position = batch.after;
         }
@@ -283,8 +284,8 @@ fn add_recovered(report: &mut BackfillReport, range: RecoveredRange) {
 async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveError> {
     let range = read_outbox(cluster, move |cluster| cluster.recorded_range(after)).await?;
     Ok(range
-        .map(|(since, _)| since.min(cluster.applied_index()))
-        .filter(|end| *end > after))
+        .map(|(next_stored, _)| next_stored.min(cluster.applied_index()))
+        .filter(|hole_end| *hole_end > after))
 }
 
 /// The suffix of every gap's reason. It is stored in the database, where it lets a later run

@@ -62,9 +62,10 @@ impl Batch {
         upto: u64,
         rows_max: usize,
     ) -> Result<Option<Self>, RecordedError> {
-        let Some(upto) = complete_upto(cluster, from.index)?.map(|end| end.min(upto)) else {
+        let Some(complete_end) = complete_upto(cluster, from.index)? else {
             return Ok(None);
         };
+        let upto = complete_end.min(upto);
 
         let mut batch = Self::new(from);
         let mut reached_end = false;
@@ -83,9 +84,9 @@ impl Batch {
 
         // Check for holes again: reading may have discovered damaged rows, and the batch must not
         // skip over them.
-        Ok(batch
-            .close(complete_upto(cluster, from.index)?, upto, reached_end)
-            .then_some(batch))
+        let complete_end = complete_upto(cluster, from.index)?;
+        let is_contiguous = batch.close(complete_end, upto, reached_end);
+        Ok(is_contiguous.then_some(batch))
     }
 
     pub(super) fn push(&mut self, entry: Recorded) {
@@ -121,7 +122,7 @@ impl Batch {
 fn complete_upto(cluster: &Cluster, after: u64) -> Result<Option<u64>, RecordedError> {
     Ok(cluster
         .recorded_range(after)?
-        .filter(|(since, _)| *since == after)
+        .filter(|(range_start, _)| *range_start == after)
         .map(|(_, upto)| upto))
 }
 
@@ -157,13 +158,13 @@ impl BatchSize {
     }
 
     /// Shrinks after a batch of this many rows missed its deadline.
-    pub(super) fn missed(&mut self, rows: usize) {
-        self.rows = (rows.min(self.rows) / 4).max(1);
+    pub(super) fn missed(&mut self, batch_rows: usize) {
+        self.rows = (batch_rows.min(self.rows) / 4).max(1);
     }
 
     /// Grows if twice as many rows would easily have met the deadline.
-    pub(super) fn took(&mut self, rows: usize, time: Duration, deadline: Duration) {
-        if time < deadline / 4 {
+    pub(super) fn took(&mut self, rows: usize, elapsed: Duration, deadline: Duration) {
+        if elapsed < deadline / 4 {
             self.rows = self.rows.max(rows.saturating_mul(2)).min(self.configured);
         }
     }

@@ -27,34 +27,30 @@ impl Comparison {
         writer: &mut Writer<'_>,
         head: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
-        let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
+        let outbox_start = read_outbox(writer.cluster, Cluster::recorded_since).await?;
         // Start after the last gap: rows inside a gap cannot be added to the chain, even if this
         // node has them.
         let gaps = writer.archive.gaps(&writer.archived).await?;
         self.after = gaps
             .iter()
             .map(|gap| gap.upto)
-            .fold(self.after.max(since), u64::max);
+            .fold(self.after.max(outbox_start), u64::max);
         if self.is_done() {
             return Ok(());
         }
 
-        let batch = writer
-            .read(
-                ArchiveCursor {
-                    index: self.after,
-                    ..*head
-                },
-                self.upto,
-            )
-            .await?;
+        let from = ArchiveCursor {
+            index: self.after,
+            ..*head
+        };
+        let batch = writer.read(from, self.upto).await?;
 
         let refilled = writer.refill(head, &batch).await;
-        if refilled
-            .as_ref()
-            .err()
-            .is_none_or(|error| error.kind == ErrorKind::Conflict)
-        {
+        let is_batch_done = match &refilled {
+            Ok(()) => true,
+            Err(error) => error.kind == ErrorKind::Conflict,
+        };
+        if is_batch_done {
             self.after = batch.after.index;
         }
 

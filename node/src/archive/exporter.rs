@@ -31,8 +31,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 /// `keep-confirmed`, so the outbox still has the rows to compare with.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// After each step the comparison rests this many times as long as the step took, to keep the load
-/// on signing and the database low.
+/// After each batch, the comparison pauses for this multiple of the time that the batch took. That
+/// keeps the load on signing and on the database low.
 const COMPARISON_REST: u32 = 9;
 
 /// An operator's `archive backfill`.
@@ -58,9 +58,8 @@ impl Exporter {
 
         loop {
             if let Ok(request) = self.requests.try_recv() {
-                let _caller_left = request
-                    .answer
-                    .send(self.backfill_on_request(request.accept_gap).await);
+                let result = self.backfill_on_request(request.accept_gap).await;
+                let _caller_left = request.answer.send(result);
             }
 
             if !leads(&self.cluster) {
@@ -77,12 +76,8 @@ impl Exporter {
                 );
                 if failures > 1 || !is_routine {
                     self.status.failed(&error, now_ms());
-                    sleep(
-                        &self.cluster,
-                        &self.requests,
-                        jitter(BACKOFF.pause_after(failures)),
-                    )
-                    .await;
+                    let pause = jitter(BACKOFF.pause_after(failures));
+                    sleep(&self.cluster, &self.requests, pause).await;
                 }
             }
         }
@@ -119,9 +114,9 @@ impl Exporter {
             writer.check_successor().await?;
             let batch = writer.read(cursor, u64::MAX).await?;
             if batch.after == cursor {
-                // There is nothing to write, so check the head instead. Behind a connection pooler
-                // the connection survives a database failover, and lost rows would otherwise go
-                // unnoticed.
+                // There is nothing to write, so check that the database has not lost rows. A
+                // failover can go unnoticed otherwise, because a connection pooler keeps the
+                // connection open.
                 writer.archive.check_head(&writer.archived, &cursor).await?;
             } else {
                 writer.write(&batch).await?;
@@ -176,9 +171,10 @@ impl Exporter {
         )
         .await;
 
-        let (_, report) = backfill(&mut writer.map_err(fault)?, Some(accept_gap))
+        let mut writer = writer.map_err(to_access_error)?;
+        let (_, report) = backfill(&mut writer, Some(accept_gap))
             .await
-            .map_err(fault)?;
+            .map_err(to_access_error)?;
         Ok(report)
     }
 }
@@ -186,10 +182,11 @@ impl Exporter {
 /// Sleeps for `duration`, but wakes early when this node gains or loses the leadership, or a
 /// backfill request arrives.
 async fn sleep(cluster: &Cluster, requests: &mpsc::Receiver<BackfillRequest>, duration: Duration) {
-    let end = Instant::now() + duration;
+    let deadline = Instant::now() + duration;
     let was_leader = leads(cluster);
-    while Instant::now() < end && requests.is_empty() && leads(cluster) == was_leader {
-        tokio::time::sleep_until(end.min(Instant::now() + until_next_multiple(LEADER_POLL))).await;
+    while Instant::now() < deadline && requests.is_empty() && leads(cluster) == was_leader {
+        let next_poll = Instant::now() + until_next_multiple(LEADER_POLL);
+        tokio::time::sleep_until(deadline.min(next_poll)).await;
     }
 }
 
@@ -198,15 +195,16 @@ fn leads(cluster: &Cluster) -> bool {
 }
 
 pub(super) fn check_leads(cluster: &Cluster) -> Result<(), ArchiveAccessError> {
-    Err(ArchiveAccessError::NotLeader(match cluster.leadership() {
+    let leader = match cluster.leadership() {
         Leadership::This => return Ok(()),
         Leadership::Other { id, member } if member.api_url.is_empty() => format!("node {id}"),
         Leadership::Other { id, member } => format!("node {id}, {}", member.api_url),
         Leadership::Unknown => "an election is in progress".to_owned(),
-    }))
+    };
+    Err(ArchiveAccessError::NotLeader(leader))
 }
 
-fn fault(error: ArchiveError) -> ArchiveAccessError {
+fn to_access_error(error: ArchiveError) -> ArchiveAccessError {
     match error.class() {
         "behind" | "conflict" | "foreign" | "schema" => ArchiveAccessError::Refused(error.message),
         _ => ArchiveAccessError::Away(error.message),

@@ -29,14 +29,14 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
         ..
     } = other;
 
-    let written = format_ms(*written_ms);
-    let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
+    let written_at = format_ms(*written_ms);
+    let last_write = format!("cluster {cluster_id} wrote to this archive last, at {written_at}");
     if keys.is_empty() {
-        return format!("{wrote}; keys that both clusters may sign with: none");
+        return format!("{last_write}; keys that both clusters may sign with: none");
     }
 
     format!(
-        "{wrote}; keys that both clusters may sign with: {} ({}). One of the two clusters must \
+        "{last_write}; keys that both clusters may sign with: {} ({}). One of the two clusters must \
          be stopped permanently first, or these validators risk being slashed",
         keys.len(),
         first_few(keys)
@@ -47,15 +47,15 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
 pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
     const NAMED_MAX: usize = 3;
 
-    let mut named: Vec<String> = keys
+    let mut listed: Vec<String> = keys
         .into_iter()
         .take(NAMED_MAX + 1)
         .map(ToString::to_string)
         .collect();
-    if named.len() > NAMED_MAX {
-        named.truncate(NAMED_MAX);
-        named.push("..".to_owned());
+    if listed.len() > NAMED_MAX {
+        listed.truncate(NAMED_MAX);
+        listed.push("..".to_owned());
     }
 
-    named.join(", ")
+    listed.join(", ")
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct RecoveryPlan {
     /// The ranges `(after, upto]` that no member who answered has.
     pub(super) lost: Vec<(u64, u64)>,
-    /// The chain at the end of the range, with a gap for each lost part.
+    /// The cursor at the end of the range, after skipping each lost part as a gap.
     pub(super) reached: ArchiveCursor,
     /// The members that gave no usable answer, and why.
     pub(super) unheard: BTreeMap<u64, String>,
@@ -47,10 +47,10 @@ impl RecoveryPlan {
     }
 
     fn add(&mut self, page: Option<PeerRows>, upto: u64) {
-        let begin = page.as_ref().map_or(upto, |page| page.after);
-        if begin > self.reached.index {
-            self.lost.push((self.reached.index, begin));
-            self.reached.skip(begin);
+        let page_start = page.as_ref().map_or(upto, |page| page.after);
+        if page_start > self.reached.index {
+            self.lost.push((self.reached.index, page_start));
+            self.reached.skip(page_start);
         }
 
         if let Some(page) = page {
@@ -67,12 +67,12 @@ impl RecoveryPlan {
     }
 }
 
-/// Splits a page into batches of about `rows` rows; the last one ends where the page ends.
-pub(super) fn batches(from: ArchiveCursor, page: &PeerRows, rows: usize) -> Vec<Batch> {
+/// Splits a page into batches of about `rows_max` rows; the last one ends where the page ends.
+pub(super) fn batches(from: ArchiveCursor, page: &PeerRows, rows_max: usize) -> Vec<Batch> {
     let mut finished = Vec::new();
     let mut batch = Batch::new(from);
     for entry in page.entries.iter().cloned() {
-        if batch.is_full(rows) {
+        if batch.is_full(rows_max) {
             let next = Batch::new(batch.after);
             finished.push(std::mem::replace(&mut batch, next));
         }

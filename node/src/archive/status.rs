@@ -146,8 +146,10 @@ impl SharedStatus {
         }
 
         let same_class_failure = status.trouble.take_if(|trouble| trouble.class == class);
-        let (since_ms, times) =
-            same_class_failure.map_or((now_ms, 1), |trouble| (trouble.since_ms, trouble.times + 1));
+        let (since_ms, times) = match same_class_failure {
+            Some(previous) => (previous.since_ms, previous.times + 1),
+            None => (now_ms, 1),
+        };
         enter(&mut status, ExporterState::Paused, Some(reason.clone()));
         status.trouble = Some(ExportFailure {
             class: class.to_owned(),
@@ -198,8 +200,8 @@ impl SharedStatus {
         status.last_trouble = Some(failure("behind", reason));
     }
 
-    /// Rows were missing from the middle of the archive. No failover or restore does that, so it
-    /// counts as a conflict.
+    /// Records that rows were missing from the middle of the archive and were written again. This
+    /// counts as a conflict, because no failover or restore removes such rows.
     pub(super) fn refilled(&self, (after, upto): (u64, u64), rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason = format!(

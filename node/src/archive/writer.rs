@@ -47,7 +47,7 @@ impl<'a> Writer<'a> {
 
         let mut archive = database.connect_to_primary().await?;
         archive.ensure_schema().await?;
-        let archived = enter(&mut archive, cluster, &identity).await?;
+        let archived = enter_archive(&mut archive, cluster, &identity).await?;
 
         Ok(Self {
             cluster,
@@ -62,11 +62,14 @@ impl<'a> Writer<'a> {
     /// Fails if a newer cluster writes to this archive. Such a cluster can start at any time, so
     /// this runs before every batch.
     pub(super) async fn check_successor(&mut self) -> Result<(), ArchiveError> {
-        let newer = self
+        let successor = self
             .archive
             .successor(&self.archived, SUCCESSOR_SILENT)
             .await?;
-        newer.map_or(Ok(()), |newer| Err(superseded(&newer)))
+        match successor {
+            Some(successor) => Err(superseded(&successor)),
+            None => Ok(()),
+        }
     }
 
     /// The next batch out of this node's outbox.
@@ -145,8 +148,8 @@ impl<'a> Writer<'a> {
         Ok(baseline.len() as u64)
     }
 
-    /// Moves the cluster's cursor. Nodes may delete rows up to it, so the database must have
-    /// confirmed `to` before.
+    /// Moves the cluster's cursor. Call this only after the database has confirmed the rows up to
+    /// `to`, because nodes may then delete them.
     pub(super) async fn advance(
         &self,
         from: &ArchiveCursor,
@@ -172,7 +175,7 @@ impl<'a> Writer<'a> {
 
 /// Finds this cluster in the archive. If the archive is another cluster's, the error names the keys
 /// that both hold.
-async fn enter(
+async fn enter_archive(
     archive: &mut Archive,
     cluster: &Cluster,
     identity: &ClusterIdentity,
@@ -204,15 +207,15 @@ async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     }
     .rules_needed();
 
-    let current = cluster.read(|state| state.rules_version());
-    if current >= required_version {
+    let current_version = cluster.read(|state| state.rules_version());
+    if current_version >= required_version {
         return Ok(());
     }
 
     let lagging_nodes = cluster.members_lacking_rules(required_version).await;
     let lagging_nodes: Vec<String> = lagging_nodes.iter().map(ToString::to_string).collect();
     let reason = format!(
-        "the cluster uses rules version {current}, but the archive needs {required_version}; \
+        "the cluster uses rules version {current_version}, but the archive needs {required_version}; \
          nodes that do not support that version or do not answer: {}",
         if lagging_nodes.is_empty() {
             "none, so the version will be raised shortly".to_owned()

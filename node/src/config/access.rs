@@ -74,22 +74,22 @@ pub struct AuditConfig {
 
 impl Resolver<'_> {
     pub(super) fn api(&mut self) -> ApiConfig {
-        let rows = &TABLE.api;
+        let section = &TABLE.api;
         let api = ApiConfig {
             listener: self.api_listener(),
-            advertise_url: self.get(&rows.advertise_url),
-            follower_requests: self.value(&rows.follower_requests),
-            clients: self.get(&rows.clients).unwrap_or_default(),
-            admins: self.value(&rows.admins),
-            connections_max: self.up_to(&rows.connections_max, CONNECTIONS_MAX),
-            idle_timeout: self.value(&rows.idle_timeout),
-            drain_delay: self.value(&rows.drain_delay),
+            advertise_url: self.get(&section.advertise_url),
+            follower_requests: self.value(&section.follower_requests),
+            clients: self.get(&section.clients).unwrap_or_default(),
+            admins: self.value(&section.admins),
+            connections_max: self.up_to(&section.connections_max, CONNECTIONS_MAX),
+            idle_timeout: self.value(&section.idle_timeout),
+            drain_delay: self.value(&section.drain_delay),
         };
 
         let message = format!("must be at most {DRAIN_DELAY_MAX:?}");
         self.require(
             api.drain_delay <= DRAIN_DELAY_MAX,
-            &rows.drain_delay,
+            &section.drain_delay,
             message,
         );
 
@@ -97,48 +97,52 @@ impl Resolver<'_> {
     }
 
     pub(super) fn keymanager(&mut self, api: &Listener) -> Option<KeyManagerConfig> {
-        let rows = &TABLE.keymanager;
+        let section = &TABLE.keymanager;
         let keymanager = KeyManagerConfig {
             listener: self.keymanager_listener(api),
-            token_file: self.get(&rows.token_file),
-            rate: self.rate(&rows.rate),
+            token_file: self.get(&section.token_file),
+            rate: self.rate(&section.rate),
         };
 
-        if self
+        let is_certificate_optional = self
             .settings
-            .text(rows.tls.client_certificate.path)
-            .is_some_and(|word| word.eq_ignore_ascii_case("optional"))
-        {
+            .text(section.tls.client_certificate.path)
+            .is_some_and(|word| word.eq_ignore_ascii_case("optional"));
+        if is_certificate_optional {
             let message = "may be optional only with keymanager.token-file or oauth.issuer: callers must \
                  authenticate";
             self.require(
                 keymanager.token_file.is_some() || self.is_set(&TABLE.oauth.issuer),
-                &rows.tls.client_certificate,
+                &section.tls.client_certificate,
                 message,
             );
         }
 
-        self.value(&rows.enabled).then_some(keymanager)
+        self.value(&section.enabled).then_some(keymanager)
     }
 
     pub(super) fn oauth(&mut self) -> Option<OAuth> {
-        let rows = &TABLE.oauth;
-        let issuer = self.get(&rows.issuer);
-        let audiences = self.get(&rows.audience);
-        let file = self.get(&rows.jwks_file);
-        let url = self.get(&rows.jwks_url);
-        let ca = self.get(&rows.ca);
-        let leeway = self.value(&rows.leeway);
-        let refresh = self.value(&rows.refresh);
+        let section = &TABLE.oauth;
+        let issuer = self.get(&section.issuer);
+        let audiences = self.get(&section.audience);
+        let jwks_file = self.get(&section.jwks_file);
+        let jwks_url = self.get(&section.jwks_url);
+        let ca = self.get(&section.ca);
+        let leeway = self.value(&section.leeway);
+        let refresh = self.value(&section.refresh);
 
-        if !self.is_set(&rows.issuer) {
-            self.unused(&rows.keys(), &rows.issuer, "no token would be accepted");
+        if !self.is_set(&section.issuer) {
+            self.unused(
+                &section.keys(),
+                &section.issuer,
+                "no token would be accepted",
+            );
             return None;
         }
 
         if audiences.as_ref().is_some_and(Vec::is_empty) {
-            self.complain(
-                rows.audience.path,
+            self.report_problem(
+                section.audience.path,
                 "missing; without an audience a token for another service would be accepted here \
                  too",
             );
@@ -146,23 +150,23 @@ impl Resolver<'_> {
         }
 
         self.excludes(
-            &rows.jwks_url,
-            &rows.jwks_file,
+            &section.jwks_url,
+            &section.jwks_file,
             "choose one source for the issuer's keys",
         );
-        let keys = match (file, url) {
-            (_, Some(url)) => KeySet::Url { url, ca },
-            (Some(file), None) => {
+        let keys = match (jwks_file, jwks_url) {
+            (_, Some(jwks_url)) => KeySet::Url { url: jwks_url, ca },
+            (Some(jwks_file), None) => {
                 self.require(
                     ca.is_none(),
-                    &rows.ca,
+                    &section.ca,
                     "set without oauth.jwks-url: it is only used to fetch that URL",
                 );
-                KeySet::File(file)
+                KeySet::File(jwks_file)
             }
             (None, None) => {
                 self.needs(
-                    &rows.jwks_url,
+                    &section.jwks_url,
                     "oauth.issuer is set, which needs its keys here or in oauth.jwks-file",
                 );
                 return None;
@@ -179,36 +183,36 @@ impl Resolver<'_> {
         match oauth.check() {
             Ok(()) => {}
             Err(OAuthError::Setting { setting, reason }) => {
-                self.complain(&format!("oauth.{setting}"), reason)
+                self.report_problem(&format!("oauth.{setting}"), reason)
             }
-            Err(error) => self.complain(rows.issuer.path, error.to_string()),
+            Err(error) => self.report_problem(section.issuer.path, error.to_string()),
         }
         Some(oauth)
     }
 
     pub(super) fn limits(&mut self) -> Limits {
-        let rows = &TABLE.limits;
+        let section = &TABLE.limits;
         let back_off = CredentialBackoff {
-            free: self.value(&rows.failed_credentials.free),
-            first: self.value(&rows.failed_credentials.pause),
-            longest: self.value(&rows.failed_credentials.pause_max),
+            free: self.value(&section.failed_credentials.free),
+            first: self.value(&section.failed_credentials.pause),
+            longest: self.value(&section.failed_credentials.pause_max),
         };
 
         let message = "must be at least limits.failed-credentials.pause";
         self.require(
             back_off.longest >= back_off.first,
-            &rows.failed_credentials.pause_max,
+            &section.failed_credentials.pause_max,
             message,
         );
 
         Limits {
             sign_requests_max: self.value(&TABLE.api.sign_requests_max),
-            per_identity: self.rate(&rows.identity),
+            per_identity: self.rate(&section.identity),
             per_listener: ListenerRates {
-                api: self.rate(&rows.api),
-                keymanager: self.rate(&rows.keymanager),
-                admin: self.rate(&rows.admin),
-                token_listener: self.rate(&rows.token_door),
+                api: self.rate(&section.api),
+                keymanager: self.rate(&section.keymanager),
+                admin: self.rate(&section.admin),
+                token_listener: self.rate(&section.token_door),
             },
             failed_credentials: (back_off.free > 0).then_some(back_off),
             ..Limits::default()
@@ -216,36 +220,36 @@ impl Resolver<'_> {
     }
 
     /// Reads a rate limit. Returns `None`, meaning unlimited, if `per-second` is 0.
-    fn rate(&mut self, rows: &Rate) -> Option<RateLimit> {
-        let per_second = self.value(&rows.per_second);
-        let burst = self.value(&rows.burst);
+    fn rate(&mut self, section: &Rate) -> Option<RateLimit> {
+        let per_second = self.value(&section.per_second);
+        let burst = self.value(&section.burst);
         (per_second > 0).then_some(RateLimit { per_second, burst })
     }
 
     pub(super) fn audit(&mut self, data_dir: &Path) -> Option<AuditConfig> {
-        let rows = &TABLE.audit;
+        let section = &TABLE.audit;
         let audit = AuditConfig {
             dir: self
-                .get(&rows.dir)
+                .get(&section.dir)
                 .unwrap_or_else(|| data_dir.join("audit")),
-            rotate_bytes: self.value(&rows.rotate_size),
-            files_max: self.value(&rows.files_max),
-            attestation_sample: self.value(&rows.attestation_sample),
-            checkpoint_lines: self.value(&rows.checkpoint_lines),
-            checkpoint_interval: self.value(&rows.checkpoint_interval),
-            anchor_interval: self.value(&rows.anchor_interval),
+            rotate_bytes: self.value(&section.rotate_size),
+            files_max: self.value(&section.files_max),
+            attestation_sample: self.value(&section.attestation_sample),
+            checkpoint_lines: self.value(&section.checkpoint_lines),
+            checkpoint_interval: self.value(&section.checkpoint_interval),
+            anchor_interval: self.value(&section.anchor_interval),
         };
 
         let message = format!("must be at least {} KiB", ROTATE_BYTES_MIN >> 10);
         self.require(
             audit.rotate_bytes >= ROTATE_BYTES_MIN,
-            &rows.rotate_size,
+            &section.rotate_size,
             message,
         );
         let message = "must be 0 (all are kept) or at least 2: the previous file is always kept";
-        self.require(audit.files_max != 1, &rows.files_max, message);
+        self.require(audit.files_max != 1, &section.files_max, message);
 
-        self.value(&rows.enabled).then_some(audit)
+        self.value(&section.enabled).then_some(audit)
     }
 }
 

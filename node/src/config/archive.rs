@@ -50,24 +50,24 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Resolver<'_> {
     pub(super) fn archive(&mut self) -> ArchiveConfig {
-        let rows = &TABLE.archive;
+        let section = &TABLE.archive;
         // Require at least a day: `6m` means minutes, and an operator who meant months would
         // otherwise lose the archive.
-        let retention = self.time_span(&rows.retention, &rows.retention_days, DAY);
+        let retention = self.time_span(&section.retention, &section.retention_days, DAY);
         self.require(
             retention.is_none_or(|age| age >= DAY),
-            &rows.retention,
+            &section.retention,
             "must be at least 1d",
         );
 
         let archive = ArchiveConfig {
-            outbox_share_percent: self.up_to(&rows.outbox_share_percent, SHARE_PERCENT_MAX),
+            outbox_share_percent: self.up_to(&section.outbox_share_percent, SHARE_PERCENT_MAX),
             retention,
-            retention_bytes: self.get(&rows.retention_bytes),
+            retention_bytes: self.get(&section.retention_bytes),
             keep_confirmed: self
                 .time_span(
-                    &rows.postgres.keep_confirmed,
-                    &rows.postgres.keep_confirmed_hours,
+                    &section.postgres.keep_confirmed,
+                    &section.postgres.keep_confirmed_hours,
                     HOUR,
                 )
                 .unwrap_or_default(),
@@ -76,12 +76,15 @@ impl Resolver<'_> {
 
         let reason = format!(
             "with a database, {} decides how long the nodes keep their rows",
-            rows.postgres.keep_confirmed.path
+            section.postgres.keep_confirmed.path
         );
-        let retention_keys: [&Key; 3] =
-            [&rows.retention, &rows.retention_days, &rows.retention_bytes];
+        let retention_keys: [&Key; 3] = [
+            &section.retention,
+            &section.retention_days,
+            &section.retention_bytes,
+        ];
         for key in retention_keys {
-            self.excludes(key, &rows.postgres.url, &reason);
+            self.excludes(key, &section.postgres.url, &reason);
         }
 
         archive
@@ -110,32 +113,34 @@ impl Resolver<'_> {
     }
 
     fn postgres(&mut self) -> Option<PostgresConfig> {
-        let rows = &TABLE.archive.postgres;
-        if !self.is_set(&rows.url) {
-            self.unused(&rows.keys(), &rows.url, "it has no effect");
+        let section = &TABLE.archive.postgres;
+        if !self.is_set(&section.url) {
+            self.unused(&section.keys(), &section.url, "it has no effect");
             return None;
         }
-        self.needs_feature(&rows.url, "postgres", cfg!(feature = "postgres"));
+        self.needs_feature(&section.url, "postgres", cfg!(feature = "postgres"));
 
         let server = self.postgres_server();
         let password = self.postgres_password();
-        let strictest = ChannelBinding::strictest(&server, &password);
-        let channel_binding = self.get(&rows.channel_binding).unwrap_or(strictest);
+        let strictest_binding = ChannelBinding::strictest(&server, &password);
+        let channel_binding = self
+            .get(&section.channel_binding)
+            .unwrap_or(strictest_binding);
 
-        let batch_rows = self.up_to(&rows.batch_rows, BATCH_ROWS_MAX);
-        let flush_interval = self.value(&rows.flush_interval);
-        let deadline = self.value(&rows.deadline);
-        let url = self.get(&rows.url)?;
+        let batch_rows = self.up_to(&section.batch_rows, BATCH_ROWS_MAX);
+        let flush_interval = self.value(&section.flush_interval);
+        let deadline = self.value(&section.deadline);
+        let url = self.get(&section.url)?;
 
-        let is_binding_possible =
-            channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
+        let is_binding_possible = channel_binding == ChannelBinding::Prefer
+            || strictest_binding == ChannelBinding::Require;
         let message = "`require` needs TLS and a password: without both, channel binding is impossible and \
              every connection would fail";
-        self.require(is_binding_possible, &rows.channel_binding, message);
+        self.require(is_binding_possible, &section.channel_binding, message);
         let message = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
         self.require(
             (DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline),
-            &rows.deadline,
+            &section.deadline,
             message,
         );
 
@@ -149,7 +154,7 @@ impl Resolver<'_> {
         };
         #[cfg(feature = "postgres")]
         if let Err(error) = database.check_url() {
-            self.complain(rows.url.path, error.to_string());
+            self.report_problem(section.url.path, error.to_string());
         }
 
         Some(PostgresConfig {
@@ -160,19 +165,19 @@ impl Resolver<'_> {
     }
 
     fn postgres_server(&mut self) -> ServerProof {
-        let rows = &TABLE.archive.postgres;
-        if self.value(&rows.insecure_no_tls) {
-            for key in [&rows.ca, &rows.cert, &rows.key] {
+        let section = &TABLE.archive.postgres;
+        if self.value(&section.insecure_no_tls) {
+            for key in [&section.ca, &section.cert, &section.key] {
                 self.excludes(
                     key,
-                    &rows.insecure_no_tls,
+                    &section.insecure_no_tls,
                     "without TLS no certificate is used",
                 );
             }
             return ServerProof::None;
         }
 
-        for (one, other) in [(&rows.cert, &rows.key), (&rows.key, &rows.cert)] {
+        for (one, other) in [(&section.cert, &section.key), (&section.key, &section.cert)] {
             if self.is_set(one) {
                 self.needs(other, &format!("{} is set, which needs this too", one.path));
             }
@@ -180,26 +185,24 @@ impl Resolver<'_> {
 
         let reason = "the CAs that may issue the server's certificate (optional only with \
              archive.postgres.insecure-no-tls: true, for a database on this machine)";
-        self.needs(&rows.ca, reason);
+        self.needs(&section.ca, reason);
 
         ServerProof::Tls {
-            ca: self.get(&rows.ca).unwrap_or_default(),
-            identity: self.get(&rows.cert).zip(self.get(&rows.key)),
+            ca: self.get(&section.ca).unwrap_or_default(),
+            identity: self.get(&section.cert).zip(self.get(&section.key)),
         }
     }
 
     fn postgres_password(&mut self) -> PasswordSource {
-        let rows = &TABLE.archive.postgres;
+        let section = &TABLE.archive.postgres;
         self.excludes(
-            &rows.password_env,
-            &rows.password_file,
+            &section.password_env,
+            &section.password_file,
             "choose one source for the password",
         );
-        let variable = self.get(&rows.password_env).map(PasswordSource::Env);
-        self.get(&rows.password_file)
-            .map(PasswordSource::File)
-            .or(variable)
-            .unwrap_or(PasswordSource::None)
+        let variable = self.get(&section.password_env).map(PasswordSource::Env);
+        let file = self.get(&section.password_file).map(PasswordSource::File);
+        file.or(variable).unwrap_or(PasswordSource::None)
     }
 }
 

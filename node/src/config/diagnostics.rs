@@ -30,24 +30,24 @@ impl<'s> Diagnostics<'s> {
     }
 
     /// Adds a warning; the node still starts.
-    pub fn warn(&mut self, key: &str, what: impl Into<String>) {
-        let warning = Problem::new(self.settings.origin(key), key, what.into()).to_string();
+    pub fn warn(&mut self, key: &str, message: impl Into<String>) {
+        let warning = Problem::new(self.settings.origin(key), key, message.into()).to_string();
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
     }
 
     /// Adds a problem that keeps the node from starting until an operator fixes it.
-    pub fn refuse(&mut self, key: &str, what: impl Into<String>) {
+    pub fn refuse(&mut self, key: &str, message: impl Into<String>) {
         self.problems
-            .push(Problem::new(self.settings.origin(key), key, what.into()));
+            .push(Problem::new(self.settings.origin(key), key, message.into()));
     }
 
     /// Adds a problem that keeps the node from starting now, but may go away by itself.
-    pub fn refuse_transient(&mut self, key: &str, what: impl Into<String>) {
+    pub fn refuse_transient(&mut self, key: &str, message: impl Into<String>) {
         self.problems.push(Problem {
             is_transient: true,
-            ..Problem::new(self.settings.origin(key), key, what.into())
+            ..Problem::new(self.settings.origin(key), key, message.into())
         });
     }
 
@@ -60,7 +60,9 @@ impl<'s> Diagnostics<'s> {
             .unwrap_or(&message);
 
         let mut causes = std::iter::successors(Some(error), |error| (*error).source());
-        if causes.any(|cause| cause.downcast_ref().is_some_and(is_transient)) {
+        let has_transient_cause =
+            causes.any(|cause| cause.downcast_ref().is_some_and(is_transient));
+        if has_transient_cause {
             self.refuse_transient(key, description);
         } else {
             self.refuse(key, description);

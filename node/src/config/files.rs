@@ -64,30 +64,30 @@ impl<'c> Files<'c> {
         );
     }
 
-    fn add_vault(&mut self, rows: &Vault, access: &'c VaultConfig) {
-        self.add(&rows.ca, &access.ca, Kind::Public);
+    fn add_vault(&mut self, section: &Vault, access: &'c VaultConfig) {
+        self.add(&section.ca, &access.ca, Kind::Public);
         match &access.auth {
-            VaultAuth::Token { file } => self.add(&rows.token_file, file, SECRET),
+            VaultAuth::Token { file } => self.add(&section.token_file, file, SECRET),
             VaultAuth::TokenText(_) => {}
             VaultAuth::AppRole {
                 role_id_file,
                 secret_id_file,
                 ..
             } => {
-                self.add(&rows.role_id_file, [role_id_file], Kind::Public);
-                self.add(&rows.secret_id_file, [secret_id_file], SECRET);
+                self.add(&section.role_id_file, [role_id_file], Kind::Public);
+                self.add(&section.secret_id_file, [secret_id_file], SECRET);
             }
             // Kubernetes sets the mode of a projected token.
             VaultAuth::Kubernetes { jwt_file, .. } => {
-                self.add(&rows.jwt_file, [jwt_file], Kind::Public)
+                self.add(&section.jwt_file, [jwt_file], Kind::Public)
             }
             VaultAuth::Certificate {
                 cert,
                 key: private_key,
                 ..
             } => {
-                self.add(&rows.cert, [cert], Kind::Public);
-                self.add(&rows.cert_key, [private_key], SECRET);
+                self.add(&section.cert, [cert], Kind::Public);
+                self.add(&section.cert_key, [private_key], SECRET);
             }
         }
     }
@@ -121,12 +121,16 @@ impl Config {
             for (key, file, kind) in files.0 {
                 match check(file, kind, user) {
                     Ok(None) => {}
-                    Err(Fault::Unsafe(what)) if !is_empty(file) => diagnostics.refuse(&key, what),
-                    Err(Fault::Unsafe(what)) => diagnostics.refuse_transient(&key, what),
-                    Err(Fault::Unreadable(what)) if is_needed => {
-                        diagnostics.refuse_transient(&key, what)
+                    Err(Fault::Unsafe(message)) if !is_empty(file) => {
+                        diagnostics.refuse(&key, message)
                     }
-                    Err(Fault::Unreadable(what)) | Ok(Some(what)) => diagnostics.warn(&key, what),
+                    Err(Fault::Unsafe(message)) => diagnostics.refuse_transient(&key, message),
+                    Err(Fault::Unreadable(message)) if is_needed => {
+                        diagnostics.refuse_transient(&key, message)
+                    }
+                    Err(Fault::Unreadable(message)) | Ok(Some(message)) => {
+                        diagnostics.warn(&key, message)
+                    }
                 }
             }
         }
@@ -145,21 +149,22 @@ impl Config {
     /// Every file that holds a secret.
     #[must_use]
     pub fn secret_files(&self) -> Vec<SecretFile> {
-        let all = self
+        let all_files = self
             .needed_files()
             .0
             .into_iter()
             .chain(self.other_files().0);
         // A setting that is missing has an empty path; skip those.
-        all.filter(|(_, path, kind)| {
-            matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new("")
-        })
-        .map(|(key, path, kind)| SecretFile {
-            key,
-            path: path.to_owned(),
-            is_master_key: kind == Kind::SealerSecret,
-        })
-        .collect()
+        all_files
+            .filter(|(_, path, kind)| {
+                matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new("")
+            })
+            .map(|(key, path, kind)| SecretFile {
+                key,
+                path: path.to_owned(),
+                is_master_key: kind == Kind::SealerSecret,
+            })
+            .collect()
     }
 
     /// The files without which the node does not start.
@@ -339,14 +344,12 @@ pub(super) fn is_empty(path: &Path) -> bool {
 fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> {
     let unreadable =
         |reason: String| Fault::Unreadable(format!("{} cannot be {reason}", path.display()));
-    if let Some(reason) = user.obstacle(
-        path,
-        if kind == Kind::Directory {
-            user::LIST
-        } else {
-            user::READ
-        },
-    ) {
+    let required_access = if kind == Kind::Directory {
+        user::LIST
+    } else {
+        user::READ
+    };
+    if let Some(reason) = user.obstacle(path, required_access) {
         return Err(unreadable(format!("read {reason}")));
     }
 
@@ -358,8 +361,9 @@ fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> 
             .map(|_| None)
             .map_err(|error| unreadable(format!("listed: {error}"))),
         Kind::SealerSecret => check(path, SECRET, user),
-        Kind::Secret(loose) => Ok(open_secret_for(&user.reader, path, loose)?
-            .1
-            .map(|warning| warning.to_string())),
+        Kind::Secret(loose) => {
+            let (_file, warning) = open_secret_for(&user.reader, path, loose)?;
+            Ok(warning.map(|warning| warning.to_string()))
+        }
     }
 }

@@ -75,7 +75,7 @@ impl Measurements {
 
     /// Builds the expected attestation values, reading the root CA file if one is set.
     pub fn expected(&self) -> Result<Expected> {
-        let read = |file: &Path| -> Result<Vec<u8>> {
+        let read_root_ca = |file: &Path| -> Result<Vec<u8>> {
             Ok(pem::certificates(file)?
                 .first()
                 .context("the file holds no certificate")?
@@ -84,7 +84,7 @@ impl Measurements {
         let root = self
             .root_ca
             .as_deref()
-            .map_or_else(|| Ok(aws_root()), read)?;
+            .map_or_else(|| Ok(aws_root()), read_root_ca)?;
 
         Ok(Expected {
             root,
@@ -100,24 +100,21 @@ impl KeyholderAddress {
              vsock:CID[:PORT]";
         let invalid = || format!("\"{text}\" is invalid; {allowed}");
 
-        let lower = text.to_ascii_lowercase();
-        if lower == "child" {
+        let lowercase = text.to_ascii_lowercase();
+        if lowercase == "child" {
             return Ok(Self::Child);
         }
 
-        if let Some(rest) = lower
+        if let Some(rest) = lowercase
             .strip_prefix("vsock:")
             .map(|rest| rest.trim_start_matches('/'))
         {
-            let (cid, port) = rest
-                .split_once(':')
-                .map_or((rest, Ok(VSOCK_PORT)), |(cid, port)| (cid, port.parse()));
-            return cid
-                .parse()
-                .ok()
-                .zip(port.ok())
-                .map(|(cid, port)| Self::Vsock(cid, port))
-                .ok_or_else(invalid);
+            let (cid, port) = match rest.split_once(':') {
+                Some((cid, port)) => (cid, port.parse::<u32>().map_err(|_| invalid())?),
+                None => (rest, VSOCK_PORT),
+            };
+            let cid = cid.parse::<u32>().map_err(|_| invalid())?;
+            return Ok(Self::Vsock(cid, port));
         }
 
         // A bare word is more likely a mistyped `child` than a file.

@@ -109,13 +109,13 @@ impl Listener {
             }
         };
 
-        let ca = if self.section == ListenerName::Peer {
+        let ca_setting = if self.section == ListenerName::Peer {
             "ca"
         } else {
             "client-ca"
         };
         let trusted = [
-            (ca, tls.trust.ca()),
+            (ca_setting, tls.trust.ca()),
             ("known-clients", tls.trust.known_clients()),
             ("admin-ca", tls.admin_ca.as_ref()),
         ];
@@ -123,7 +123,7 @@ impl Listener {
         files.extend(
             trusted
                 .into_iter()
-                .filter_map(|(word, file)| Some((word, file?.as_path()))),
+                .filter_map(|(setting, file)| Some((setting, file?.as_path()))),
         );
         files.extend(tls.crls.iter().map(|file| ("crl", file.as_path())));
 
@@ -133,9 +133,9 @@ impl Listener {
 
 impl Resolver<'_> {
     pub(super) fn api_listener(&mut self) -> Listener {
-        let rows = &TABLE.api.tls;
-        if !identity_files(rows).iter().any(|file| self.is_set(file)) {
-            for file in [&rows.cert, &rows.key] {
+        let section = &TABLE.api.tls;
+        if !identity_files(section).iter().any(|file| self.is_set(file)) {
+            for file in [&section.cert, &section.key] {
                 self.needs(
                     file,
                     "a path, or api.tls.pkcs12 with api.tls.pkcs12-password-file",
@@ -143,45 +143,45 @@ impl Resolver<'_> {
             }
         }
 
-        if !self.is_set(&rows.known_clients) {
-            self.needs(&rows.client_ca, "a path, or api.tls.known-clients");
+        if !self.is_set(&section.known_clients) {
+            self.needs(&section.client_ca, "a path, or api.tls.known-clients");
         }
 
-        let unset = ServerTls {
+        let empty_paths = ServerTls {
             cert: PathBuf::new(),
             key: PathBuf::new(),
             client_ca: PathBuf::new(),
         };
-        let tls = self.tls(rows, unset.into());
+        let tls = self.tls(section, empty_paths.into());
         self.listener(ListenerName::Api, &TABLE.api.listen, &TABLE.api.access, tls)
     }
 
     pub(super) fn keymanager_listener(&mut self, api: &Listener) -> Option<Listener> {
-        let rows = &TABLE.keymanager;
-        let base = self.operator_tls(&rows.tls, &rows.listen, api);
+        let section = &TABLE.keymanager;
+        let base = self.operator_tls(&section.tls, &section.listen, api);
         self.extra_listener(
             ListenerName::KeyManager,
-            &rows.listen,
-            &rows.access,
-            &rows.tls.inherited,
+            &section.listen,
+            &section.access,
+            &section.tls.inherited,
             base,
         )
     }
 
     pub(super) fn admin_listener(&mut self, api: &Listener) -> Option<Listener> {
-        let rows = &TABLE.admin;
-        let base = self.operator_tls(&rows.tls, &rows.listen, api);
+        let section = &TABLE.admin;
+        let base = self.operator_tls(&section.tls, &section.listen, api);
         self.extra_listener(
             ListenerName::Admin,
-            &rows.listen,
-            &rows.access,
-            &rows.tls.inherited,
+            &section.listen,
+            &section.access,
+            &section.tls.inherited,
             base,
         )
     }
 
     pub(super) fn token_listener(&mut self, api: &Listener) -> Option<Listener> {
-        let rows = &TABLE.token_door;
+        let section = &TABLE.token_door;
         // There is no `client-certificate` setting, because this listener exists for callers
         // without a certificate.
         let base = ListenerTls {
@@ -190,19 +190,19 @@ impl Resolver<'_> {
         };
         self.extra_listener(
             ListenerName::Token,
-            &rows.listen,
-            &rows.access,
-            &rows.tls,
+            &section.listen,
+            &section.access,
+            &section.tls,
             base,
         )
     }
 
     /// The TLS of the API port, with the section's own `client-certificate`.
-    fn operator_tls(&mut self, rows: &OperatorTls, listen: &Key, api: &Listener) -> ListenerTls {
-        let client_auth = self.value(&rows.client_certificate);
+    fn operator_tls(&mut self, section: &OperatorTls, listen: &Key, api: &Listener) -> ListenerTls {
+        let client_auth = self.value(&section.client_certificate);
         if client_auth == ClientAuth::Optional {
             let message = format!("may be optional only with {listen}, never on the API port");
-            self.require(self.is_set(listen), &rows.client_certificate, message);
+            self.require(self.is_set(listen), &section.client_certificate, message);
         }
 
         ListenerTls {
@@ -218,10 +218,10 @@ impl Resolver<'_> {
         section: ListenerName,
         listen: &Setting<SocketAddr>,
         access: &Access,
-        tls_rows: &Tls,
+        tls_section: &Tls,
         base: ListenerTls,
     ) -> Option<Listener> {
-        let tls = self.tls(tls_rows, base);
+        let tls = self.tls(tls_section, base);
         let listener = self.listener(section, listen, access, tls);
         if self.is_set(listen) {
             return Some(listener);
@@ -229,23 +229,23 @@ impl Resolver<'_> {
 
         // Report these settings if the listener is not configured. They would have no effect, and
         // an operator who set them would wrongly rely on them.
-        let keys = [access.keys(), tls_rows.keys()].concat();
+        let keys = [access.keys(), tls_section.keys()].concat();
         self.unused(&keys, listen, "it has no effect without that listener");
 
         None
     }
 
     pub(super) fn peer(&mut self) -> PeerConfig {
-        let rows = &TABLE.peer;
+        let section = &TABLE.peer;
         let files = ClientTls {
-            cert: self.get(&rows.tls.cert).unwrap_or_default(),
-            key: self.get(&rows.tls.key).unwrap_or_default(),
-            ca: self.get(&rows.tls.ca).unwrap_or_default(),
+            cert: self.get(&section.tls.cert).unwrap_or_default(),
+            key: self.get(&section.tls.key).unwrap_or_default(),
+            ca: self.get(&section.tls.ca).unwrap_or_default(),
         };
         let ClientTls { cert, key, ca } = files.clone();
         let tls = self.tls_rules(
-            &rows.tls.rules,
-            &rows.tls.min_version,
+            &section.tls.rules,
+            &section.tls.min_version,
             ServerTls {
                 cert,
                 key,
@@ -263,21 +263,21 @@ impl Resolver<'_> {
         } = tls.clone();
         let listener = Listener {
             section: ListenerName::Peer,
-            listen: self.address(&rows.listen),
+            listen: self.address(&section.listen),
             host_allowlist: HostAllowlist::default(),
-            ip_allowlist: self.value(&rows.ip_allowlist),
+            ip_allowlist: self.value(&section.ip_allowlist),
             balancers: None,
             tls,
         };
         if listener.listen.ip().is_unspecified() {
             self.needs(
-                &rows.advertise,
+                &section.advertise,
                 "peer.listen is a wildcard address, which other nodes cannot connect to",
             );
         }
 
         let advertise = self
-            .get(&rows.advertise)
+            .get(&section.advertise)
             .unwrap_or(listener.listen.to_string());
 
         PeerConfig {
@@ -294,15 +294,15 @@ impl Resolver<'_> {
     }
 
     pub(super) fn metrics(&mut self) -> Option<MetricsConfig> {
-        let rows = &TABLE.metrics;
+        let section = &TABLE.metrics;
         let metrics = MetricsConfig {
-            listen: self.address(&rows.listen),
+            listen: self.address(&section.listen),
             host_allowlist: self
-                .get(&rows.allowlists.host_allowlist)
+                .get(&section.allowlists.host_allowlist)
                 .unwrap_or_default(),
-            ip_allowlist: self.value(&rows.allowlists.ip_allowlist),
+            ip_allowlist: self.value(&section.allowlists.ip_allowlist),
         };
-        self.value(&rows.enabled).then_some(metrics)
+        self.value(&section.enabled).then_some(metrics)
     }
 
     fn listener(
@@ -326,25 +326,28 @@ impl Resolver<'_> {
 
     /// Overrides `tls` with the section's settings. The server identity and the client trust are
     /// each replaced as a whole, never mixed with inherited files.
-    fn tls(&mut self, rows: &Tls, mut tls: ListenerTls) -> ListenerTls {
-        tls.identity = self.identity(rows).unwrap_or(tls.identity);
-        tls.trust = match (self.get(&rows.client_ca), self.get(&rows.known_clients)) {
+    fn tls(&mut self, section: &Tls, mut tls: ListenerTls) -> ListenerTls {
+        tls.identity = self.identity(section).unwrap_or(tls.identity);
+        tls.trust = match (
+            self.get(&section.client_ca),
+            self.get(&section.known_clients),
+        ) {
             (Some(ca), Some(known_clients)) => ClientTrust::Both { ca, known_clients },
             (Some(ca), None) => ClientTrust::Ca(ca),
             (None, Some(known_clients)) => ClientTrust::KnownClients(known_clients),
             (None, None) => tls.trust,
         };
-        tls.admin_ca = self.get(&rows.admin_ca).or(tls.admin_ca);
+        tls.admin_ca = self.get(&section.admin_ca).or(tls.admin_ca);
 
-        let tls = self.tls_rules(&rows.rules, &rows.min_version, tls);
+        let tls = self.tls_rules(&section.rules, &section.min_version, tls);
 
         // Problems with inherited values were already reported for the API.
-        if self.is_set(&rows.rules.crl) || self.is_set(&rows.known_clients) {
+        if self.is_set(&section.rules.crl) || self.is_set(&section.known_clients) {
             let message = "revocation lists need a CA (client-ca): to revoke a known client, remove it \
                  from the known-clients file instead";
             self.require(
                 tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(),
-                &rows.rules.crl,
+                &section.rules.crl,
                 message,
             );
         }
@@ -352,8 +355,8 @@ impl Resolver<'_> {
         tls
     }
 
-    fn identity(&mut self, rows: &Tls) -> Option<ServerIdentity> {
-        let files = identity_files(rows);
+    fn identity(&mut self, section: &Tls) -> Option<ServerIdentity> {
+        let files = identity_files(section);
         let [cert, key, pkcs12, password] = files.map(|file| -> &Key { file });
 
         match files.map(|file| self.get(file)) {
@@ -372,11 +375,11 @@ impl Resolver<'_> {
                 );
             }
             [None, None, None, Some(_)] => self.needs(pkcs12, &format!("{password} is set")),
-            [found, _, None, None] => {
-                let missing = if found.is_none() { cert } else { key };
+            [cert_file, _, None, None] => {
+                let missing = if cert_file.is_none() { cert } else { key };
                 self.needs(missing, &format!("{cert} and {key} must be set together"));
             }
-            _ => self.complain(
+            _ => self.report_problem(
                 pkcs12.path,
                 format!(
                     "cannot be set together with {cert} and key: a listener has one certificate"
@@ -390,50 +393,51 @@ impl Resolver<'_> {
     /// Overrides revocation lists, versions and suites with what the section sets.
     fn tls_rules(
         &mut self,
-        rows: &TlsRules,
+        section: &TlsRules,
         min_version: &Setting<TlsVersion>,
         mut tls: ListenerTls,
     ) -> ListenerTls {
-        tls.crls = self.get(&rows.crl).unwrap_or(tls.crls);
-        tls.stale_crl = self.get(&rows.stale_crl).unwrap_or(tls.stale_crl);
+        tls.crls = self.get(&section.crl).unwrap_or(tls.crls);
+        tls.stale_crl = self.get(&section.stale_crl).unwrap_or(tls.stale_crl);
         if let Some(min) = self.get(min_version) {
             tls.versions = TlsVersions { min };
         }
-        tls.suites = self.get(&rows.cipher_suites).unwrap_or(tls.suites);
+        tls.suites = self.get(&section.cipher_suites).unwrap_or(tls.suites);
 
-        if (self.is_set(min_version) || self.is_set(&rows.cipher_suites))
+        let is_overridden = self.is_set(min_version) || self.is_set(&section.cipher_suites);
+        if is_overridden
             && tls.suites != CipherSuites::default()
             && let Some(message) = suite_mismatch(tls.versions.min, &tls.suites)
         {
-            self.complain(rows.cipher_suites.path, message);
+            self.report_problem(section.cipher_suites.path, message);
         }
 
         tls
     }
 
     /// Reports listeners that share an address, because the second one would fail to bind.
-    pub(super) fn check_addresses(&mut self, open: &[(ListenerName, SocketAddr)]) {
-        for (index, (section, listen)) in open.iter().enumerate() {
-            if let Some((other, _)) = open[..index]
+    pub(super) fn check_addresses(&mut self, addresses: &[(ListenerName, SocketAddr)]) {
+        for (index, (section, listen)) in addresses.iter().enumerate() {
+            if let Some((other, _)) = addresses[..index]
                 .iter()
                 .find(|(_, other)| overlap(*listen, *other))
             {
                 let message = format!(
                     "{listen} is taken by {other}.listen: every listener needs an address of its own"
                 );
-                self.complain(&format!("{section}.listen"), message);
+                self.report_problem(&format!("{section}.listen"), message);
             }
         }
     }
 }
 
 /// The settings that name a listener's certificate and its key.
-fn identity_files(rows: &Tls) -> [&Setting<PathBuf>; 4] {
+fn identity_files(section: &Tls) -> [&Setting<PathBuf>; 4] {
     [
-        &rows.cert,
-        &rows.key,
-        &rows.pkcs12,
-        &rows.pkcs12_password_file,
+        &section.cert,
+        &section.key,
+        &section.pkcs12,
+        &section.pkcs12_password_file,
     ]
 }
 

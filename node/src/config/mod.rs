@@ -71,10 +71,8 @@ pub fn gather(
     flags: &[FlagValue],
 ) -> Settings {
     let mut settings = Settings::default();
-    settings.take_read(
-        file,
-        web3signer::reject_web3signer_file(file, Tree::read(file)),
-    );
+    let parsed = web3signer::reject_web3signer_file(file, Tree::read(file));
+    settings.take_read(file, parsed);
     settings.take_environment(environment);
     settings.take_flags(flags);
     settings

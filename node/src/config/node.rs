@@ -237,9 +237,9 @@ impl Config {
         addresses
     }
 
-    /// Whether this is a development cluster with disposable keys. That is the case if it has
-    /// interop keys, or if it explicitly sets their number to 0 and listens on loopback only. The 0
-    /// alone is not enough, because copies of an older example file set it too.
+    /// Whether this is a development cluster with disposable keys: either it has interop keys, or
+    /// it sets `interop-count: 0` explicitly and listens on loopback only. Setting 0 alone is not
+    /// enough, because copies of an older example file do that too.
     #[must_use]
     pub const fn is_development(&self) -> bool {
         let is_local = self.api.listener.listen.ip().is_loopback()
@@ -321,15 +321,15 @@ impl Resolver<'_> {
     }
 
     fn timing(&mut self) -> Timing {
-        let rows = &TABLE.raft;
+        let section = &TABLE.raft;
         let timing = Timing {
-            heartbeat: self.value(&rows.heartbeat),
-            election_min: self.value(&rows.election_min),
-            election_max: self.value(&rows.election_max),
-            lease: self.value(&rows.lease),
-            leader_wait: self.value(&rows.leader_wait),
-            forward_try: self.value(&rows.forward_try),
-            election: self.value(&rows.election),
+            heartbeat: self.value(&section.heartbeat),
+            election_min: self.value(&section.election_min),
+            election_max: self.value(&section.election_max),
+            lease: self.value(&section.lease),
+            leader_wait: self.value(&section.leader_wait),
+            forward_try: self.value(&section.forward_try),
+            election: self.value(&section.election),
         };
 
         let Timing {
@@ -341,17 +341,17 @@ impl Resolver<'_> {
         } = timing;
         self.require(
             election_min > heartbeat * 2,
-            &rows.election_min,
+            &section.election_min,
             "must be more than twice raft.heartbeat",
         );
         self.require(
             election_max > election_min,
-            &rows.election_max,
+            &section.election_max,
             "must be greater than raft.election-min",
         );
 
         let message = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
-        self.require(LEASE.contains(&lease), &rows.lease, message);
+        self.require(LEASE.contains(&lease), &section.lease, message);
 
         let message = format!(
             "must be at most a fifth of raft.lease, {:?}",
@@ -359,14 +359,14 @@ impl Resolver<'_> {
         );
         self.require(
             heartbeat * HEARTBEATS_PER_LEASE <= lease,
-            &rows.heartbeat,
+            &section.heartbeat,
             message,
         );
 
         if timing.election == Election::Driver {
             self.require(
                 heartbeat >= HEARTBEAT_MIN,
-                &rows.heartbeat,
+                &section.heartbeat,
                 format!("must be at least {HEARTBEAT_MIN:?}"),
             );
         }

@@ -61,11 +61,11 @@ impl Profile {
             self.fill_from_environment(env)?;
         }
 
-        let file = match named
+        let requested_profile = named
             .map(Path::to_owned)
-            .or_else(|| variable(env, PROFILE).map(PathBuf::from))
-        {
-            Some(named) => Some(find(named, env)),
+            .or_else(|| variable(env, PROFILE).map(PathBuf::from));
+        let file = match requested_profile {
+            Some(name_or_path) => Some(profile_file(name_or_path, env)),
             None => directory(env)
                 .map(|dir| dir.join(DEFAULT_FILE))
                 .filter(|file| use_default && file.exists()),
@@ -83,11 +83,8 @@ impl Profile {
                         .iter()
                         .any(|url| self.endpoints.contains(url))
             };
-            let enclave = Self::read(&file, env)
-                .ok()
-                .filter(is_same_cluster)
-                .unwrap_or_default()
-                .enclave;
+            let matching_profile = Self::read(&file, env).ok().filter(is_same_cluster);
+            let enclave = matching_profile.unwrap_or_default().enclave;
             return Ok(Self { enclave, ..self });
         }
 
@@ -121,9 +118,10 @@ impl Profile {
     }
 
     fn fill_from_environment(&mut self, env: Environment<'_>) -> Result<(), Problem> {
-        let invalid = |name: &str, what| Problem::new(Origin::Variable(name.to_owned()), "", what);
+        let invalid =
+            |name: &str, message| Problem::new(Origin::Variable(name.to_owned()), "", message);
         if let Some(text) = variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
-            self.endpoints = endpoints(&text).map_err(|what| invalid(ENDPOINT, what))?;
+            self.endpoints = endpoints(&text).map_err(|message| invalid(ENDPOINT, message))?;
         }
 
         for (name, file) in [
@@ -132,7 +130,7 @@ impl Profile {
             (KEY, &mut self.key),
         ] {
             if let Some(text) = variable(env, name).filter(|_| file.is_none()) {
-                *file = Some(path(&text, env).map_err(|what| invalid(name, what))?);
+                *file = Some(parse_path(&text, env).map_err(|message| invalid(name, message))?);
             }
         }
 
@@ -192,14 +190,13 @@ impl Profile {
                 return Ok(());
             }
             "pcr0" => {
-                self.enclave.pcr0 =
-                    pcrs(&joined(value).ok_or("must be a measurement or a list of them")?)?;
+                let text = joined(value).ok_or("must be a measurement or a list of them")?;
+                self.enclave.pcr0 = pcrs(&text)?;
                 return Ok(());
             }
             "pcr8" => {
-                self.enclave.pcr8 = Some(Measurements::parse_pcr(
-                    &joined(value).ok_or("must be a measurement")?,
-                )?);
+                let text = joined(value).ok_or("must be a measurement")?;
+                self.enclave.pcr8 = Some(Measurements::parse_pcr(&text)?);
                 return Ok(());
             }
             "policy" => &mut self.policy,
@@ -208,8 +205,8 @@ impl Profile {
             "cert" => &mut self.cert,
             "key" => &mut self.key,
             _ => {
-                let hint =
-                    nearest(key, KEYS.into_iter()).map(|near| format!("; did you mean {near}?"));
+                let hint = nearest(key, KEYS.into_iter())
+                    .map(|suggestion| format!("; did you mean {suggestion}?"));
                 return Err(format!(
                     "unknown setting; a profile has {}{}",
                     KEYS.join(", "),
@@ -220,7 +217,7 @@ impl Profile {
 
         *file = match value {
             Value::Null => None,
-            Value::Text(text) => Some(base.join(path(text, env)?)),
+            Value::Text(text) => Some(base.join(parse_path(text, env)?)),
             Value::List(_) | Value::Map(_) => return Err("must be the path of one file".to_owned()),
         };
         Ok(())
@@ -229,8 +226,9 @@ impl Profile {
 
 /// The enclaves that the environment names.
 pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
-    let invalid =
-        |name: &'static str| move |what| Problem::new(Origin::Variable(name.to_owned()), "", what);
+    let invalid = |name: &'static str| {
+        move |message| Problem::new(Origin::Variable(name.to_owned()), "", message)
+    };
     Ok(Measurements {
         pcr0: variable(env, PCR0)
             .map(|text| pcrs(&text))
@@ -242,7 +240,7 @@ pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
             .transpose()
             .map_err(invalid(PCR8))?,
         root_ca: variable(env, ROOT_CA)
-            .map(|text| path(&text, env))
+            .map(|text| parse_path(&text, env))
             .transpose()
             .map_err(invalid(ROOT_CA))?,
     })
@@ -266,20 +264,22 @@ fn directory(env: Environment<'_>) -> Option<PathBuf> {
     let config_home = variable(env, "XDG_CONFIG_HOME")
         .map(PathBuf::from)
         .filter(|dir| dir.is_absolute());
-    Some(
-        config_home
-            .or_else(|| Some(Path::new(&variable(env, "HOME")?).join(".config")))?
-            .join("consigner"),
-    )
+    let config_home = match config_home {
+        Some(dir) => dir,
+        None => Path::new(&variable(env, "HOME")?).join(".config"),
+    };
+    Some(config_home.join("consigner"))
 }
 
 /// Resolves a profile name to a file. A bare name such as `hoodi` always refers to the user's
 /// configuration directory, never to the working directory.
-fn find(named: PathBuf, env: Environment<'_>) -> PathBuf {
-    let name = named.to_str().filter(|name| !name.contains(['/', '.']));
-    match name.zip(directory(env)) {
-        Some((name, dir)) => dir.join(format!("{name}.yaml")),
-        None => from_home(&named, env),
+fn profile_file(name_or_path: PathBuf, env: Environment<'_>) -> PathBuf {
+    let bare_name = name_or_path
+        .to_str()
+        .filter(|bare_name| !bare_name.contains(['/', '.']));
+    match bare_name.zip(directory(env)) {
+        Some((bare_name, dir)) => dir.join(format!("{bare_name}.yaml")),
+        None => from_home(&name_or_path, env),
     }
 }
 
@@ -292,7 +292,7 @@ fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
 
 /// Parses a path. Rejects PEM text that was given by mistake, because a later error message about
 /// the path would print the private key.
-fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
+fn parse_path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
         return Err(
             "holds PEM text instead of a path; save the text in a file and give its path"
@@ -333,11 +333,11 @@ fn members(value: &Value) -> Result<Vec<InitMember>, String> {
 /// Parses `ID,NAME,PEER-HOST:PORT[,API-URL]`.
 pub fn member(text: &str) -> Result<InitMember, String> {
     let mut parts = text.split(',').map(str::trim);
-    let mut part = |what: &str| {
+    let mut part = |label: &str| {
         parts
             .next()
             .filter(|part| !part.is_empty())
-            .ok_or(format!("{what} is missing"))
+            .ok_or(format!("{label} is missing"))
     };
 
     let id = part("ID")?
@@ -361,7 +361,7 @@ pub fn member(text: &str) -> Result<InitMember, String> {
 fn endpoints(text: &str) -> Result<Vec<String>, String> {
     text.split(|c: char| c == ',' || c.is_whitespace())
         .filter(|url| !url.is_empty())
-        .map(endpoint)
+        .map(parse_endpoint)
         .collect()
 }
 
@@ -380,7 +380,7 @@ fn endpoint(text: &str) -> Result<String, String> {
         return Err(format!("{text}: nodes speak TLS only; write {url}"));
     }
 
-    let is_base = |uri: http::Uri| {
+    let is_base_url = |uri: http::Uri| {
         let Some(authority) = uri.authority() else {
             return false;
         };
@@ -389,7 +389,7 @@ fn endpoint(text: &str) -> Result<String, String> {
         !authority.host().is_empty() && is_port_valid && uri.query().is_none()
     };
 
-    if url.parse().is_ok_and(is_base) {
+    if url.parse().is_ok_and(is_base_url) {
         return Ok(url);
     }
     Err(format!(

@@ -25,7 +25,7 @@ impl Resolver<'_> {
 
         setting
             .parse(&value.texts, self.settings.directories())
-            .map_err(|message| self.complain(setting.path, message))
+            .map_err(|message| self.report_problem(setting.path, message))
             .ok()
     }
 
@@ -56,14 +56,17 @@ impl Resolver<'_> {
         self.settings.is_set(key.path)
     }
 
-    pub(super) fn complain(&mut self, path: &str, what: impl Into<String>) {
-        self.problems
-            .push(Problem::new(self.settings.origin(path), path, what.into()));
+    pub(super) fn report_problem(&mut self, path: &str, message: impl Into<String>) {
+        self.problems.push(Problem::new(
+            self.settings.origin(path),
+            path,
+            message.into(),
+        ));
     }
 
     pub(super) fn require(&mut self, condition: bool, key: &Key, message: impl Into<String>) {
         if !condition {
-            self.complain(key.path, message);
+            self.report_problem(key.path, message);
         }
     }
 
@@ -82,17 +85,17 @@ impl Resolver<'_> {
         );
     }
 
-    /// Reports those of `keys` that are set, because they have no effect without `switch`. A value
+    /// Reports those of `keys` that are set, because they have no effect without `enabling_key`. A value
     /// equal to the default is accepted, because copies of an earlier example file list all
     /// defaults.
-    pub(super) fn unused(&mut self, keys: &[&Key], switch: &Key, effect: &str) {
+    pub(super) fn unused(&mut self, keys: &[&Key], enabling_key: &Key, effect: &str) {
         for key in keys {
             let is_overridden =
                 self.is_set(key) && key.default != Some(&self.settings.texts(key.path).join(","));
             self.require(
                 !is_overridden,
                 key,
-                format!("set without {switch}: {effect}"),
+                format!("set without {enabling_key}: {effect}"),
             );
         }
     }

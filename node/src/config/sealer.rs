@@ -51,33 +51,33 @@ pub enum LocalSecret {
 
 impl Resolver<'_> {
     pub(super) fn sealer(&mut self) -> SealerConfig {
-        let rows = &TABLE.keys.sealer;
-        let in_use = self.get(&rows.in_use);
+        let section = &TABLE.keys.sealer;
+        let in_use = self.get(&section.in_use);
         let keyholder = self.settings.text(TABLE.keys.keyholder.address.path);
         let keyholder_may_have_key_file =
             keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
 
         match in_use {
             Some(SealerKind::Local)
-                if !keyholder_may_have_key_file && !self.is_set(&rows.local.passphrase_file) =>
+                if !keyholder_may_have_key_file && !self.is_set(&section.local.passphrase_file) =>
             {
                 let reason = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
                            (a new key file: openssl rand -hex 32)";
-                self.needs(&rows.local.key_file, reason);
+                self.needs(&section.local.key_file, reason);
             }
             Some(SealerKind::AwsKms) => {
                 let reason = "keys.sealer.use is aws-kms, which needs a key id, ARN or alias here";
-                self.needs(&rows.aws_kms.key_id, reason);
+                self.needs(&section.aws_kms.key_id, reason);
             }
-            Some(SealerKind::VaultTransit) if !self.is_set(&rows.vault_transit.key) => {
+            Some(SealerKind::VaultTransit) if !self.is_set(&section.vault_transit.key) => {
                 let reason = "keys.sealer.use is vault-transit, which needs the server's URL here";
-                self.needs(&rows.vault_transit.address, reason);
+                self.needs(&section.vault_transit.address, reason);
             }
             Some(SealerKind::Local | SealerKind::VaultTransit) | None => {}
         }
 
         SealerConfig {
-            in_use: in_use.unwrap_or(*rows.in_use.default_value()),
+            in_use: in_use.unwrap_or(*section.in_use.default_value()),
             local: self.local_sealer(),
             keyholder_may_have_key_file,
             aws_kms: self.aws_kms(),
@@ -86,92 +86,93 @@ impl Resolver<'_> {
     }
 
     fn local_sealer(&mut self) -> Option<LocalConfig> {
-        let rows = &TABLE.keys.sealer.local;
+        let section = &TABLE.keys.sealer.local;
         self.excludes(
-            &rows.passphrase_file,
-            &rows.key_file,
+            &section.passphrase_file,
+            &section.key_file,
             "a node can have only one local master key",
         );
 
-        let key_file = self.get(&rows.key_file).map(LocalSecret::KeyFile);
+        let key_file = self.get(&section.key_file).map(LocalSecret::KeyFile);
         let passphrase_file = self
-            .get(&rows.passphrase_file)
+            .get(&section.passphrase_file)
             .map(LocalSecret::PassphraseFile);
 
         Some(LocalConfig {
             secret: key_file.or(passphrase_file)?,
-            previous_key_files: self.value(&rows.previous_key_files),
-            previous_passphrase_files: self.value(&rows.previous_passphrase_files),
+            previous_key_files: self.value(&section.previous_key_files),
+            previous_passphrase_files: self.value(&section.previous_passphrase_files),
         })
     }
 
     fn aws_kms(&mut self) -> Option<AwsKmsConfig> {
-        let rows = &TABLE.keys.sealer.aws_kms;
-        let aws = self.aws_access(&rows.aws);
-        let key_id = self.get(&rows.key_id)?;
-        self.needs_feature(&rows.key_id, "aws", cfg!(feature = "aws"));
+        let section = &TABLE.keys.sealer.aws_kms;
+        let aws = self.aws_access(&section.aws);
+        let key_id = self.get(&section.key_id)?;
+        self.needs_feature(&section.key_id, "aws", cfg!(feature = "aws"));
         Some(AwsKmsConfig { key_id, aws })
     }
 
     /// Region, endpoint and profile of a section.
-    pub(super) fn aws_access(&mut self, rows: &Aws) -> AwsConfig {
+    pub(super) fn aws_access(&mut self, section: &Aws) -> AwsConfig {
         AwsConfig {
-            region: self.get(&rows.region),
-            endpoint: self.get(&rows.endpoint),
-            profile: self.get(&rows.profile),
+            region: self.get(&section.region),
+            endpoint: self.get(&section.endpoint),
+            profile: self.get(&section.profile),
         }
     }
 
     fn vault_transit(&mut self) -> Option<VaultTransitConfig> {
-        let rows = &TABLE.keys.sealer.vault_transit;
-        if self.is_set(&rows.address) {
+        let section = &TABLE.keys.sealer.vault_transit;
+        if self.is_set(&section.address) {
             self.needs(
-                &rows.key,
+                &section.key,
                 "the name of the transit key (vault write -f transit/keys/NAME)",
             );
-        } else if self.is_set(&rows.key) {
-            self.needs(&rows.address, "keys.sealer.vault-transit.key is set");
+        } else if self.is_set(&section.key) {
+            self.needs(&section.address, "keys.sealer.vault-transit.key is set");
         }
 
-        let mount = self.value(&rows.mount);
-        let key = self.get(&rows.key);
+        let mount = self.value(&section.mount);
+        let key = self.get(&section.key);
         Some(VaultTransitConfig {
-            vault: self.vault_access(&rows.address, &rows.vault)?,
+            vault: self.vault_access(&section.address, &section.vault)?,
             mount,
             key: key?,
         })
     }
 
     pub(super) fn keyholder(&mut self) -> Option<KeyholderConfig> {
-        let rows = &TABLE.keys.keyholder;
-        if !self.is_set(&rows.address) {
+        let section = &TABLE.keys.keyholder;
+        if !self.is_set(&section.address) {
             self.unused(
-                &rows.keys(),
-                &rows.address,
+                &section.keys(),
+                &section.address,
                 "the keys stay in the node's process",
             );
             return None;
         }
 
-        let address = self.get(&rows.address);
+        let address = self.get(&section.address);
         let measurements = Measurements {
-            pcr0: self.value(&rows.pcr0),
-            pcr8: self.get(&rows.pcr8),
-            root_ca: self.get(&rows.root_ca),
+            pcr0: self.value(&section.pcr0),
+            pcr8: self.get(&section.pcr8),
+            root_ca: self.get(&section.root_ca),
         };
-        let (pcr0, pcr8) = (rows.pcr0.path, rows.pcr8.path);
-        let is_measured = !self.settings.texts(pcr0).concat().is_empty() || self.is_set(&rows.pcr8);
+        let (pcr0, pcr8) = (section.pcr0.path, section.pcr8.path);
+        let is_measured =
+            !self.settings.texts(pcr0).concat().is_empty() || self.is_set(&section.pcr8);
 
         if matches!(address, Some(KeyholderAddress::Vsock(..))) || measurements.root_ca.is_some() {
             let message =
                 format!("missing; name the enclave's image here, or its signer in {pcr8}");
-            self.require(is_measured, &rows.pcr0, message);
+            self.require(is_measured, &section.pcr0, message);
         }
 
         let is_attested_child = is_measured && address == Some(KeyholderAddress::Child);
         self.require(
             !is_attested_child,
-            &rows.address,
+            &section.address,
             format!(
                 "a keyholder that runs as a child process cannot attest itself; remove {pcr0} \
                  and {pcr8}"

@@ -130,9 +130,9 @@ impl Settings {
     }
 
     /// Adds the settings of a parsed file, or records why it could not be read.
-    pub(super) fn take_read(&mut self, file: &Path, read: Result<Tree, Problem>) {
+    pub(super) fn take_read(&mut self, file: &Path, parsed: Result<Tree, Problem>) {
         file.clone_into(&mut self.file);
-        match read {
+        match parsed {
             Ok(tree) => self.take_tree(file, "", &tree),
             Err(problem) => self.unread = Some(problem),
         }
@@ -140,7 +140,7 @@ impl Settings {
 
     fn take_tree(&mut self, file: &Path, path: &str, tree: &Tree) {
         let Value::Map(entries) = &tree.value else {
-            self.complain(
+            self.report_problem(
                 file,
                 tree.line,
                 path,
@@ -162,7 +162,7 @@ impl Settings {
                     self.take_tree(file, &path, value);
                 }
             } else {
-                self.complain(file, value.line, &path, unknown(&path));
+                self.report_problem(file, value.line, &path, unknown(&path));
             }
         }
     }
@@ -176,13 +176,20 @@ impl Settings {
             Value::Null => return,
             Value::Text(text) => key.form.split(text),
             Value::List(items) if key.form.is_list() => {
-                match items.iter().map(plain).collect::<Option<Vec<_>>>() {
+                match items.iter().map(scalar_text).collect::<Option<Vec<_>>>() {
                     Some(texts) => texts,
-                    None => return self.complain(file, tree.line, key.path, allowed(key)),
+                    None => {
+                        return self.report_problem(
+                            file,
+                            tree.line,
+                            key.path,
+                            expected_form_message(key),
+                        );
+                    }
                 }
             }
             Value::List(_) | Value::Map(_) => {
-                return self.complain(file, tree.line, key.path, allowed(key));
+                return self.report_problem(file, tree.line, key.path, expected_form_message(key));
             }
         };
 
@@ -211,9 +218,9 @@ impl Settings {
 
             // Not an error: Kubernetes sets CONSIGNER_SERVICE_HOST and the like for a service of
             // that name.
-            let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
-            let hint = nearest(&name, known.iter().map(String::as_str))
-                .map(|near| format!("; did you mean {near}?"))
+            let known_variables: Vec<String> = KEYS.iter().map(Key::variable).collect();
+            let hint = nearest(&name, known_variables.iter().map(String::as_str))
+                .map(|suggestion| format!("; did you mean {suggestion}?"))
                 .unwrap_or_default();
             self.remarks.push(format!(
                 "environment variable {name} matches no setting{hint}"
@@ -244,12 +251,12 @@ impl Settings {
         self.by_path.retain(|path, _| !path.starts_with(prefix));
     }
 
-    fn complain(&mut self, file: &Path, line: usize, key: &str, what: String) {
+    fn report_problem(&mut self, file: &Path, line: usize, key: &str, message: String) {
         let origin = Origin::File {
             file: file.to_owned(),
             line,
         };
-        self.problems.push(Problem::new(origin, key, what));
+        self.problems.push(Problem::new(origin, key, message));
     }
 }
 
@@ -260,7 +267,7 @@ fn plain(item: &Tree) -> Option<String> {
     }
 }
 
-fn allowed(key: &Key) -> String {
+fn expected_form_message(key: &Key) -> String {
     format!("expected {}", key.form.allowed())
 }
 
@@ -268,13 +275,13 @@ fn allowed(key: &Key) -> String {
 /// section, where a typo is most likely, and then among all keys.
 fn unknown(path: &str) -> String {
     let siblings = siblings(path);
-    let near = nearest(path, siblings.iter().map(String::as_str))
+    let suggestion = nearest(path, siblings.iter().map(String::as_str))
         .map(str::to_owned)
         .or_else(|| nearest(path, KEYS.iter().map(|key| key.path)).map(str::to_owned))
         .or_else(|| same_last_word(path));
 
-    match near {
-        Some(near) => format!("unknown setting; did you mean \"{near}\"?"),
+    match suggestion {
+        Some(suggestion) => format!("unknown setting; did you mean \"{suggestion}\"?"),
         None => format!("unknown setting; expected one of {}", siblings.join(", ")),
     }
 }
@@ -308,6 +315,9 @@ fn same_last_word(path: &str) -> Option<String> {
     let mut matching = KEYS
         .iter()
         .filter(|key| key.path.rsplit('.').next() == Some(last));
-    let only = matching.next()?;
-    matching.next().is_none().then(|| only.path.to_owned())
+    let first_match = matching.next()?;
+    matching
+        .next()
+        .is_none()
+        .then(|| first_match.path.to_owned())
 }

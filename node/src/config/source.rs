@@ -73,130 +73,138 @@ const DECRYPT_MEMORY_MIN: u64 = 256 << 20;
 
 impl Resolver<'_> {
     pub(super) fn source(&mut self) -> SourceConfig {
-        let rows = &TABLE.keys.source;
+        let section = &TABLE.keys.source;
         SourceConfig {
-            key_config: self.get(&rows.key_config_path),
+            key_config: self.get(&section.key_config_path),
             keystores: self.keystores(),
             aws_secrets: self.aws_secrets(),
             azure_vault: self.azure_vault(),
             gcp_secrets: self.gcp_secrets(),
             vault_kv: self.vault_kv(),
-            poll_interval: self.value(&rows.poll_interval),
-            allow_loose_permissions: self.value(&rows.allow_loose_permissions),
+            poll_interval: self.value(&section.poll_interval),
+            allow_loose_permissions: self.value(&section.allow_loose_permissions),
             awaits_history: self.settings.has_slashing_database,
         }
     }
 
     fn keystores(&mut self) -> Option<DirectorySource> {
-        let rows = &TABLE.keys.source;
+        let section = &TABLE.keys.source;
         let directory = self
-            .get(&rows.keystores_passwords_path)
+            .get(&section.keystores_passwords_path)
             .map(Passwords::Directory);
-        let file = self.get(&rows.keystores_password_file).map(Passwords::File);
+        let file = self
+            .get(&section.keystores_password_file)
+            .map(Passwords::File);
 
-        if !self.is_set(&rows.keystores_path) {
+        if !self.is_set(&section.keystores_path) {
             self.unused(
                 &[
-                    &rows.keystores_passwords_path,
-                    &rows.keystores_password_file,
+                    &section.keystores_passwords_path,
+                    &section.keystores_password_file,
                 ],
-                &rows.keystores_path,
+                &section.keystores_path,
                 "there are no keystores to open",
             );
         }
 
         self.excludes(
-            &rows.keystores_password_file,
-            &rows.keystores_passwords_path,
+            &section.keystores_password_file,
+            &section.keystores_passwords_path,
             "choose one source for the passwords",
         );
         Some(DirectorySource {
-            keystores: self.get(&rows.keystores_path)?,
+            keystores: self.get(&section.keystores_path)?,
             passwords: directory.or(file).unwrap_or(Passwords::Beside),
         })
     }
 
     fn aws_secrets(&mut self) -> Option<AwsSecretsSource> {
-        let rows = &TABLE.keys.source.aws_secrets;
+        let section = &TABLE.keys.source.aws_secrets;
         let source = AwsSecretsSource {
-            aws: self.aws_access(&rows.aws),
+            aws: self.aws_access(&section.aws),
             access_key: self.settings.logins.aws.clone(),
-            prefixes: self.value(&rows.prefixes_filter),
-            tags: self.value(&rows.tags),
+            prefixes: self.value(&section.prefixes_filter),
+            tags: self.value(&section.tags),
         };
-        self.enabled(&rows.enabled, "aws", cfg!(feature = "aws"))
+        self.enabled(&section.enabled, "aws", cfg!(feature = "aws"))
             .then_some(source)
     }
 
     fn azure_vault(&mut self) -> Option<AzureVaultSource> {
-        let rows = &TABLE.keys.source.azure_vault;
-        let secret_file = self.get(&rows.client_secret_file).map(ClientSecret::File);
+        let section = &TABLE.keys.source.azure_vault;
+        let secret_file = self
+            .get(&section.client_secret_file)
+            .map(ClientSecret::File);
         let vault = AzureVault {
             authority: None,
             ca: None,
-            name: self.get(&rows.name).unwrap_or_default(),
-            endpoint: self.get(&rows.endpoint),
-            auth_mode: self.value(&rows.auth_mode),
-            tenant_id: self.get(&rows.tenant_id),
-            client_id: self.get(&rows.client_id),
+            name: self.get(&section.name).unwrap_or_default(),
+            endpoint: self.get(&section.endpoint),
+            auth_mode: self.value(&section.auth_mode),
+            tenant_id: self.get(&section.tenant_id),
+            client_id: self.get(&section.client_id),
             client_secret: secret_file
                 .or_else(|| self.settings.logins.azure.clone().map(ClientSecret::Text)),
-            timeout: self.value(&rows.timeout),
+            timeout: self.value(&section.timeout),
         };
-        let tags = self.value(&rows.tags);
+        let tags = self.value(&section.tags);
 
-        if !self.enabled(&rows.enabled, "azure", cfg!(feature = "azure")) {
+        if !self.enabled(&section.enabled, "azure", cfg!(feature = "azure")) {
             return None;
         }
-        self.needs(&rows.name, "needed because this source is enabled");
+        self.needs(&section.name, "needed because this source is enabled");
         Some(AzureVaultSource { vault, tags })
     }
 
     fn gcp_secrets(&mut self) -> Option<GcpSecretsSource> {
-        let rows = &TABLE.keys.source.gcp_secrets;
+        let section = &TABLE.keys.source.gcp_secrets;
         let project = GcpProject {
-            id: self.get(&rows.project_id).unwrap_or_default(),
-            endpoint: self.get(&rows.endpoint),
+            id: self.get(&section.project_id).unwrap_or_default(),
+            endpoint: self.get(&section.endpoint),
         };
-        let filter = self.get(&rows.filter);
+        let filter = self.get(&section.filter);
 
-        if !self.enabled(&rows.enabled, "gcp", cfg!(feature = "gcp")) {
+        if !self.enabled(&section.enabled, "gcp", cfg!(feature = "gcp")) {
             return None;
         }
-        self.needs(&rows.project_id, "needed because this source is enabled");
+        self.needs(&section.project_id, "needed because this source is enabled");
         Some(GcpSecretsSource { project, filter })
     }
 
-    /// Whether a source is switched on; it then needs its Cargo feature.
-    fn enabled(&mut self, switch: &Defaulted<bool>, feature: &str, is_built: bool) -> bool {
-        let enabled = self.value(switch);
+    /// Whether a source is enabled. Reports a problem if it is, but its Cargo feature is not built.
+    fn enabled(&mut self, setting: &Defaulted<bool>, feature: &str, is_built: bool) -> bool {
+        let enabled = self.value(setting);
         if enabled {
-            self.needs_feature(switch, feature, is_built);
+            self.needs_feature(setting, feature, is_built);
         }
         enabled
     }
 
     fn vault_kv(&mut self) -> Option<VaultKvSource> {
-        let rows = &TABLE.keys.source.vault_kv;
-        let mount = self.value(&rows.mount);
-        let path = self.value(&rows.path);
+        let section = &TABLE.keys.source.vault_kv;
+        let mount = self.value(&section.mount);
+        let path = self.value(&section.path);
         Some(VaultKvSource {
-            vault: self.vault_access(&rows.address, &rows.vault)?,
+            vault: self.vault_access(&section.address, &section.vault)?,
             mount,
             path,
         })
     }
 
     pub(super) fn decrypt(&mut self) -> DecryptConfig {
-        let rows = &TABLE.keys.decrypt;
-        let threads = NonZeroUsize::new(self.value(&rows.threads)).unwrap_or(NonZeroUsize::MIN);
-        let memory_max = self.value(&rows.memory_max);
+        let section = &TABLE.keys.decrypt;
+        let threads = NonZeroUsize::new(self.value(&section.threads)).unwrap_or(NonZeroUsize::MIN);
+        let memory_max = self.value(&section.memory_max);
 
         let message = format!(
             "must be at least {} MiB, which is the memory needed to decrypt one scrypt keystore",
             DECRYPT_MEMORY_MIN >> 20
         );
-        self.require(memory_max >= DECRYPT_MEMORY_MIN, &rows.memory_max, message);
+        self.require(
+            memory_max >= DECRYPT_MEMORY_MIN,
+            &section.memory_max,
+            message,
+        );
 
         DecryptConfig {
             threads,

@@ -27,14 +27,14 @@ impl TracesConfig {
 
 impl Resolver<'_> {
     pub(super) fn traces(&mut self) -> Option<TracesConfig> {
-        let rows = &TABLE.traces;
-        let endpoint = self.get(&rows.endpoint);
-        let sample_ratio = self.value(&rows.sample_ratio);
-        let ca = self.get(&rows.ca);
-        let headers_file = self.get(&rows.headers_file);
+        let section = &TABLE.traces;
+        let endpoint = self.get(&section.endpoint);
+        let sample_ratio = self.value(&section.sample_ratio);
+        let ca = self.get(&section.ca);
+        let headers_file = self.get(&section.headers_file);
 
-        if !self.is_set(&rows.endpoint) {
-            self.unused(&rows.keys(), &rows.endpoint, "nothing is traced");
+        if !self.is_set(&section.endpoint) {
+            self.unused(&section.keys(), &section.endpoint, "nothing is traced");
         }
 
         let traces = TracesConfig {
@@ -45,7 +45,7 @@ impl Resolver<'_> {
         };
         let message =
             "has no effect with an http:// endpoint, which presents no certificate; use https://";
-        self.require(traces.ca.is_none() || traces.is_tls(), &rows.ca, message);
+        self.require(traces.ca.is_none() || traces.is_tls(), &section.ca, message);
 
         Some(traces)
     }

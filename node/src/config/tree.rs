@@ -119,9 +119,10 @@ impl Tree {
 
     /// Sets the value at a dotted path, making the mappings on the way.
     pub fn set(&mut self, path: &str, value: Self) {
-        let (name, rest) = path
-            .split_once('.')
-            .map_or((path, None), |(name, rest)| (name, Some(rest)));
+        let (name, rest) = match path.split_once('.') {
+            Some((name, rest)) => (name, Some(rest)),
+            None => (path, None),
+        };
 
         if !matches!(self.value, Value::Map(_)) {
             self.value = Value::Map(Vec::new());
@@ -132,7 +133,7 @@ impl Tree {
 
         let position = entries
             .iter()
-            .position(|(known, _)| known == name)
+            .position(|(existing, _)| existing == name)
             .unwrap_or_else(|| {
                 entries.push((name.to_owned(), Self::map()));
                 entries.len() - 1
@@ -144,14 +145,14 @@ impl Tree {
         }
     }
 
-    /// Merges `over` into this tree: mappings merge key by key, everything else is replaced.
-    pub fn merge(&mut self, over: Self) {
-        match (&mut self.value, over.value) {
-            (Value::Map(entries), Value::Map(others)) => {
-                for (name, other) in others {
-                    match entries.iter_mut().find(|(known, _)| *known == name) {
-                        Some((_, entry)) => entry.merge(other),
-                        None => entries.push((name, other)),
+    /// Merges `overlay` into this tree: mappings merge key by key, everything else is replaced.
+    pub fn merge(&mut self, overlay: Self) {
+        match (&mut self.value, overlay.value) {
+            (Value::Map(entries), Value::Map(overlay_entries)) => {
+                for (name, overlay_entry) in overlay_entries {
+                    match entries.iter_mut().find(|(existing, _)| *existing == name) {
+                        Some((_, entry)) => entry.merge(overlay_entry),
+                        None => entries.push((name, overlay_entry)),
                     }
                 }
             }

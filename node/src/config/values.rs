@@ -97,9 +97,10 @@ pub fn date(text: &str) -> Option<u64> {
 
 /// The name of a node.
 pub fn name(text: &str) -> Option<String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let fits = !text.is_empty() && text.len() <= NAME_LENGTH_MAX && text.chars().all(plain);
-    fits.then(|| text.to_owned())
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    let is_valid =
+        !text.is_empty() && text.len() <= NAME_LENGTH_MAX && text.chars().all(is_allowed);
+    is_valid.then(|| text.to_owned())
 }
 
 /// `IP:PORT`; `localhost` is understood, because people write it.
@@ -149,14 +150,12 @@ pub fn service_url(text: &str) -> Option<String> {
 /// decides which callers are authenticated.
 pub fn link(text: &str) -> Option<String> {
     let (scheme, rest) = text.split_once("://")?;
-    let (authority, path) = rest
-        .split_once('/')
-        .map_or((rest, ""), |(authority, path)| (authority, path));
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
 
-    let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '<' | '>' | '#' | '\\');
-    let fits = path.len() <= TEXT_LENGTH_MAX && path.chars().all(plain);
+    let is_allowed = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '<' | '>' | '#' | '\\');
+    let is_valid = path.len() <= TEXT_LENGTH_MAX && path.chars().all(is_allowed);
     service_url(&format!("{scheme}://{authority}"))
-        .filter(|_| fits)
+        .filter(|_| is_valid)
         .map(|_| text.to_owned())
 }
 
@@ -178,31 +177,29 @@ pub(super) fn collector(text: &str) -> Result<String, String> {
     link(&format!("https://{rest}")).ok_or_else(invalid)?;
 
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let url = format!(
-        "{scheme}://{authority}/{}",
-        if path.is_empty() {
-            COLLECTOR_PATH
-        } else {
-            path
-        }
-    );
+    let path = if path.is_empty() {
+        COLLECTOR_PATH
+    } else {
+        path
+    };
+    let url = format!("{scheme}://{authority}/{path}");
     url.parse::<http::Uri>().map_err(|_| invalid())?;
     Ok(url)
 }
 
 /// One line of text without control characters.
 pub fn text(text: &str) -> Option<String> {
-    let fits =
+    let is_valid =
         !text.is_empty() && text.len() <= TEXT_LENGTH_MAX && !text.chars().any(char::is_control);
-    fits.then(|| text.to_owned())
+    is_valid.then(|| text.to_owned())
 }
 
 /// The name of a variable of the environment.
 pub fn variable(text: &str) -> Option<String> {
-    let fits = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+    let is_valid = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && text.len() <= NAME_LENGTH_MAX
         && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    fits.then(|| text.to_owned())
+    is_valid.then(|| text.to_owned())
 }
 
 /// Texts, none of them empty.
@@ -212,11 +209,11 @@ pub fn texts(items: &[String]) -> Option<Vec<String>> {
 
 /// `name=value`; the value may hold further `=`.
 pub fn pairs(items: &[String]) -> Option<Vec<(String, String)>> {
-    let pair = |item: &String| {
+    let parse_pair = |item: &String| {
         let (name, value) = item.split_once('=')?;
         Some((text(name.trim())?, text(value.trim())?))
     };
-    items.iter().map(pair).collect()
+    items.iter().map(parse_pair).collect()
 }
 
 /// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
@@ -291,11 +288,11 @@ pub fn names(texts: &[String]) -> Option<Vec<String>> {
 fn common_name(text: &str) -> Option<String> {
     // `escape_debug` leaves a printable character as it is, and expands any other to an escape
     // sequence.
-    let visible = |c: char| c != '*' && (c.is_ascii_graphic() || c.escape_debug().len() == 1);
-    let fits = (1..=NAME_LENGTH_MAX).contains(&text.chars().count())
+    let is_visible = |c: char| c != '*' && (c.is_ascii_graphic() || c.escape_debug().len() == 1);
+    let is_valid = (1..=NAME_LENGTH_MAX).contains(&text.chars().count())
         && text.trim() == text
-        && text.chars().all(visible);
-    fits.then(|| text.to_owned())
+        && text.chars().all(is_visible);
+    is_valid.then(|| text.to_owned())
 }
 
 #[cfg(test)]

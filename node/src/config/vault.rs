@@ -13,10 +13,10 @@ impl Resolver<'_> {
     pub(super) fn vault_access(
         &mut self,
         server: &Setting<String>,
-        rows: &Vault,
+        section: &Vault,
     ) -> Option<VaultConfig> {
-        let namespace = self.get(&rows.namespace);
-        let ca = self.get(&rows.ca);
+        let namespace = self.get(&section.namespace);
+        let ca = self.get(&section.ca);
         let address = self.get(server)?;
         self.needs_feature(server, "vault", cfg!(feature = "vault"));
 
@@ -24,38 +24,38 @@ impl Resolver<'_> {
             address,
             namespace,
             ca,
-            auth: self.vault_auth(rows),
+            auth: self.vault_auth(section),
         })
     }
 
-    fn vault_auth(&mut self, rows: &Vault) -> VaultAuth {
-        let method = self.value(&rows.auth);
+    fn vault_auth(&mut self, section: &Vault) -> VaultAuth {
+        let method = self.value(&section.auth);
         let mount = self
-            .get(&rows.auth_mount)
+            .get(&section.auth_mount)
             .unwrap_or_else(|| method.word().to_owned());
-        let role = self.get(&rows.role);
+        let role = self.get(&section.role);
 
         match method {
             VaultMethod::Token => VaultAuth::Token {
-                file: self.get(&rows.token_file),
+                file: self.get(&section.token_file),
             },
             VaultMethod::AppRole => VaultAuth::AppRole {
                 mount,
-                role_id_file: self.login_file(&rows.role_id_file, method),
-                secret_id_file: self.login_file(&rows.secret_id_file, method),
+                role_id_file: self.login_file(&section.role_id_file, method),
+                secret_id_file: self.login_file(&section.secret_id_file, method),
             },
             VaultMethod::Certificate => VaultAuth::Certificate {
                 mount,
                 role,
-                cert: self.login_file(&rows.cert, method),
-                key: self.login_file(&rows.cert_key, method),
+                cert: self.login_file(&section.cert, method),
+                key: self.login_file(&section.cert_key, method),
             },
             VaultMethod::Kubernetes => {
-                self.needs(&rows.role, "auth is kubernetes, which needs a role");
+                self.needs(&section.role, "auth is kubernetes, which needs a role");
                 VaultAuth::Kubernetes {
                     mount,
                     role: role.unwrap_or_default(),
-                    jwt_file: self.value(&rows.jwt_file),
+                    jwt_file: self.value(&section.jwt_file),
                 }
             }
         }

@@ -27,16 +27,11 @@ impl ListenerRules {
                 .map(|metrics| (ListenerName::Metrics, &metrics.ip_allowlist)),
         );
 
-        Arc::new(Self(
-            lists
-                .map(|(name, allowlist)| {
-                    (
-                        name,
-                        (AddressRules::new(allowlist.clone()), groups(config, name)),
-                    )
-                })
-                .collect(),
-        ))
+        let rules_by_listener = lists.map(|(name, allowlist)| {
+            let rules = AddressRules::new(allowlist.clone());
+            (name, (rules, groups(config, name)))
+        });
+        Arc::new(Self(rules_by_listener.collect()))
     }
 
     pub(super) fn of(&self, listener: ListenerName) -> Option<Arc<AddressRules>> {

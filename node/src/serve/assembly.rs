@@ -184,7 +184,7 @@ pub(super) fn cluster_options(
             .map_or(consigner_rules::supported_rules(), NonZeroU32::get),
         accept_digest: config.accept_digest,
         time: network::time_settings(config, chain),
-        floor_at: Arc::new(move |ms| floor_of_running_epoch(clock.as_deref()?, ms)),
+        floor_at: Arc::new(move |time_ms| floor_of_running_epoch(clock.as_deref()?, time_ms)),
         on_fatal,
     }
 }

@@ -168,8 +168,8 @@ impl NodeAudit {
         };
 
         let (sender, receiver) = oneshot::channel();
-        let done = Box::new(move |result: Result<u64, AuditError>| drop(sender.send(result)));
-        log.begin_segment(after, reason, done);
+        let on_done = Box::new(move |result: Result<u64, AuditError>| drop(sender.send(result)));
+        log.begin_segment(after, reason, on_done);
         matches!(receiver.await, Ok(Ok(_)))
     }
 
@@ -290,13 +290,13 @@ impl AuditSink for NodeAudit {
     fn read(
         &self,
         since_ms: u64,
-        take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
+        on_line: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
     ) -> Result<u64, String> {
         if self.log.stats().failing {
             return Err("the node cannot write its audit log".to_owned());
         }
 
-        read_lines(&self.dir, Some(since_ms), |line, _| take(line))
+        read_lines(&self.dir, Some(since_ms), |line, _| on_line(line))
             .map_err(|error| one_line(&error))
     }
 
@@ -311,12 +311,12 @@ impl AuditSink for NodeAudit {
 
         let (sender, receiver) = oneshot::channel();
         let changed = self.changed.clone();
-        let done = Box::new(move |result: Result<u64, AuditError>| {
+        let on_done = Box::new(move |result: Result<u64, AuditError>| {
             changed.notify_one();
             // The caller may have hung up; the line is written anyway.
             drop(sender.send(result));
         });
-        log.append_durably(entry, done);
+        log.append_durably(entry, on_done);
 
         Box::pin(async move {
             let written = receiver

@@ -41,12 +41,12 @@ fn first(
         .chain([(ListenerName::Peer, peer_tls.expiries())]);
     let expiries = by_listener
         .flat_map(|(name, expiries)| expiries.into_iter().map(move |expiry| (name, expiry)));
-    let (name, first) = expiries
+    let (name, earliest) = expiries
         .filter(|(_, expiry)| expiry.what != ExpiryKind::Crl)
         .min_by_key(|(_, expiry)| expiry.unix)?;
 
     Some(CertificateEnd {
-        what: format!("{name} {}", first.what.label()),
-        not_after: first.unix,
+        what: format!("{name} {}", earliest.what.label()),
+        not_after: earliest.unix,
     })
 }

@@ -44,7 +44,7 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
 
     let marker = data_dir.join(MARKER);
     let fingerprint = fingerprint(config)?;
-    if std::fs::read_to_string(&marker).is_ok_and(|done| done == fingerprint) {
+    if std::fs::read_to_string(&marker).is_ok_and(|imported| imported == fingerprint) {
         return Ok(());
     }
 
@@ -69,8 +69,8 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
             return Ok(());
         }
 
-        // A leader is elected just before the cluster has its identity, and accepts no keys until
-        // then.
+        // Wait for the cluster's identity too: a leader is elected just before it is set, and
+        // accepts no keys until then.
         if cluster.read(|state| state.identity().is_some())
             && cluster.leadership() == Leadership::This
         {
@@ -98,8 +98,8 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
     }
 
     tracing::info!(count = results.len(), "development keys imported");
-    // Leadership may have moved, in which case the new leader may have answered before this node
-    // applied the keys.
+    // Wait until this node has applied the keys: if leadership moved, the new leader may have
+    // answered before that.
     Ok(cluster.barrier(BARRIER_DEADLINE).await?)
 }
 
@@ -137,20 +137,20 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
 /// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are
 /// skipped. An error never quotes a line.
 pub fn raw_secrets(path: &Path, loose: LoosePermissions) -> Result<Vec<SecretKey>> {
-    let text = read(path, loose)?;
+    let text = read_raw_keys_file(path, loose)?;
     let lines = (1..)
         .zip(text.lines().map(str::trim))
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let parse = |(number, line): (usize, &str)| {
+    let parse_line = |(number, line): (usize, &str)| {
         line.parse::<SecretKey>()
             .with_context(|| format!("{}:{number}", path.display()))
     };
-    lines.map(parse).collect()
+    lines.map(parse_line).collect()
 }
 
 /// Reads the file. Warnings about loose permissions are discarded, because the configuration check
 /// has already reported them.
-fn read(path: &Path, loose: LoosePermissions) -> Result<Text> {
+fn read_raw_keys_file(path: &Path, loose: LoosePermissions) -> Result<Text> {
     let (file, _warning) = open_secret(path, loose)?;
     text::read_open(&file, RAW_KEYS_BYTES_MAX)
         .with_context(|| format!("{} cannot be used", path.display()))
@@ -162,7 +162,7 @@ fn fingerprint(config: &ImportConfig) -> Result<String> {
     hash.update(b"consigner import 1");
     hash.update(config.interop_count.to_le_bytes());
     if let Some(path) = &config.raw_keys_file {
-        hash.update(read(path, config.loose)?.as_bytes());
+        hash.update(read_raw_keys_file(path, config.loose)?.as_bytes());
     }
     Ok(hex::encode(hash.finalize()))
 }

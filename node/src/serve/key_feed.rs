@@ -6,8 +6,8 @@ use consigner_raft::KeyringUpdate;
 use std::sync::Arc;
 
 /// Applies one change.
-pub fn feed(key_loader: &Arc<KeyLoader>, feed: KeyringUpdate<'_>) {
-    match feed {
+pub fn feed(key_loader: &Arc<KeyLoader>, update: KeyringUpdate<'_>) {
+    match update {
         KeyringUpdate::Added { sealed, data_key } => key_loader.add(sealed, data_key),
         KeyringUpdate::Removed(public_key) => key_loader.remove(public_key),
         KeyringUpdate::DataKeyAdded(data_key) => key_loader.add_data_key(data_key),

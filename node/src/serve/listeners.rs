@@ -73,7 +73,7 @@ impl RunningListener {
         self.stop.cancel();
         match self.task.await {
             Ok(0) => {}
-            Ok(cut) => tracing::warn!(cut, "connections were closed forcibly"),
+            Ok(aborted) => tracing::warn!(cut = aborted, "connections were closed forcibly"),
             Err(error) => tracing::error!(%error, "a listener failed"),
         }
     }
@@ -106,7 +106,7 @@ pub(super) async fn open_listeners(
     let token_listener = binder.bind_optional(config.token_listener.as_ref()).await?;
 
     let key_loader = parts.key_loader.clone();
-    let ready = readiness.for_api(move || key_loader.not_ready());
+    let ready_check = readiness.for_api(move || key_loader.not_ready());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
         let socket = binder
@@ -114,13 +114,13 @@ pub(super) async fn open_listeners(
             .await?;
         let scrape = telemetry::before_scrape(
             app.clone(),
-            ready.clone(),
+            ready_check.clone(),
             parts.node_audit.clone(),
             binder.counters,
         );
         let app = app.clone();
-        let ready = ready.clone();
-        let probe = move || consigner_api::check_ready(&app, &ready);
+        let ready_check = ready_check.clone();
+        let probe = move || consigner_api::check_ready(&app, &ready_check);
         let service = prometheus::service(
             settings.host_allowlist.clone(),
             logging::dropped,
@@ -136,10 +136,10 @@ pub(super) async fn open_listeners(
     }
 
     let cluster = app.cluster.clone();
-    let node_ready = ready.clone();
+    let node_ready = ready_check.clone();
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
 
-    let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
+    let routes = consigner_api::router_with_readiness(app.clone(), ready_check.clone());
     let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
     let mut clients = vec![RunningListener::spawn(
         ListenerName::Api,
@@ -177,7 +177,7 @@ pub(super) async fn open_listeners(
 
     if let Some((socket, listener)) = token_listener {
         let routes =
-            consigner_api::token_router(app.clone(), listener.host_allowlist.clone(), ready);
+            consigner_api::token_router(app.clone(), listener.host_allowlist.clone(), ready_check);
         let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
         clients.push(RunningListener::spawn(
             listener.section,
@@ -263,12 +263,12 @@ impl Binder<'_> {
 
     async fn bind(&mut self, listener: &Listener) -> Result<HttpListener> {
         let name = listener.section;
-        let loaded = self
+        let tls_entry = self
             .parts
             .listener_tls
             .iter()
             .find(|(section, _)| *section == name);
-        let (_, tls) = loaded
+        let (_, tls) = tls_entry
             .with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
 
         let socket = self
@@ -316,12 +316,11 @@ fn keymanager_options(
     listener: &Listener,
     token: Option<&TokenFile>,
 ) -> KeyManagerListener {
-    let rate = assembly::keymanager_rate(
-        config
-            .keymanager
-            .as_ref()
-            .and_then(|keymanager| keymanager.rate),
-    );
+    let configured_rate = config
+        .keymanager
+        .as_ref()
+        .and_then(|keymanager| keymanager.rate);
+    let rate = assembly::keymanager_rate(configured_rate);
     let token = token.map(TokenFile::hash);
     let proof = match (listener.tls.client_auth, token) {
         (ClientAuth::Optional, Some(token)) => KeyManagerProof::Token(token),

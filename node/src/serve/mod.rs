@@ -160,11 +160,9 @@ impl Node {
         probes.stop().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
         let opened = opened.and_then(|listeners| {
-            Ok((
-                listeners,
-                link(&config, &mut parts)?,
-                write_pid_file(&config)?,
-            ))
+            let link = link(&config, &mut parts)?;
+            let pid_file = write_pid_file(&config)?;
+            Ok((listeners, link, pid_file))
         });
 
         let (listeners, link, pid_file) = match opened {
@@ -268,13 +266,8 @@ impl Node {
         // Concurrently, since each may wait for its requests in flight.
         let listeners =
             futures::future::join_all(self.clients.into_iter().map(RunningListener::stop));
-        if tokio::time::timeout(
-            LISTENERS_CLOSED_BY.saturating_sub(started.elapsed()),
-            listeners,
-        )
-        .await
-        .is_err()
-        {
+        let time_left = LISTENERS_CLOSED_BY.saturating_sub(started.elapsed());
+        if tokio::time::timeout(time_left, listeners).await.is_err() {
             tracing::warn!("requests in flight took too long and are aborted");
         }
 
@@ -388,7 +381,7 @@ fn write_pid_file(config: &Config) -> Result<Option<PidFile>> {
 /// Runs a task until the node stops. If the task ends earlier, that is fatal, because the node
 /// would appear alive without working.
 fn spawn_essential(
-    what: &'static str,
+    description: &'static str,
     run: impl Future<Output = ()> + Send + 'static,
     background: &CancellationToken,
     on_fatal: &OnFatal,
@@ -401,7 +394,7 @@ fn spawn_essential(
         let result = run.await;
         if !stopped.is_cancelled() {
             on_fatal(&format!(
-                "the task that {what} ended: {:?}",
+                "the task that {description} ended: {:?}",
                 result.map(drop)
             ));
         }

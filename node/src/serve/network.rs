@@ -87,15 +87,16 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         .genesis_validators_root
         .filter(|_| borrows_public_schedule(config, network))
     {
-        let owner = public().find(|public| public.genesis_validators_root() == Some(root));
-        let owner = owner.map_or_else(
+        let matching_network =
+            public().find(|public| public.genesis_validators_root() == Some(root));
+        let matching_network = matching_network.map_or_else(
             || "another chain".to_owned(),
-            |owner| owner.name().to_owned(),
+            |matching_network| matching_network.name().to_owned(),
         );
         warnings.push((
             "genesis-validators-root",
             format!(
-                "{root} is the root of {owner}, not of {name}, so {name} duties are refused; \
+                "{root} is the root of {matching_network}, not of {name}, so {name} duties are refused; \
                  remove this setting unless you run a custom chain"
             ),
         ));
@@ -111,7 +112,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             .map(time::format);
         format!("{seconds} ({})", date.unwrap_or_default())
     };
-    let owner = public().find(|public| public.genesis_time() == Some(configured));
+    let matching_network = public().find(|public| public.genesis_time() == Some(configured));
 
     if configured != builtin {
         warnings.push((
@@ -123,14 +124,16 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
                 with_date(builtin)
             ),
         ));
-    } else if let Some(owner) = owner.filter(|_| public_genesis_time(network).is_none()) {
+    } else if let Some(matching_network) =
+        matching_network.filter(|_| public_genesis_time(network).is_none())
+    {
         warnings.push((
             "genesis-time",
             format!(
                 "{} is the genesis time of {}, which is a different chain; set this chain's \
                  genesis time (`curl BEACON-NODE/eth/v1/beacon/genesis`)",
                 with_date(configured),
-                owner.name()
+                matching_network.name()
             ),
         ));
     }
@@ -146,11 +149,13 @@ fn public() -> impl Iterator<Item = Network> {
 
 /// The built-in genesis time, if `network` is a public network, whether given by name or as a file.
 ///
-/// If the root is that of one public network and the schedule that of another, the root is taken to
-/// be a leftover setting rather than a private chain, and the schedule decides.
+/// If the root belongs to one public network and the fork schedule to another, the schedule's
+/// network is used. Such a root is assumed to be a leftover setting, not a private chain.
 fn public_genesis_time(network: &Network) -> Option<u64> {
     let root = network.genesis_validators_root()?;
-    public().find(|public| public.genesis_validators_root() == Some(root))?;
+    if !public().any(|public| public.genesis_validators_root() == Some(root)) {
+        return None;
+    }
 
     let schedule = |network: &Network| (network.genesis_fork_version(), network.slot_duration_ms());
     public()
@@ -161,9 +166,9 @@ fn public_genesis_time(network: &Network) -> Option<u64> {
 /// Whether a public network is configured by name but with a different genesis validators root, as
 /// for a private chain that reuses its schedule.
 fn borrows_public_schedule(config: &NetworkConfig, network: &Network) -> bool {
-    let public =
-        Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
-    public.is_some() && network.genesis_validators_root() != public
+    let public_root = Network::by_name(&config.name_or_file)
+        .and_then(|public_root| public_root.genesis_validators_root());
+    public_root.is_some() && network.genesis_validators_root() != public_root
 }
 
 /// Whether the network's genesis time can be trusted. A private chain that reuses a public

@@ -57,11 +57,8 @@ impl Readiness {
     ) -> NodeReadiness {
         let readiness = self.clone();
         Arc::new(move || {
-            match readiness
-                .reason()
-                .map(str::to_owned)
-                .or_else(&keys_not_ready)
-            {
+            let process_reason = readiness.reason().map(str::to_owned);
+            match process_reason.or_else(&keys_not_ready) {
                 Some(reason) => Err(reason),
                 None => Ok(()),
             }
@@ -89,10 +86,10 @@ impl Readiness {
 /// Whether the node's own certificate, the first in the chain, has expired. The rest of the chain
 /// is ignored, because clients may not need it.
 fn has_own_expired(expiries: &[Expiry], now_secs: u64) -> bool {
-    let own = expiries
+    let own_certificate = expiries
         .iter()
         .find(|expiry| expiry.what == ExpiryKind::Certificate);
-    own.is_some_and(|own| own.unix < now_secs.cast_signed())
+    own_certificate.is_some_and(|own_certificate| own_certificate.unix < now_secs.cast_signed())
 }
 
 #[cfg(test)]

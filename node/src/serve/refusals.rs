@@ -17,8 +17,8 @@ pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
         } = *refusal;
 
         let identity = certificate.unwrap_or("anonymous").to_owned();
-        // Only an expelled client was ever authenticated by its certificate; all other refused
-        // callers are unauthenticated.
+        // Only a client that was accepted and later expelled has proved its certificate. All other
+        // refused callers are unauthenticated.
         let proof = match kind {
             RefusalKind::Expelled if certificate.is_some() => Proof::Certificate,
             RefusalKind::Expelled

@@ -57,10 +57,11 @@ impl Reload {
             Some(tls) => tls.reload_now().await,
             None => Vec::new(),
         };
-        let failed = reloads
-            .into_iter()
-            .find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
-        let last_error = failed.or(self.reload_token());
+        let tls_error = reloads.into_iter().find_map(|reload| {
+            let error = reload.result.err()?;
+            Some(format!("{}: {error}", reload.listener))
+        });
+        let last_error = tls_error.or(self.reload_token());
 
         let state = if last_error.is_some() {
             ReloadState::Failed
@@ -117,10 +118,10 @@ impl Reloader for OnRequest {
 
         let reload = self.0.clone();
         tokio::spawn(async move { reload.files().await });
-        self.0
-            .sources
-            .as_ref()
-            .map_or(Ok(()), |sources| sources.request_run())
+        match &self.0.sources {
+            Some(sources) => sources.request_run(),
+            None => Ok(()),
+        }
     }
 
     fn status(&self) -> ReloadStatus {

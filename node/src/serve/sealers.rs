@@ -47,11 +47,12 @@ pub async fn build(
     let mut sealers: Vec<Arc<dyn Sealer>> = Vec::new();
     if let Some(local) = config.local.clone() {
         // Use a blocking thread, because stretching a passphrase takes half a second.
-        let files = local.clone();
-        let built =
-            tokio::task::spawn_blocking(move || scrubbed(|| build_local(&files, &cluster_id)))
-                .await;
-        let sealer = built.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
+        let local_config = local.clone();
+        let joined = tokio::task::spawn_blocking(move || {
+            scrubbed(|| build_local(&local_config, &cluster_id))
+        })
+        .await;
+        let sealer = joined.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
         if let Some(warning) = sealer.warning() {
             tracing::warn!("{warning}");
         }
@@ -59,11 +60,11 @@ pub async fn build(
         sealers.push(match keyholder {
             None => Arc::new(sealer),
             Some(keyholder) => {
-                let read = Box::new(move || Ok(build_local(&local, &cluster_id)?));
+                let read_files = Box::new(move || Ok(build_local(&local, &cluster_id)?));
                 Arc::new(KeyholderSealer::with_files(
                     Arc::clone(keyholder),
                     &sealer,
-                    read,
+                    read_files,
                 ))
             }
         });
@@ -93,7 +94,8 @@ pub async fn build(
 
     let in_use = config.in_use.word();
     let position = sealers.iter().position(|sealer| sealer.kind() == in_use);
-    let in_use = sealers.swap_remove(position.ok_or(SealersError::NotSetUp(in_use))?);
+    let position = position.ok_or(SealersError::NotSetUp(in_use))?;
+    let in_use = sealers.swap_remove(position);
     Ok(Sealers::new(in_use, sealers))
 }
 

@@ -40,7 +40,7 @@ impl Watchdog {
     /// Starts the watchdog on its own thread, because the thread that hangs may belong to the async
     /// runtime.
     pub(super) fn start(config: &Config, on_fatal: OnFatal) -> Result<Self> {
-        let (running, started) = mpsc::channel();
+        let (running, startup_ended) = mpsc::channel();
         let mut stall = Stall {
             progress: Progress::now(),
             length: Duration::ZERO,
@@ -50,12 +50,12 @@ impl Watchdog {
 
         let watch = move || {
             let mut throttle = Throttle::new(Instant::now());
-            while started.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+            while startup_ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 let progress = Progress::now();
                 if stall.tick(progress) >= timeout {
-                    let cure = stall_advice(progress.phase, &data_dir);
+                    let advice = stall_advice(progress.phase, &data_dir);
                     return on_fatal(&format!(
-                        "startup has made no progress for {timeout:?} while {progress}; {cure}. \
+                        "startup has made no progress for {timeout:?} while {progress}; {advice}. \
                          If the disk is only slow, raise node.start-timeout"
                     ));
                 }
@@ -93,7 +93,7 @@ impl Stall {
 }
 
 fn stall_advice(phase: Phase, data_dir: &Path) -> String {
-    let check = |dir: &Path| {
+    let advise_checking = |dir: &Path| {
         format!(
             "check the files, the mount and the disk of {}",
             dir.display()
@@ -107,44 +107,44 @@ fn stall_advice(phase: Phase, data_dir: &Path) -> String {
         Phase::Audit => {
             "check the files, the mount and the disk of the audit log (audit.dir)".to_owned()
         }
-        Phase::Log => check(&data_dir.join("log")),
-        Phase::Snapshots | Phase::Rebuild => check(&data_dir.join("snapshots")),
+        Phase::Log => advise_checking(&data_dir.join("log")),
+        Phase::Snapshots | Phase::Rebuild => advise_checking(&data_dir.join("snapshots")),
         Phase::StateStore => format!(
             "{}. If all of these are intact and the node hangs here again after a restart, move \
              that directory away and keep it. The node then rebuilds its state, but can recover \
              its newest archive rows only from other members",
-            check(&data_dir.join("state"))
+            advise_checking(&data_dir.join("state"))
         ),
-        Phase::Outbox | Phase::Replay | Phase::Listeners => check(data_dir),
+        Phase::Outbox | Phase::Replay | Phase::Listeners => advise_checking(data_dir),
     }
 }
 
 /// Limits progress lines: a quick startup logs none, and an unchanged line is repeated only rarely.
 struct Throttle<T> {
-    told: Option<T>,
-    at: Instant,
+    last_logged: Option<T>,
+    last_logged_at: Instant,
 }
 
 impl<T: PartialEq> Throttle<T> {
     const fn new(now: Instant) -> Self {
         Self {
-            told: None,
-            at: now,
+            last_logged: None,
+            last_logged_at: now,
         }
     }
 
     fn is_due(&mut self, message: T, now: Instant) -> bool {
-        let pause = if self.told.as_ref() == Some(&message) {
+        let pause = if self.last_logged.as_ref() == Some(&message) {
             REPEAT_EVERY
         } else {
             REPORT_INTERVAL
         };
-        let is_due = now.duration_since(self.at) >= pause;
+        let is_due = now.duration_since(self.last_logged_at) >= pause;
 
         if is_due {
             *self = Self {
-                told: Some(message),
-                at: now,
+                last_logged: Some(message),
+                last_logged_at: now,
             };
         }
         is_due

@@ -36,10 +36,10 @@ pub async fn until_stopped(
     }
 
     // Install the handlers first, so that a signal during startup also stops the node gracefully.
-    let catch = |kind| signal(kind).context("cannot install signal handlers");
-    let mut terminate = catch(SignalKind::terminate())?;
-    let mut interrupt = catch(SignalKind::interrupt())?;
-    let mut hangup = catch(SignalKind::hangup())?;
+    let install_handler = |kind| signal(kind).context("cannot install signal handlers");
+    let mut terminate = install_handler(SignalKind::terminate())?;
+    let mut interrupt = install_handler(SignalKind::interrupt())?;
+    let mut hangup = install_handler(SignalKind::hangup())?;
 
     let mut stop_signal = pin!(async {
         tokio::select! {
@@ -54,22 +54,22 @@ pub async fn until_stopped(
         Node::start(prepared, version, exit_on_fatal()).await
     });
 
-    let (started, why) = tokio::select! {
-        started = &mut start => {
-            let node = started?;
+    let (running_node, reason) = tokio::select! {
+        running_node = &mut start => {
+            let node = running_node?;
             loop {
                 tokio::select! {
-                    why = &mut stop_signal => break (Some(node), why),
+                    reason = &mut stop_signal => break (Some(node), reason),
                     _ = hangup.recv() => node.reload_files().await,
                 }
             }
         }
-        why = &mut stop_signal => (None, why),
+        reason = &mut stop_signal => (None, reason),
     };
 
-    tracing::info!(why, "stopping");
+    tracing::info!(why = reason, "stopping");
     let stop = async {
-        let node = match started {
+        let node = match running_node {
             Some(node) => node,
             None => start.await?,
         };

@@ -24,7 +24,7 @@ pub(super) fn before_scrape(
     prometheus::recorder();
     consigner_api::describe_metrics();
     audit::describe();
-    describe();
+    describe_node_metrics();
 
     // An alert only sees the first increase of a series that already exists.
     counter!(keyholder::CONNECTIONS).increment(0);
@@ -46,7 +46,7 @@ pub(super) fn before_scrape(
     }
 }
 
-fn describe() {
+fn describe_node_metrics() {
     describe_gauge!(
         CLUSTER_INFO,
         "Always 1; the label names this node's cluster"

@@ -31,9 +31,10 @@ pub(super) struct TokenFile {
 
 impl TokenFile {
     pub(super) fn open(path: &Path, reader: &FileUser) -> Result<Self, TokenFileError> {
+        let (_token, hash) = read(path, reader)?;
         Ok(Self {
             path: path.to_owned(),
-            hash: read(path, reader)?.1,
+            hash,
         })
     }
 
@@ -44,18 +45,17 @@ impl TokenFile {
 
     /// Reloads the token; after an error the old one stays.
     pub(super) fn read_again(&self) -> Result<(), Error> {
-        self.hash.replace(
-            &read(&self.path, &FileUser::this_process())
-                .context("keymanager.token-file")?
-                .1,
-        );
+        let (_token, new_hash) =
+            read(&self.path, &FileUser::this_process()).context("keymanager.token-file")?;
+        self.hash.replace(&new_hash);
         Ok(())
     }
 }
 
 /// Reads a token from a private file, with the same checks as a node.
 pub fn read_token(path: &Path) -> Result<Text, Error> {
-    Ok(read(path, &FileUser::this_process())?.0)
+    let (token, _hash) = read(path, &FileUser::this_process())?;
+    Ok(token)
 }
 
 fn read(path: &Path, reader: &FileUser) -> Result<(Text, TokenHash), TokenFileError> {

@@ -60,14 +60,14 @@ pub fn begins_command_line(words: &[OsString]) -> bool {
     };
 
     let is_mode = |word: &OsString| word == MODE || word == "eth1";
-    match flag(&first) {
+    match split_flag(&first) {
         Some((name, _)) => options::find(name).is_some() || words.iter().any(is_mode),
         None => is_mode(&words[0]),
     }
 }
 
 /// Name and value of `--name`, `--name=value`, `-l` or `-lvalue`.
-fn flag(word: &str) -> Option<(&str, Option<&str>)> {
+fn split_flag(word: &str) -> Option<(&str, Option<&str>)> {
     if let Some(long) = word.strip_prefix("--") {
         return Some(
             long.split_once(['=', ' ', ':'])
@@ -93,8 +93,11 @@ fn is_plain_value(word: &str) -> bool {
 
 impl CommandLine {
     /// Splits a command line into Web3Signer's part and our own arguments. For each of our flags,
-    /// `ours` returns whether it takes a value.
-    pub fn split(words: &[OsString], ours: impl Fn(&str) -> Option<bool>) -> (Self, Vec<OsString>) {
+    /// `our_flag_takes_value` returns whether it takes a value.
+    pub fn split(
+        words: &[OsString],
+        our_flag_takes_value: impl Fn(&str) -> Option<bool>,
+    ) -> (Self, Vec<OsString>) {
         let mut line = Self::default();
         let mut our_words = Vec::new();
         let mut position = "at the beginning".to_owned();
@@ -102,16 +105,16 @@ impl CommandLine {
 
         while let Some(original) = words.next() {
             let word = original.to_string_lossy();
-            let Some((name, value)) = flag(&word) else {
+            let Some((name, value)) = split_flag(&word) else {
                 match COMMANDS.iter().find(|(name, _)| *name == word) {
-                    Some((name, what)) => {
+                    Some((name, advice)) => {
                         line.other_command = Some(format!(
-                            "Web3Signer's `{name}` command is not supported: {what}"
+                            "Web3Signer's `{name}` command is not supported: {advice}"
                         ));
                         break;
                     }
                     None if word == MODE => line.is_eth2 = true,
-                    None if word == "help" && ours("help").is_some() => {
+                    None if word == "help" && our_flag_takes_value("help").is_some() => {
                         our_words.push("--help".into())
                     }
                     None => line.report_stray_word(&position),
@@ -124,13 +127,14 @@ impl CommandLine {
                 if word.starts_with("--") { "--" } else { "-" },
                 name.escape_debug()
             );
-            let mut next_if =
-                |fits: &dyn Fn(&str) -> bool| words.next_if(|next| fits(&next.to_string_lossy()));
+            let mut next_if = |accepts: &dyn Fn(&str) -> bool| {
+                words.next_if(|next| accepts(&next.to_string_lossy()))
+            };
 
             if name.is_empty() && value.is_none() {
                 continue;
             } else if let Some(option) = options::find(name) {
-                let following = match (value, option.shape) {
+                let next_word = match (value, option.shape) {
                     (Some(_), _) => None,
                     (None, Shape::Switch) => next_if(&is_plain_value),
                     // Error messages quote the invalid value of a setting, so that value must not
@@ -139,15 +143,16 @@ impl CommandLine {
                     (None, _) if matches!(option.meaning, Meaning::Key(..)) => {
                         next_if(&|next| !next.starts_with("--"))
                     }
-                    (None, _) => {
-                        next_if(&|next| flag(next).is_none_or(|(name, _)| !is_known(name, &ours)))
-                    }
+                    (None, _) => next_if(&|next| {
+                        split_flag(next)
+                            .is_none_or(|(name, _)| !is_known(name, &our_flag_takes_value))
+                    }),
                 };
-                let following = following.map(|next| next.to_string_lossy());
-                line.take(option, value.or(following.as_deref()), &flag_text);
+                let next_word = next_word.map(|next| next.to_string_lossy());
+                line.add_option(option, value.or(next_word.as_deref()), &flag_text);
                 // The only option that takes several words.
                 while name.starts_with("metrics-categor") && next_if(&is_plain_value).is_some() {}
-            } else if let Some(takes_value) = ours(name) {
+            } else if let Some(takes_value) = our_flag_takes_value(name) {
                 our_words.push(original.clone());
                 if takes_value && value.is_none() {
                     our_words.extend(next_if(&|next| !next.starts_with("--")).cloned());
@@ -170,16 +175,16 @@ impl CommandLine {
     }
 
     fn report_stray_word(&mut self, position: &str) {
-        let what = format!(
+        let message = format!(
             "a word {position} belongs to no option: remove it, or put a value with spaces in quotes"
         );
-        let problem = Problem::new(Origin::COMMAND_LINE, "", what);
+        let problem = Problem::new(Origin::COMMAND_LINE, "", message);
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
         }
     }
 
-    fn take(&mut self, option: &'static Opt, value: Option<&str>, flag_text: &str) {
+    fn add_option(&mut self, option: &'static Opt, value: Option<&str>, flag_text: &str) {
         let origin = Origin::Flag(flag_text.to_owned());
         let Some(value) = value.or((option.shape == Shape::Switch).then_some("true")) else {
             return self.problems.push(Problem::new(
@@ -189,10 +194,8 @@ impl CommandLine {
             ));
         };
 
-        match (
-            self.given.iter_mut().find(|given| given.option == option),
-            option.shape,
-        ) {
+        let earlier = self.given.iter_mut().find(|given| given.option == option);
+        match (earlier, option.shape) {
             (None, _) => self.given.push(OptionValue::new(option, value, origin)),
             (Some(earlier), Shape::List(separator)) => earlier.text.extend([separator, value]),
             (Some(earlier), _) if earlier.origin == origin && *earlier.text != value => {
@@ -220,15 +223,15 @@ impl CommandLine {
     }
 }
 
-pub(super) fn config_file(given: &[OptionValue]) -> Option<PathBuf> {
-    given
+pub(super) fn config_file(options: &[OptionValue]) -> Option<PathBuf> {
+    options
         .iter()
-        .find(|given| given.option.meaning == Meaning::File)
-        .map(|given| PathBuf::from(given.text.as_str()))
+        .find(|value| value.option.meaning == Meaning::File)
+        .map(|value| PathBuf::from(value.text.as_str()))
 }
 
-fn is_known(name: &str, ours: impl Fn(&str) -> Option<bool>) -> bool {
-    name.len() > 1 && (options::find(name).is_some() || ours(name).is_some())
+fn is_known(name: &str, our_flag_takes_value: impl Fn(&str) -> Option<bool>) -> bool {
+    name.len() > 1 && (options::find(name).is_some() || our_flag_takes_value(name).is_some())
 }
 
 fn unknown_flag(name: &str) -> String {
@@ -251,18 +254,18 @@ fn unknown_flag(name: &str) -> String {
         name,
         our_flags.iter().map(String::as_str).chain(web3signer_flags),
     ) {
-        Some(near) if near == name => {
+        Some(suggestion) if suggestion == name => {
             "is not a Web3Signer option: set it in the generated configuration file instead"
                 .to_owned()
         }
-        Some(near) => format!("unknown option; did you mean --{near}?"),
+        Some(suggestion) => format!("unknown option; did you mean --{suggestion}?"),
         None => "unknown option; `consigner run --help` lists them".to_owned(),
     }
 }
 
 /// The options that variables set, and a remark on each `WEB3SIGNER_` variable that sets none.
 pub(super) fn variables(environment: &[(String, String)]) -> (Vec<OptionValue>, Vec<String>) {
-    let mut given = Vec::new();
+    let mut values = Vec::new();
     let mut remarks = Vec::new();
 
     for (name, text) in environment
@@ -271,21 +274,21 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<OptionValue>, 
     {
         // Kubernetes sets these for every service: WEB3SIGNER_METRICS_PORT=tcp://.. for one named
         // web3signer-metrics.
-        let is_of_service =
+        let is_service_variable =
             text.starts_with("tcp://") || name.contains("_SERVICE_") || name.contains("_TCP_");
 
         match options::all().find(|option| option.variables().any(|known| known == *name)) {
-            _ if is_of_service => {}
-            Some(option) => given.push(OptionValue::new(
+            _ if is_service_variable => {}
+            Some(option) => values.push(OptionValue::new(
                 option,
                 text,
                 Origin::Variable(name.clone()),
             )),
             None => {
                 let known: Vec<String> = options::all().flat_map(Opt::variables).collect();
-                let near = nearest(name, known.iter().map(String::as_str));
-                let hint = near
-                    .map(|near| format!("; did you mean {near}?"))
+                let suggestion = nearest(name, known.iter().map(String::as_str));
+                let hint = suggestion
+                    .map(|suggestion| format!("; did you mean {suggestion}?"))
                     .unwrap_or_default();
                 let name = name.escape_debug();
                 remarks.push(format!(
@@ -296,7 +299,7 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<OptionValue>, 
         }
     }
 
-    (given, remarks)
+    (values, remarks)
 }
 
 fn top_keys(tree: &Tree) -> impl Iterator<Item = &str> {
@@ -331,11 +334,11 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
     };
 
     let Value::Map(entries) = &tree.value else {
-        let what =
+        let message =
             "Web3Signer's configuration file must be YAML with lines such as `eth2.network: \
              mainnet`"
                 .to_owned();
-        problems.push(Problem::new(origin_at(tree.line), "", what));
+        problems.push(Problem::new(origin_at(tree.line), "", message));
         return Vec::new();
     };
 
@@ -347,7 +350,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
         ));
     }
 
-    let mut given = Vec::new();
+    let mut values = Vec::new();
     for (name, entry) in flattened(entries) {
         let is_for_other_command = name
             .split('.')
@@ -365,7 +368,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
 
         match option.map(|option| (option, text(&entry.value, option.shape))) {
             _ if is_for_other_command || (option.is_some() && entry.value == Value::Null) => {}
-            Some((option, Some(text))) => given.push(OptionValue {
+            Some((option, Some(text))) => values.push(OptionValue {
                 option,
                 text,
                 origin: origin_at(entry.line),
@@ -383,7 +386,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
         }
     }
 
-    given
+    values
 }
 
 /// Flattens the keys below `eth2:` to names like `eth2.network`.
@@ -404,7 +407,7 @@ fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
 }
 
 fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
-    let plain = |tree: &Tree| {
+    let scalar_text = |tree: &Tree| {
         if let Value::Text(text) = &tree.value {
             Some(text.clone())
         } else {
@@ -414,16 +417,16 @@ fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
 
     let text = match (value, shape) {
         (Value::Text(text), _) => text.clone(),
-        (Value::List(items), Shape::List(by)) => items
+        (Value::List(items), Shape::List(separator)) => items
             .iter()
-            .map(plain)
+            .map(scalar_text)
             .collect::<Option<Vec<_>>>()?
-            .join(by),
-        (Value::Map(pairs), Shape::List(by)) => {
+            .join(separator),
+        (Value::Map(pairs), Shape::List(separator)) => {
             let pairs = pairs
                 .iter()
-                .map(|(name, value)| Some(format!("{name}={}", plain(value)?)));
-            pairs.collect::<Option<Vec<_>>>()?.join(by)
+                .map(|(name, value)| Some(format!("{name}={}", scalar_text(value)?)));
+            pairs.collect::<Option<Vec<_>>>()?.join(separator)
         }
         _ => return None,
     };
@@ -435,14 +438,16 @@ fn unknown_key(name: &str) -> String {
         return "a compose file or manifest is read by `consigner config from-web3signer --from FILE`".to_owned();
     }
 
-    let known: Vec<String> = options::all().flat_map(Opt::file_keys).collect();
-    let moved = options::find(name.trim_start_matches("eth2."))
+    let known_keys: Vec<String> = options::all().flat_map(Opt::file_keys).collect();
+    let correct_file_key = options::find(name.trim_start_matches("eth2."))
         .and_then(|option| option.file_keys().next());
-    match moved
+    match correct_file_key
         .as_deref()
-        .or_else(|| nearest(name, known.iter().map(String::as_str)))
+        .or_else(|| nearest(name, known_keys.iter().map(String::as_str)))
     {
-        Some(near) => format!("not a known Web3Signer setting; did you mean \"{near}\"?"),
+        Some(suggestion) => {
+            format!("not a known Web3Signer setting; did you mean \"{suggestion}\"?")
+        }
         None => "not a known Web3Signer setting".to_owned(),
     }
 }

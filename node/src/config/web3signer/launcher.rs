@@ -46,14 +46,14 @@ impl Launch {
     }
 
     pub(super) fn read(file: &Path, environment: &[(String, String)]) -> Result<Self, Problem> {
-        let problem = |line, what: &str| {
+        let problem = |line, message: &str| {
             Problem::new(
                 Origin::File {
                     file: file.to_owned(),
                     line,
                 },
                 "",
-                what.to_owned(),
+                message.to_owned(),
             )
         };
 
@@ -98,10 +98,8 @@ impl Launch {
             }
             Ok(_) | Err(_) => {
                 let mut launch = Self::default();
-                launch.take_script(
-                    &service_lines(&text).unwrap_or_else(|| text.to_string()),
-                    environment,
-                );
+                let script = service_lines(&text).unwrap_or_else(|| text.to_string());
+                launch.take_script(&script, environment);
                 launches.push(launch);
             }
         }
@@ -109,14 +107,14 @@ impl Launch {
         launches.retain(|launch| starts_signer(&launch.words));
         launches.dedup();
 
-        let several =
+        let several_found =
             "starts several Web3Signers with different options: pass a copy that has only one";
-        let none = "starts no `web3signer .. eth2`: pass the script that does, or the command line after --, or \
+        let none_found = "starts no `web3signer .. eth2`: pass the script that does, or the command line after --, or \
                     Web3Signer's own YAML file after --config-file";
         match launches.pop() {
             Some(launch) if launches.is_empty() => Ok(launch),
-            Some(_) => Err(problem(0, several)),
-            None => Err(problem(0, none)),
+            Some(_) => Err(problem(0, several_found)),
+            None => Err(problem(0, none_found)),
         }
     }
 
@@ -130,14 +128,14 @@ impl Launch {
             .map(|(_, text)| text);
 
         if let Some(text) = texts.next() {
-            let problem = |line, what| {
+            let problem = |line, message| {
                 Problem::new(
                     Origin::File {
                         file: path.clone(),
                         line,
                     },
                     "",
-                    what,
+                    message,
                 )
             };
             let tree = if texts.all(|other| other == text) {
@@ -174,13 +172,17 @@ impl Launch {
         let constants = constants(&commands, environment);
 
         for words in commands {
-            let known = [&constants, environment, &self.variables].concat();
+            let known_variables = [&constants, environment, &self.variables].concat();
             // Scripts collect the arguments in a variable: FLAGS=".. eth2 ..".
-            let collected = assignment(&words).map(|(_, value)| shell::commands(value).concat());
-            let words = collected
+            let assigned_words =
+                assignment(&words).map(|(_, value)| shell::commands(value).concat());
+            let words = assigned_words
                 .filter(|words| words.len() > 1 && starts_signer(words))
                 .unwrap_or(words);
-            let words: Vec<String> = words.iter().map(|word| expanded(word, &known)).collect();
+            let words: Vec<String> = words
+                .iter()
+                .map(|word| expand_variables(word, &known_variables))
+                .collect();
 
             if starts_signer(&words) && self.words.is_empty() {
                 self.take_command(words);
@@ -198,11 +200,11 @@ impl Launch {
     /// Drops what precedes Web3Signer's arguments: variables, `exec`, `docker run` with its flags,
     /// the program.
     fn take_command(&mut self, mut words: Vec<String>) {
-        let leading = words
+        let leading_words = words
             .iter()
             .take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1")
             .count();
-        let runs_container = words[..leading]
+        let runs_container = words[..leading_words]
             .iter()
             .any(|word| word.ends_with("docker") || word.ends_with("podman"));
         let program = words
@@ -215,27 +217,23 @@ impl Launch {
             self.in_container();
         }
 
-        let arguments =
-            words.split_off(program.map_or(leading, |program| leading.max(program + 1)));
+        let first_argument =
+            program.map_or(leading_words, |program| leading_words.max(program + 1));
+        let arguments = words.split_off(first_argument);
         self.take_assignments(&words);
 
         for word in arguments {
-            let is_unset = word.starts_with("${")
-                && self
-                    .words
-                    .last()
-                    .is_none_or(|last| last.contains('=') || last == MODE);
-            if is_unset || word == "$@" || word == "$*" {
+            let may_be_option_value = self
+                .words
+                .last()
+                .is_some_and(|last| !last.contains('=') && last != MODE);
+            let is_unset_variable = word.starts_with("${") && !may_be_option_value;
+            if is_unset_variable || word == "$@" || word == "$*" {
                 self.remarks.push(format!(
                     "{} has no value here, so any options that it would expand to are not read",
                     word.escape_debug()
                 ));
-            } else if !word.is_empty()
-                || self
-                    .words
-                    .last()
-                    .is_some_and(|last| !last.contains('=') && last != MODE)
-            {
+            } else if !word.is_empty() || may_be_option_value {
                 self.words.push(word);
             }
         }
@@ -267,16 +265,18 @@ impl Launch {
             .flat_map(|key| pairs(&container[key]))
         {
             match value {
-                Some(value) => launch.variables.push((name, expanded(&value, environment))),
+                Some(value) => launch
+                    .variables
+                    .push((name, expand_variables(&value, environment))),
                 None if name.starts_with("WEB3SIGNER_") => launch.remarks.push(not_read(&name)),
                 None => {}
             }
         }
 
-        let elsewhere = ["env_file", "envFrom"]
+        let external_sources = ["env_file", "envFrom"]
             .into_iter()
             .filter(|key| !container[key].is_null());
-        launch.remarks.extend(elsewhere.map(not_read));
+        launch.remarks.extend(external_sources.map(not_read_remark));
 
         // eth-docker's entrypoint turns this variable into `--network`.
         if let Some((_, network)) = launch.variables.iter().find(|(name, _)| name == "NETWORK") {
@@ -286,23 +286,19 @@ impl Launch {
         }
 
         for volume in items(&container["volumes"]) {
-            let long = volume["source"].as_str().zip(volume["target"].as_str());
+            let long_form = volume["source"].as_str().zip(volume["target"].as_str());
             let Some((host_path, container_path)) =
-                long.or_else(|| volume.as_str()?.split_once(':'))
+                long_form.or_else(|| volume.as_str()?.split_once(':'))
             else {
                 continue;
             };
-            launch.volumes.push((
-                container_path
-                    .split(':')
-                    .next()
-                    .unwrap_or(container_path)
-                    .into(),
-                dir.join(host_path),
-            ));
+            let mount_point = container_path.split(':').next().unwrap_or(container_path);
+            launch
+                .volumes
+                .push((mount_point.into(), dir.join(host_path)));
         }
 
-        let known = [&launch.variables, environment].concat();
+        let known_variables = [&launch.variables, environment].concat();
         let words: Vec<String> = ["entrypoint", "command", "args"]
             .iter()
             .flat_map(|key| words(&container[key]))
@@ -311,8 +307,13 @@ impl Launch {
             .iter()
             .find(|word| word.split_whitespace().skip(1).any(|word| word == MODE))
         {
-            Some(script) => launch.take_script(script, &known),
-            None => launch.take_command(words.iter().map(|word| expanded(word, &known)).collect()),
+            Some(script) => launch.take_script(script, &known_variables),
+            None => launch.take_command(
+                words
+                    .iter()
+                    .map(|word| expand_variables(word, &known_variables))
+                    .collect(),
+            ),
         }
 
         launch
@@ -329,12 +330,12 @@ fn service_lines(text: &str) -> Option<String> {
         .collect();
     let joined = lines.join("\n").replace("\\\n", " ");
 
-    let wanted = joined
+    let relevant_lines = joined
         .lines()
         .filter(|line| line.starts_with("ExecStart=") || line.starts_with("Environment"));
     lines
         .contains(&"[Service]")
-        .then(|| wanted.collect::<Vec<_>>().join("\n"))
+        .then(|| relevant_lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// The position of the program, after any wrapper with flags of its own: `sudo -u web3signer`,
@@ -406,10 +407,9 @@ fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Vari
 
     let mut constants = Variables::new();
     for (name, value) in assigned.iter().take(CONSTANTS_MAX) {
-        let value = expanded(value, &[&constants, environment].concat());
-        if assigned.iter().filter(|(other, _)| other == name).count() == 1
-            && value.len() <= CONSTANT_BYTES_MAX
-        {
+        let value = expand_variables(value, &[&constants, environment].concat());
+        let assignment_count = assigned.iter().filter(|(other, _)| other == name).count();
+        if assignment_count == 1 && value.len() <= CONSTANT_BYTES_MAX {
             constants.push(((*name).to_owned(), value));
         }
     }
@@ -425,7 +425,7 @@ fn not_read(what: &str) -> String {
     )
 }
 
-fn expanded(text: &str, variables: &[(String, String)]) -> String {
+fn expand_variables(text: &str, variables: &[(String, String)]) -> String {
     shell::expanded(text, &|name| {
         variables
             .iter()
@@ -460,12 +460,12 @@ fn containers(
         return launches.push(Launch::of_container(value, dir, environment));
     }
 
-    let below = value
+    let children = value
         .as_object()
         .into_iter()
         .flat_map(|map| map.values())
         .chain(items(value));
-    below.for_each(|value| containers(value, dir, environment, launches));
+    children.for_each(|value| containers(value, dir, environment, launches));
 }
 
 fn embedded_files(documents: &[Value]) -> Variables {
@@ -486,8 +486,8 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn scalar(value: &Value) -> Option<String> {
-    let other = || (value.is_number() || value.is_boolean()).then(|| value.to_string());
-    value.as_str().map(str::to_owned).or_else(other)
+    let number_or_boolean = || (value.is_number() || value.is_boolean()).then(|| value.to_string());
+    value.as_str().map(str::to_owned).or_else(number_or_boolean)
 }
 
 /// A command as a list, or as one text, in which a line break is a space.
@@ -501,15 +501,17 @@ fn words(value: &Value) -> Vec<String> {
 /// Names with their values, from a mapping, a list of `NAME=value`, or a list of `name` and
 /// `value`.
 fn pairs(value: &Value) -> Vec<(String, Option<String>)> {
-    let of_item = |item: &Value| match item.as_str().map(|text| (text, text.split_once('='))) {
+    let pair_of_item = |item: &Value| match item.as_str().map(|text| (text, text.split_once('='))) {
         Some((_, Some((name, value)))) => Some((name.to_owned(), Some(value.to_owned()))),
         Some((name, None)) => Some((name.to_owned(), None)),
         None => Some((scalar(&item["name"])?, scalar(&item["value"]))),
     };
-    let of_map = value
+    let pairs_of_map = value
         .as_object()
         .into_iter()
         .flatten()
         .map(|(name, value)| (name.clone(), scalar(value)));
-    of_map.chain(items(value).filter_map(of_item)).collect()
+    pairs_of_map
+        .chain(items(value).filter_map(pair_of_item))
+        .collect()
 }

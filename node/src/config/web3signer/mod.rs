@@ -25,7 +25,7 @@ use translate::Purpose;
 /// Web3Signer's file, and what it holds.
 type File = (PathBuf, Result<Tree, Problem>);
 
-/// Collects the settings of `consigner run`. `config` is our file, from `--config` if `is_flag`,
+/// Collects the settings of `consigner run`. `config` is our file, from `--config` if `config_from_flag`,
 /// else from its variable.
 ///
 /// Web3Signer's variables are used only if the command line has `eth2` or names a Web3Signer file.
@@ -33,7 +33,7 @@ type File = (PathBuf, Result<Tree, Problem>);
 #[must_use]
 pub fn gather(
     config: Option<&Path>,
-    is_flag: bool,
+    config_from_flag: bool,
     environment: &[(String, String)],
     flags: &[FlagValue],
     line: &CommandLine,
@@ -41,22 +41,22 @@ pub fn gather(
     let mut settings = Settings::default();
     let (variables, remarks) = given::variables(environment);
 
-    let named = line
+    let named_file = line
         .config_file()
         .or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
-    let mut web3signer_file = named.map(read);
+    let mut web3signer_file = named_file.map(read);
     // `--config-file` may also name our own file, unless `--config` does. Decide by the content.
     let is_ours = |(_, tree): &mut File| match tree {
-        _ if is_flag || line.config_file().is_none() => false,
+        _ if config_from_flag || line.config_file().is_none() => false,
         Ok(tree) if line.is_eth2 => given::has_our_keys(tree),
         Ok(tree) => !is_web3signers(tree),
         Err(_) => !line.is_eth2,
     };
 
-    if let Some((file, tree)) = web3signer_file
+    let our_file = web3signer_file
         .take_if(is_ours)
-        .or_else(|| config.map(Path::to_owned).map(read))
-    {
+        .or_else(|| config.map(Path::to_owned).map(read));
+    if let Some((file, tree)) = our_file {
         settings.take_read(&file, reject_web3signer_file(&file, tree));
     }
 
@@ -91,12 +91,12 @@ pub fn gather(
             .iter()
             .any(|key| key.required && !settings.is_set(key.path))
     {
-        let what = "a node needs more than Web3Signer's options: an id, certificates and a master key, \
+        let message = "a node needs more than Web3Signer's options: an id, certificates and a master key, \
              from --config FILE or CONSIGNER_* variables. `consigner config from-web3signer --to \
              DIR -- OPTIONS` generates all of these";
         settings
             .problems
-            .push(Problem::new(Origin::COMMAND_LINE, "", what.to_owned()));
+            .push(Problem::new(Origin::COMMAND_LINE, "", message.to_owned()));
     }
 
     settings
@@ -105,13 +105,13 @@ pub fn gather(
 /// Refuses Web3Signer's file where ours is expected, in one message instead of one for each key.
 pub(super) fn reject_web3signer_file(
     file: &Path,
-    read: Result<Tree, Problem>,
+    parsed: Result<Tree, Problem>,
 ) -> Result<Tree, Problem> {
-    if !read.as_ref().is_ok_and(is_web3signers) {
-        return read;
+    if !parsed.as_ref().is_ok_and(is_web3signers) {
+        return parsed;
     }
 
-    let what = "is Web3Signer's file: pass it with --config-file in addition to Consigner's own file, \
+    let message = "is Web3Signer's file: pass it with --config-file in addition to Consigner's own file, \
          or convert it with `consigner config from-web3signer --config-file FILE --to DIR`";
     Err(Problem::new(
         Origin::File {
@@ -119,7 +119,7 @@ pub(super) fn reject_web3signer_file(
             line: 0,
         },
         "",
-        what.to_owned(),
+        message.to_owned(),
     ))
 }
 
@@ -141,7 +141,7 @@ pub fn convert(
     config_file: Option<&Path>,
     environment: &[(String, String)],
 ) -> Result<Converted, Problem> {
-    let usage = |what: &str| Problem::new(Origin::COMMAND_LINE, "", what.to_owned());
+    let usage_problem = |message: &str| Problem::new(Origin::COMMAND_LINE, "", message.to_owned());
     let launch = match launcher {
         Some(file) => Launch::read(file, environment)?,
         None => Launch::of_words(words, environment),
@@ -150,20 +150,20 @@ pub fn convert(
     let words: Vec<OsString> = launch.words.iter().map(OsString::from).collect();
     let (line, _) = CommandLine::split(&words, |_| None);
     if let Some(reason) = &line.other_command {
-        return Err(usage(reason));
+        return Err(usage_problem(reason));
     }
 
     let (variables, remarks) = given::variables(&[&launch.variables, environment].concat());
-    let named = line
+    let named_file = line
         .config_file()
         .or_else(|| given::config_file(&variables));
     let file = config_file
         .map(Path::to_owned)
         .map(read)
-        .or_else(|| named.map(|file| launch.config_file(file)));
+        .or_else(|| named_file.map(|file| launch.config_file(file)));
 
     if words.is_empty() && variables.is_empty() && file.is_none() {
-        return Err(usage(
+        return Err(usage_problem(
             "no Web3Signer options given: pass its command line after --, --config-file FILE or \
              --from FILE",
         ));
@@ -178,10 +178,11 @@ pub fn convert(
     if config_file.is_some() && is_yaml && given.is_empty() && !settings.problems.is_empty() {
         settings
             .problems
-            .push(usage("--config-file is for Web3Signer's own YAML; a compose file or manifest goes after --from"));
+            .push(usage_problem("--config-file is for Web3Signer's own YAML; a compose file or manifest goes after --from"));
     }
 
-    add(&mut given, given::variables(&launch.defaults).0);
+    let (defaults, _remarks) = given::variables(&launch.defaults);
+    add(&mut given, defaults);
     translate::apply(&mut settings, &given, Purpose::Conversion);
     let database = translate::import_url(&given).filter(|_| settings.has_slashing_database);
 
@@ -204,12 +205,12 @@ fn merged(
     add(&mut given, variables);
     match file {
         Some((file, Ok(tree))) if given::has_our_keys(&tree) => {
-            let what = "contains Consigner settings, but Web3Signer's configuration file is expected \
+            let message = "contains Consigner settings, but Web3Signer's configuration file is expected \
                  here; pass Consigner's own file with --config";
             problems.push(Problem::new(
                 Origin::File { file, line: 0 },
                 "",
-                what.to_owned(),
+                message.to_owned(),
             ));
         }
         Some((file, Ok(tree))) => add(&mut given, given::file(&file, &tree, problems)),

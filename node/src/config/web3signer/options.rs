@@ -450,8 +450,8 @@ pub(super) fn find(name: &str) -> Option<&'static Opt> {
 /// The options that set a key of ours or are refused, for `--help`.
 #[must_use]
 pub fn help() -> String {
-    let line = |option: &Opt| {
-        let what = match option.meaning {
+    let help_line = |option: &Opt| {
+        let description = match option.meaning {
             Key(key, _) => key.path,
             DataPath => "node.data-dir, only if it holds a node's state",
             Refused(_) if GLOBAL.contains(option) => "refused",
@@ -465,8 +465,8 @@ pub fn help() -> String {
             .filter(|name| name.len() > 1)
             .map(|name| format!("--{name}"))
             .collect();
-        Some(format!("\n  {:34} {what}", names.join(", ")))
+        Some(format!("\n  {:34} {description}", names.join(", ")))
     };
 
-    all().filter_map(line).collect()
+    all().filter_map(help_line).collect()
 }

@@ -99,11 +99,11 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
 /// Splits into the content of the leading brackets and the text after them.
 fn bracketed(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix(['{', '('])?;
-    let mut open = 1;
+    let mut open_brackets = 1;
     let end = text.find(|character| {
-        open +=
+        open_brackets +=
             i32::from(matches!(character, '{' | '(')) - i32::from(matches!(character, '}' | ')'));
-        open == 0
+        open_brackets == 0
     })?;
     Some((&text[..end], &text[end + 1..]))
 }

@@ -32,23 +32,23 @@ pub(super) enum Purpose {
 struct Translation<'s> {
     settings: &'s mut Settings,
     /// The settings from our own file, variables and flags.
-    own: Settings,
+    own_settings: Settings,
     given: &'s [OptionValue],
     purpose: Purpose,
     /// Remarks for the user, each with the options that it applies to.
-    notes: Vec<(String, Vec<String>)>,
+    pending_remarks: Vec<(String, Vec<String>)>,
 }
 
 /// Applies the options to the settings. Flags override our configuration; Web3Signer's variables
 /// and file only add to it.
 pub(super) fn apply(settings: &mut Settings, given: &[OptionValue], purpose: Purpose) {
-    let own = settings.clone();
+    let own_settings = settings.clone();
     let mut translation = Translation {
         settings,
-        own,
+        own_settings,
         given,
         purpose,
-        notes: Vec::new(),
+        pending_remarks: Vec::new(),
     };
 
     given.iter().for_each(|given| translation.take(given));
@@ -57,18 +57,18 @@ pub(super) fn apply(settings: &mut Settings, given: &[OptionValue], purpose: Pur
         translation.keep_metrics_port();
     }
 
-    let notes = translation
-        .notes
+    let pending_remarks = translation
+        .pending_remarks
         .into_iter()
-        .map(|(note, about)| format!("{}: {note}", about.join(", ")));
-    settings.remarks.extend(notes);
+        .map(|(note, option_names)| format!("{}: {note}", option_names.join(", ")));
+    settings.remarks.extend(pending_remarks);
 }
 
 impl<'s> Translation<'s> {
     fn take(&mut self, given: &OptionValue) {
         let switch = given::switch(&given.text).filter(|_| given.option.shape == Shape::Switch);
         if given.option.shape == Shape::Switch && switch.is_none() {
-            return self.complain(given, "must be true or false");
+            return self.report_problem(given, "must be true or false");
         }
 
         match given.option.meaning {
@@ -81,7 +81,7 @@ impl<'s> Translation<'s> {
             Meaning::Off(_) if switch == Some(true) => {}
             Meaning::Ignored(note) => self.note(given, note),
             Meaning::Refused(reason) | Meaning::Off(reason) => self.refuse(given, reason),
-            Meaning::Replaced(reason) => self.complain(given, reason),
+            Meaning::Replaced(reason) => self.report_problem(given, reason),
             Meaning::DataPath => self.data_path(given),
             Meaning::Database => self.database(given),
             Meaning::Credential(_) | Meaning::File => {}
@@ -94,7 +94,7 @@ impl<'s> Translation<'s> {
         // Reject such URLs here, without quoting them. They may hold a password, and the usual
         // error for an invalid value would print it.
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
-            return self.complain(
+            return self.report_problem(
                 given,
                 &format!(
                     "this URL is not accepted; {path} must be {}",
@@ -104,22 +104,23 @@ impl<'s> Translation<'s> {
         }
 
         // Another option may have run into this value, and it may hold a password.
-        if text.split_whitespace().skip(1).any(|word| {
+        let contains_option = text.split_whitespace().skip(1).any(|word| {
             word.starts_with("--") || word.starts_with("eth2.") || word.contains("-password")
-        }) {
-            return self.complain(
+        });
+        if contains_option {
+            return self.report_problem(
                 given,
                 "has another option in its value: pass each option as a separate argument, list \
                  item or line",
             );
         }
 
-        let unset = text
+        let unset_variable = text
             .split_once("${")
             .and_then(|(_, rest)| rest.split('}').next());
-        if let Some(name) = unset.filter(|_| self.purpose == Purpose::Conversion) {
+        if let Some(name) = unset_variable.filter(|_| self.purpose == Purpose::Conversion) {
             let name = name.escape_debug();
-            return self.complain(
+            return self.report_problem(
                 given,
                 &format!("the variable {name} has no value here: set it, and run this again"),
             );
@@ -136,14 +137,14 @@ impl<'s> Translation<'s> {
             );
         }
 
-        let is_overridden = self.own.is_set(path) && !matches!(given.origin, Origin::Flag(_));
-        let address = if is_overridden {
-            &self.own
+        let is_overridden =
+            self.own_settings.is_set(path) && !matches!(given.origin, Origin::Flag(_));
+        let effective = if is_overridden {
+            &self.own_settings
         } else {
             &*self.settings
-        }
-        .text(path)
-        .unwrap_or_default();
+        };
+        let address = effective.text(path).unwrap_or_default();
         let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
         let text = match part {
             Part::Whole => self.located(key, text),
@@ -158,21 +159,24 @@ impl<'s> Translation<'s> {
 
         let mut web3signer_settings = Settings::default();
         web3signer_settings.set(key, &text, given.origin.clone());
-        if web3signer_settings.texts(path) != self.own.texts(path) {
+        if web3signer_settings.texts(path) != self.own_settings.texts(path) {
             self.note(
                 given,
-                &format!("not used, because {} sets {path}", self.own.origin(path)),
+                &format!(
+                    "not used, because {} sets {path}",
+                    self.own_settings.origin(path)
+                ),
             );
         }
     }
 
     /// Makes a path absolute, so that it does not start at the directory of our file.
     fn located(&self, key: &Key, text: String) -> String {
-        let is_named = keys::NETWORKS
+        let is_builtin_network = keys::NETWORKS
             .iter()
             .any(|name| text.eq_ignore_ascii_case(name));
         let is_network_file =
-            !is_named && (text.contains(['/', '.']) || Path::new(&text).is_file());
+            !is_builtin_network && (text.contains(['/', '.']) || Path::new(&text).is_file());
         let is_path = key.form == Form::Path || (key.form == Form::Network && is_network_file);
 
         match std::path::absolute(&text) {
@@ -193,11 +197,11 @@ impl<'s> Translation<'s> {
         // reason.
         let has_state = dir.join("initialized").try_exists().unwrap_or(true);
         if self.purpose == Purpose::Conversion || !has_state {
-            let what = format!(
+            let message = format!(
                 "{WHY}. Remove this option, and set a directory on persistent storage in {key} \
                  (--node-data-dir)"
             );
-            return self.refuse(given, &what);
+            return self.refuse(given, &message);
         }
 
         self.set(given, key, Part::Whole, text);
@@ -223,14 +227,14 @@ impl<'s> Translation<'s> {
 
         self.settings.has_slashing_database = true;
         let url = import_url(self.given).unwrap_or_default();
-        let what = format!(
+        let message = format!(
             "THE HISTORY IN THIS DATABASE IS NOT READ, and Consigner cannot stop a Web3Signer \
              that still uses the database, so Consigner does not sign with those keys yet. Move \
              the keys with `consigner keys take-over --web3signer-db {url}`, then leave this \
              option out (docs/getting-started/migration.md)"
         );
 
-        self.warn(given, &what);
+        self.warn(given, &message);
     }
 
     /// The first given option with this meaning.
@@ -249,7 +253,7 @@ impl<'s> Translation<'s> {
         let is_mode =
             |word: &str| mode.is_some_and(|mode| mode.text.trim().eq_ignore_ascii_case(word));
         if let Some(mode) = mode.filter(|_| !is_mode("specified") && !is_mode("environment")) {
-            self.complain(mode, "must be SPECIFIED or ENVIRONMENT");
+            self.report_problem(mode, "must be SPECIFIED or ENVIRONMENT");
         }
 
         match (
@@ -283,16 +287,16 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn note_secret(&mut self, given: &OptionValue, ours: &str) {
+    fn note_secret(&mut self, given: &OptionValue, alternative: &str) {
         if self.purpose == Purpose::Conversion {
             self.note(
                 given,
-                &format!("secrets are not written into the file: give the node {ours}"),
+                &format!("secrets are not written into the file: give the node {alternative}"),
             );
         } else if matches!(given.origin, Origin::Flag(_)) {
             self.note(
                 given,
-                &format!("this secret is visible in the process list: prefer {ours}"),
+                &format!("this secret is visible in the process list: prefer {alternative}"),
             );
         }
     }
@@ -305,7 +309,9 @@ impl<'s> Translation<'s> {
         else {
             return;
         };
-        if self.find_option(Meaning::Key(key, Part::Port)).is_some() || self.own.is_set(key.path) {
+        if self.find_option(Meaning::Key(key, Part::Port)).is_some()
+            || self.own_settings.is_set(key.path)
+        {
             return;
         }
 
@@ -324,11 +330,11 @@ impl<'s> Translation<'s> {
 
         match listeners.into_iter().find(uses_port) {
             Some(other) => {
-                let ours = self.settings.text(key.path).unwrap_or_default();
+                let metrics_address = self.settings.text(key.path).unwrap_or_default();
                 self.note(
                     enabled,
                     &format!(
-                        "metrics are served at {ours}, because {other} already uses port \
+                        "metrics are served at {metrics_address}, because {other} already uses port \
                          {METRICS_PORT}"
                     ),
                 );
@@ -338,28 +344,34 @@ impl<'s> Translation<'s> {
     }
 
     fn note(&mut self, given: &OptionValue, note: &str) {
-        match self.notes.iter_mut().find(|(known, _)| known == note) {
-            Some((_, about)) => about.push(named(given)),
-            None => self.notes.push((note.to_owned(), vec![named(given)])),
+        match self
+            .pending_remarks
+            .iter_mut()
+            .find(|(known, _)| known == note)
+        {
+            Some((_, option_names)) => option_names.push(named(given)),
+            None => self
+                .pending_remarks
+                .push((note.to_owned(), vec![named(given)])),
         }
     }
 
-    fn warn(&mut self, given: &OptionValue, what: &str) {
+    fn warn(&mut self, given: &OptionValue, message: &str) {
         self.settings
             .warnings
-            .push(format!("{}: {what}", named(given)));
+            .push(format!("{}: {message}", named(given)));
     }
 
     fn refuse(&mut self, given: &OptionValue, reason: &str) {
         if self.purpose == Purpose::Conversion {
             self.note(given, reason)
         } else {
-            self.complain(given, reason)
+            self.report_problem(given, reason)
         }
     }
 
-    fn complain(&mut self, given: &OptionValue, what: &str) {
-        self.settings.problems.push(problem(given, what));
+    fn report_problem(&mut self, given: &OptionValue, message: &str) {
+        self.settings.problems.push(problem(given, message));
     }
 }
 
@@ -376,7 +388,7 @@ fn is_protected(given: &[OptionValue]) -> bool {
 }
 
 /// Builds a problem about an option. If the option came from a file, the problem names its key.
-fn problem(given: &OptionValue, what: &str) -> Problem {
+fn problem(given: &OptionValue, message: &str) -> Problem {
     let key = given
         .option
         .file_keys()
@@ -385,7 +397,7 @@ fn problem(given: &OptionValue, what: &str) -> Problem {
     Problem::new(
         given.origin.clone(),
         &key.unwrap_or_default(),
-        what.to_owned(),
+        message.to_owned(),
     )
 }
 
@@ -415,12 +427,9 @@ pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
         .filter(|user| is_plain_name(user))
         .unwrap_or("USER");
 
-    Some(format!(
-        "postgres://{user}@{}",
-        database_location(&url.text)
-            .as_deref()
-            .unwrap_or("HOST:PORT/DATABASE")
-    ))
+    let location = database_location(&url.text);
+    let location = location.as_deref().unwrap_or("HOST:PORT/DATABASE");
+    Some(format!("postgres://{user}@{location}"))
 }
 
 /// `HOST:PORT/DATABASE` of a JDBC URL, if the host and the database have plain names.

@@ -46,29 +46,27 @@ impl LazyLog {
             failed_attempts: AtomicU64::new(0),
         });
 
-        let owner = Arc::downgrade(&lazy);
+        let weak_log = Arc::downgrade(&lazy);
         let dir = options.dir.display().to_string();
-        let run = move || retry_until_open(&options, &owner, &report, &stopped, pause);
+        let retry_loop = move || retry_until_open(&options, &weak_log, &report, &stopped, pause);
         let thread = thread::Builder::new()
             .name("audit-open".to_owned())
-            .spawn(run);
+            .spawn(retry_loop);
         thread.map_err(|error| {
             AuditError::Failing(format!(
                 "starting the thread that opens the audit log: {error}"
             ))
         })?;
 
-        if reports
-            .recv_timeout(START_TIMEOUT)
-            .ok()
-            .transpose()?
-            .is_none()
-        {
-            lazy.failed_attempts.fetch_add(1, Ordering::Relaxed);
-            tracing::error!(
-                dir,
-                "the audit log is not open yet; changes are refused until it is"
-            );
+        match reports.recv_timeout(START_TIMEOUT) {
+            Ok(first_attempt) => first_attempt?,
+            Err(_) => {
+                lazy.failed_attempts.fetch_add(1, Ordering::Relaxed);
+                tracing::error!(
+                    dir,
+                    "the audit log is not open yet; changes are refused until it is"
+                );
+            }
         }
 
         Ok(lazy)
@@ -153,11 +151,11 @@ impl LazyLog {
     }
 }
 
-/// After each attempt, reports whether startup may continue. A fatal error ends the attempts if
-/// startup is still waiting.
+/// Keeps trying to open the log, and after each attempt tells startup whether it may continue. If
+/// an error is fatal while startup is still waiting, reports that error and stops.
 fn retry_until_open(
     options: &AuditOptions,
-    owner: &Weak<LazyLog>,
+    weak_log: &Weak<LazyLog>,
     report: &Sender<Result<(), AuditError>>,
     stopped: &Receiver<()>,
     pause: Duration,
@@ -171,7 +169,9 @@ fn retry_until_open(
 
     loop {
         let opened = AuditLog::open(Arc::new(RealDisk), options.clone());
-        let Some(lazy) = owner.upgrade() else { return };
+        let Some(lazy) = weak_log.upgrade() else {
+            return;
+        };
         match opened {
             Ok(log) => lazy.install(log),
             Err(error) if is_fatal(&error) && report.send(Err(error.clone())).is_ok() => return,

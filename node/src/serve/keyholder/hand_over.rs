@@ -36,13 +36,9 @@ pub(in crate::serve) fn request_handler(
             let secrets = give(&keyholder, document)
                 .await
                 .map_err(|error| error.to_string())?;
-            record(
-                &audit,
-                &format!(
-                    "{} handed over to the enclave of node {caller}",
-                    count(&secrets)
-                ),
-            );
+            let summary = count(&secrets);
+            let reason = format!("{summary} handed over to the enclave of node {caller}");
+            record(&audit, &reason);
             Ok(codec::encode(&secrets))
         })
     })
@@ -82,12 +78,13 @@ pub(super) async fn request_missing_keys(
 
     loop {
         // Identifies the current enclave if it lacks keys; `None` if there is nothing to request.
-        let enclave = keyholder
+        let keyless_enclave = keyholder
             .recipient()
             .ok()
             .filter(|_| lacks_keys(key_loader, keyholder));
         // Back off only while the same enclave keeps lacking keys.
-        if std::mem::replace(&mut last_enclave, enclave) != enclave || enclave.is_none() {
+        let previous_enclave = std::mem::replace(&mut last_enclave, keyless_enclave);
+        if previous_enclave != keyless_enclave || keyless_enclave.is_none() {
             backoff.reset();
         }
 
@@ -95,10 +92,10 @@ pub(super) async fn request_missing_keys(
             if !lacks_keys(key_loader, keyholder) {
                 break;
             }
-            match take(cluster, (node, &member), key_loader, keyholder)
+            let result = take(cluster, (node, &member), key_loader, keyholder)
                 .await
-                .map_err(|reason| reason.to_string())
-            {
+                .map_err(|error| error.to_string());
+            match result {
                 Ok(summary) => record(
                     audit,
                     &format!("{summary} taken over from the enclave of node {node}"),
@@ -119,7 +116,11 @@ pub(super) async fn request_missing_keys(
         // backoff.
         let pause_until = tokio::time::Instant::now() + backoff.next_pause();
         while tokio::time::Instant::now() < pause_until
-            && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
+            && keyholder
+                .recipient()
+                .ok()
+                .filter(|_| keyless_enclave.is_some())
+                == keyless_enclave
         {
             tokio::time::sleep(until_next_multiple(POLL_INTERVAL)).await;
         }
@@ -138,10 +139,12 @@ fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
         .is_some_and(|status| status.own_master_key.is_none());
     let status = key_loader.status();
 
-    status
+    let has_undecryptable_data_key = status
         .data_keys
         .iter()
-        .any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening))
+        .any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening));
+
+    has_undecryptable_data_key
         || (lacks_master_key && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
 }
 
@@ -156,12 +159,11 @@ async fn take(
         .await?
         .document
         .context("this keyholder is not an enclave")?;
-    let secrets = codec::decode(
-        &cluster
-            .ask_keyholder(source_member, document.into_vec())
-            .await
-            .map_err(Error::new)?,
-    )?;
+    let response = cluster
+        .ask_keyholder(source_member, document.into_vec())
+        .await
+        .map_err(Error::new)?;
+    let secrets = codec::decode(&response)?;
 
     let summary = count(&secrets);
     key_loader.take_over(secrets).await?;
@@ -176,10 +178,10 @@ fn count(secrets: &HandOver) -> String {
     )
 }
 
-fn record(audit: &Auditor, what: &str) {
+fn record(audit: &Auditor, reason: &str) {
     let actor = Actor::node();
     audit.record_rate_limited(
         AuditRateLimit::Keyholder,
-        &Event::new(&actor, Operation::Keyholder, Outcome::Done, what),
+        &Event::new(&actor, Operation::Keyholder, Outcome::Done, reason),
     );
 }

@@ -139,31 +139,29 @@ impl Link {
             let mut child = None;
             let result = self.connect_and_serve(&mut child).await;
 
-            let mut why = format!(
-                "{}: {}",
-                self.configured.address,
-                result
-                    .as_ref()
-                    .map_or_else(ToString::to_string, Clone::clone)
-            );
+            let cause = match &result {
+                Ok(disconnect_reason) => disconnect_reason.clone(),
+                Err(error) => error.to_string(),
+            };
+            let mut reason = format!("{}: {cause}", self.configured.address);
             if let Some(output) = kill_and_read_stderr(child).await {
-                why = format!("{why}; its error output was: {output}");
+                reason = format!("{reason}; its error output was: {output}");
             }
 
             // A repeat of the previous failure is counted, but neither logged nor audited.
-            let is_new = result.is_ok() || last_reason.as_ref() != Some(&why);
+            let is_new = result.is_ok() || last_reason.as_ref() != Some(&reason);
             match result.err().and_then(|error| error.label()) {
-                Some(label) if is_new => self.reporter.report(label, &why, None, 1),
+                Some(label) if is_new => self.reporter.report(label, &reason, None, 1),
                 Some(label) => counter!(REFUSALS, "reason" => label).increment(1),
                 None if is_new => tracing::error!(
-                    why,
+                    why = reason,
                     "no keyholder: this node cannot sign until the keyholder is available again"
                 ),
                 None => {}
             }
 
-            self.configured.keyholder.disconnect(why.clone());
-            last_reason = Some(why);
+            self.configured.keyholder.disconnect(reason.clone());
+            last_reason = Some(reason);
             if started.elapsed() >= HEALTHY_AFTER {
                 backoff.reset();
             }
@@ -178,19 +176,19 @@ impl Link {
         child: &mut Option<Child>,
     ) -> std::result::Result<String, ConnectError> {
         let stream = match &self.configured.address {
-            KeyholderAddress::Child => self.spawn(child),
+            KeyholderAddress::Child => self.spawn_child(child),
             KeyholderAddress::Unix(path) => UnixStream::connect(path).await,
             KeyholderAddress::Vsock(cid, port) => socket::connect_vsock(*cid, *port).await,
         };
 
-        let unreachable = |error| {
+        let unreachable_error = |error| {
             ConnectError::Failed(Error::new(format!(
                 "it cannot be reached ({error}); is it running?"
             )))
         };
         let expected = self.configured.expected.as_ref();
         let (stream, identity) =
-            connection::begin(stream.map_err(unreachable)?, &self.node_key, expected).await?;
+            connection::begin(stream.map_err(unreachable_error)?, &self.node_key, expected).await?;
 
         counter!(CONNECTIONS).increment(1);
         let address = self.configured.address.to_string();
@@ -207,7 +205,7 @@ impl Link {
 
     /// Spawns the keyholder from the running executable, even if the file on disk has since been
     /// replaced. The child exits when its connection closes.
-    fn spawn(&self, child: &mut Option<Child>) -> std::io::Result<UnixStream> {
+    fn spawn_child(&self, child: &mut Option<Child>) -> std::io::Result<UnixStream> {
         let (node_end, child_end) = std::os::unix::net::UnixStream::pair()?;
 
         let mut command = Command::new("/proc/self/exe");
@@ -236,8 +234,8 @@ async fn kill_and_read_stderr(child: Option<Child>) -> Option<String> {
     let _silent = tokio::time::timeout(STDERR_TIMEOUT, stderr.read_to_string(&mut output)).await;
     let _ended_already = child.kill().await;
 
-    Some(output.split_whitespace().collect::<Vec<_>>().join(" "))
-        .filter(|output| !output.is_empty())
+    let single_line = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    (!single_line.is_empty()).then_some(single_line)
 }
 
 /// Loads or creates the key that identifies this node to its keyholder. The key is kept in a file,

@@ -65,15 +65,15 @@ pub fn start(config: &LogConfig) {
         };
 
     // The subscriber would report its own errors straight to stderr.
-    let lines = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(directives(&config.level)))
         .with_writer(writer)
         .with_ansi(false)
         .log_internal_errors(false);
     let noise = noise(&config.level);
-    let _another_was_first = match config.format {
-        LogFormat::Text => lines.finish().with(noise).try_init(),
-        LogFormat::Json => lines
+    let _already_initialized = match config.format {
+        LogFormat::Text => subscriber.finish().with(noise).try_init(),
+        LogFormat::Json => subscriber
             .json()
             .flatten_event(true)
             .finish()
@@ -139,10 +139,10 @@ fn noise(level: &str) -> Option<Noise> {
 
 /// The filter directives for a level. A cap lowers a library's level and never raises it.
 fn directives(level: &str) -> String {
-    let wanted: LevelFilter = level.parse().unwrap_or(LevelFilter::INFO);
+    let requested: LevelFilter = level.parse().unwrap_or(LevelFilter::INFO);
     let capped = CAPPED
         .iter()
-        .map(|(target, cap)| format!("{target}={}", wanted.min(*cap)));
+        .map(|(target, cap)| format!("{target}={}", requested.min(*cap)));
     let quiet = QUIET
         .iter()
         .filter(|_| matches!(level, "info" | "debug"))

@@ -43,11 +43,11 @@ impl<S: Subscriber> Layer<S> for Noise {
             return is_raft_fault(metadata);
         }
 
-        if *metadata.level() > Level::WARN
-            || !REPEATING
-                .iter()
-                .any(|module| metadata.target().starts_with(module))
-        {
+        let is_warning_or_error = *metadata.level() <= Level::WARN;
+        let is_about_peer = REPEATING
+            .iter()
+            .any(|module| metadata.target().starts_with(module));
+        if !is_warning_or_error || !is_about_peer {
             return true;
         }
 

@@ -39,8 +39,8 @@ impl State {
             .inspect(|line| self.bytes -= line.len())
     }
 
-    fn trim(&mut self, bytes: usize) {
-        while self.bytes > bytes && self.lines.len() > 1 {
+    fn trim(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max && self.lines.len() > 1 {
             self.pop();
             self.dropped += 1;
         }
@@ -73,7 +73,7 @@ impl Queue {
     pub fn write_to(&self, mut out: impl Write, report_dropped: impl Fn(u64)) {
         let mut reported = 0;
         loop {
-            let written = out.write_all(&self.next());
+            let written = out.write_all(&self.wait_for_line());
 
             let mut state = self.lock();
             state.dropped += u64::from(written.is_err());
@@ -88,7 +88,7 @@ impl Queue {
         }
     }
 
-    fn next(&self) -> Vec<u8> {
+    fn wait_for_line(&self) -> Vec<u8> {
         let mut state = self.lock();
         loop {
             if let Some(line) = state.pop() {
@@ -106,12 +106,11 @@ impl Queue {
     /// write.
     pub fn wait(&self, timeout: Duration) {
         let mut state = self.lock();
-        let remaining = STALLED.saturating_sub(
-            state
-                .writing_since
-                .map(|since| since.elapsed())
-                .unwrap_or_default(),
-        );
+        let writing_for = state
+            .writing_since
+            .map(|since| since.elapsed())
+            .unwrap_or_default();
+        let remaining = STALLED.saturating_sub(writing_for);
 
         self.emptied
             .wait_while_for(&mut state, |state| state.is_busy(), timeout.min(remaining));

@@ -11,8 +11,8 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
         ..
     } in config.client_listeners()
     {
-        let allowlist_warning = balancers.as_ref().and_then(|known| {
-            known.allowlist_warning(list, "the list", &format!("{section}.balancers"))
+        let allowlist_warning = balancers.as_ref().and_then(|balancers| {
+            balancers.allowlist_warning(list, "the list", &format!("{section}.balancers"))
         });
         if let Some(allowlist_warning) = allowlist_warning {
             diagnostics.warn(&format!("{section}.ip-allowlist"), allowlist_warning);
@@ -20,7 +20,7 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
     }
 
     let api = &config.api.listener;
-    let advertised = config
+    let advertised_host = config
         .api
         .advertise_url
         .as_deref()
@@ -28,7 +28,7 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
     let is_default = HostAllowlist::parse(&["localhost", "127.0.0.1"])
         .is_ok_and(|default| default == api.host_allowlist);
 
-    if let Some(host) = advertised.filter(|host| !api.host_allowlist.allows(host)) {
+    if let Some(host) = advertised_host.filter(|host| !api.host_allowlist.allows(host)) {
         let warning = format!(
             "does not include the host of api.advertise-url ({host}), so clients that call that \
              URL get 403: add the host"

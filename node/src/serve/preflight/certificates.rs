@@ -38,14 +38,12 @@ impl Certificates {
             // report the problem twice.
             let is_reported =
                 api.is_none() && client_listener.tls_files() == config.api.listener.tls_files();
-            listeners.push((
-                client_listener.section,
-                if is_reported {
-                    None
-                } else {
-                    listener(client_listener, diagnostics)
-                },
-            ));
+            let tls = if is_reported {
+                None
+            } else {
+                listener(client_listener, diagnostics)
+            };
+            listeners.push((client_listener.section, tls));
         }
 
         let (peer, outgoing) = peers(config, diagnostics)?;
@@ -73,13 +71,8 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
 
     let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, false) {
-        diagnostics.warn(
-            &format!(
-                "{section}.tls.{}",
-                files.first().map_or("cert", |(word, _)| word)
-            ),
-            flaw,
-        );
+        let setting = files.first().map_or("cert", |(setting, _)| setting);
+        diagnostics.warn(&format!("{section}.tls.{setting}"), flaw);
     }
 
     if certificate.lacks_tls12_suite {
@@ -166,10 +159,10 @@ fn check_chains(
 
     for (position, (section, tls)) in listeners.iter().enumerate() {
         let identity = &tls.settings().identity;
-        if listeners[..position]
+        let is_already_checked = listeners[..position]
             .iter()
-            .any(|(_, earlier)| earlier.settings().identity == *identity)
-        {
+            .any(|(_, earlier)| earlier.settings().identity == *identity);
+        if is_already_checked {
             continue;
         }
 
@@ -294,10 +287,10 @@ fn loaded<T>(
     };
 
     let text = error.to_string();
-    let culprit = files
+    let offending_file = files
         .iter()
         .find(|(_, file)| text.contains(&file.display().to_string()));
-    let key = culprit.map_or(section_key, |(setting, _)| {
+    let key = offending_file.map_or(section_key, |(setting, _)| {
         format!("{section}.tls.{setting}")
     });
 

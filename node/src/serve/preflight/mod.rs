@@ -78,7 +78,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     let secrets = secrets(&config, user, &mut diagnostics).await;
     places::check(&config, user, &mut diagnostics);
     allowlists::check(&config, &mut diagnostics);
-    warn(&config, user, &mut diagnostics);
+    warn_of_limitations(&config, user, &mut diagnostics);
 
     for problem in &mut diagnostics.problems {
         problem.is_transient |= config.has_empty_file(&problem.key);
@@ -118,7 +118,7 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
 }
 
 /// Warns of problems that let a node start but limit what it can do.
-fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
+fn warn_of_limitations(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     // The file may be absent: it is put there before the node joins and removed afterwards.
     if let Some(file) = config
         .node
@@ -190,9 +190,10 @@ async fn secrets(
     let token = token.inspect_err(|error| diagnostics.failed("keymanager.token-file", error));
 
     let oauth = oauth(config, diagnostics);
-    let collector = config.traces.as_ref().map_or(Some(None), |traces| {
-        Collector::load(traces, &user.reader, diagnostics).map(Some)
-    });
+    let collector = match &config.traces {
+        Some(traces) => Collector::load(traces, &user.reader, diagnostics).map(Some),
+        None => Some(None),
+    };
 
     let keyholder = config
         .keys
@@ -248,7 +249,7 @@ fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Ar
     };
     let verifier = logged::as_warnings(diagnostics, key, || TokenVerifier::new(oauth.clone()));
 
-    let refuse = |error: &OAuthError| {
+    let report_problem = |error: &OAuthError| {
         let file = file.map_or_else(
             || "the system's CAs".to_owned(),
             |file| file.display().to_string(),
@@ -261,5 +262,5 @@ fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Ar
         }
     };
 
-    verifier.inspect_err(refuse).ok().map(Some)
+    verifier.inspect_err(report_problem).ok().map(Some)
 }

@@ -105,11 +105,11 @@ fn data_dir_problem(data_dir: &Path, identity: NodeIdentity, user: &User) -> Opt
 /// systemd has not started the service yet.
 fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<'_>) {
     let ancestor = nearest(dir);
-    if ancestor != dir
+    let systemd_may_create_it = ancestor != dir
         && MADE_BY_SYSTEMD
             .iter()
-            .any(|place| ancestor == Path::new(place))
-    {
+            .any(|parent| ancestor == Path::new(parent));
+    if systemd_may_create_it {
         diagnostics.warn(
             key,
             format!("{problem}, unless systemd creates it (RuntimeDirectory=, StateDirectory=)"),
@@ -158,22 +158,22 @@ fn unwritable(path: &Path, user: &User) -> Option<String> {
     } else {
         user::READ_WRITE
     };
-    let shown = path.display();
+    let display_path = path.display();
 
     // The modes of these directories let root write, but nobody can create files there.
     if path.starts_with("/proc") || path.starts_with("/sys") {
         return Some(format!(
-            "{shown} cannot be written: it belongs to the kernel"
+            "{display_path} cannot be written: it belongs to the kernel"
         ));
     }
 
     if let Err(error) = rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK) {
         return Some(format!(
-            "{shown} cannot be written by user {}: {error}",
+            "{display_path} cannot be written by user {}: {error}",
             user.name()
         ));
     }
 
     user.obstacle(path, required_access)
-        .map(|reason| format!("{shown} cannot be written {reason}"))
+        .map(|reason| format!("{display_path} cannot be written {reason}"))
 }

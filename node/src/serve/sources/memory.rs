@@ -53,7 +53,11 @@ fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'stat
         ("keys.source.key-config-path", configured),
     ]
     .into_iter()
-    .filter_map(|(key, read)| Some((key, describe_shortage(&read?.ok()?, &memory_limit)?)))
+    .filter_map(|(key, read)| {
+        let candidates = read?.ok()?;
+        let shortage = describe_shortage(&candidates, &memory_limit)?;
+        Some((key, shortage))
+    })
     .collect()
 }
 

@@ -156,9 +156,9 @@ impl Sources {
         }
 
         if let Some(directory) = self.config.key_config.clone() {
-            let named =
+            let named_files =
                 tokio::task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
-            paths.extend(named.await.unwrap_or_default());
+            paths.extend(named_files.await.unwrap_or_default());
         }
 
         paths.into()

@@ -126,15 +126,15 @@ impl Sources {
 
         match (outcome, public_key) {
             // A keystore without a public key is identified only after decryption.
-            (Outcome::Secret(_) | Outcome::Known, Some(known)) if self.is_held(&known) => {
+            (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.is_held(&key) => {
                 summary.held += 1;
             }
-            (Outcome::Secret(_) | Outcome::Known, Some(known)) if self.was_deleted(&known) => {
+            (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.was_deleted(&key) => {
                 summary.left_alone += 1;
                 if summary.left_alone <= NAMED_MAX {
                     let why = "it was deleted from the cluster and may now be signing elsewhere; \
                          `consigner keys import` imports it again";
-                    tracing::info!(validator = %known, origin, why, "skipped a key from a key source");
+                    tracing::info!(validator = %key, origin, why, "skipped a key from a key source");
                 }
             }
             // Even if the history has been imported, the key must wait for `take-over`, because

@@ -60,12 +60,12 @@ impl Reading {
     fn bulk_load(&self) -> Option<BulkLoad> {
         Some(BulkLoad {
             id: self.check_id?,
-            loaded: self.loaded(),
+            loaded: self.loaded_count(),
             errors: self.failures().count(),
         })
     }
 
-    fn loaded(&self) -> usize {
+    fn loaded_count(&self) -> usize {
         self.keys.iter().filter(|key| key.failure.is_none()).count()
     }
 
@@ -109,7 +109,7 @@ impl SourceState {
             ..SourceConfig::default()
         };
 
-        let each = [
+        let single_sources = [
             SourceConfig {
                 key_config,
                 ..base()
@@ -133,7 +133,8 @@ impl SourceState {
             SourceConfig { vault_kv, ..base() },
         ];
 
-        each.into_iter()
+        single_sources
+            .into_iter()
             .filter(|config| !config.is_empty())
             .map(Self::new)
             .collect()
@@ -206,7 +207,8 @@ impl SourceState {
 pub(super) fn status(sources: &[SourceState]) -> ReloadStatus {
     let readings = || sources.iter().map(|source| &source.reading);
     let failures = readings().flat_map(Reading::failures).count();
-    let state = match (failures, readings().map(Reading::loaded).sum::<usize>()) {
+    let loaded_keys: usize = readings().map(Reading::loaded_count).sum();
+    let state = match (failures, loaded_keys) {
         (0, _) => ReloadState::Completed,
         (_, 0) => ReloadState::Failed,
         _ => ReloadState::CompletedWithErrors,

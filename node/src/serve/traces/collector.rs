@@ -128,12 +128,12 @@ fn headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
 fn read(path: &Path, reader: &FileUser) -> Result<Headers> {
     let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
     let text = text::read_open(&file, HEADERS_BYTES_MAX).map_err(Error::from);
-    text.and_then(|text| parse(&text))
+    text.and_then(|text| parse_headers(&text))
         .with_context(|| path.display().to_string())
 }
 
 /// Parses a headers file. Errors never quote a line, because it may be a bare token.
-fn parse(text: &str) -> Result<Headers> {
+fn parse_headers(text: &str) -> Result<Headers> {
     let mut headers = Headers::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn a_headers_file_has_one_header_to_a_line() {
         let headers =
-            parse("# tenant\r\nX-Scope-OrgID:7\r\n\r\n Authorization: Basic YTpi== \n").unwrap();
+            parse_headers("# tenant\r\nX-Scope-OrgID:7\r\n\r\n Authorization: Basic YTpi== \n")
+                .unwrap();
         let read: Vec<_> = headers
             .iter()
             .map(|(name, value)| (name.as_str(), value.to_str().unwrap()))
@@ -202,7 +203,7 @@ mod tests {
             ("Content-Length: hunter2", "sets content-length"),
             ("# hunter2\n", "holds no header"),
         ] {
-            let error = parse(text).unwrap_err().to_string();
+            let error = parse_headers(text).unwrap_err().to_string();
             assert!(
                 error.contains(expected) && !error.contains("hunter2"),
                 "{text}: {error}"

@@ -42,7 +42,7 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 /// Why a batch of spans was not delivered.
 struct Failure {
     reason: &'static str,
-    what: String,
+    description: String,
     /// Whether sending them again may help, and cannot duplicate them.
     may_retry: bool,
     retry_after: Duration,
@@ -56,7 +56,7 @@ impl Failure {
         );
         Self {
             reason: UNREACHABLE,
-            what: one_line(error),
+            description: one_line(error),
             may_retry,
             retry_after: Duration::ZERO,
         }
@@ -70,7 +70,7 @@ impl Failure {
             .and_then(|value| value.to_str().ok()?.parse().ok());
         Self {
             reason: REFUSED,
-            what: format!("the collector answered {}", response.status),
+            description: format!("the collector answered {}", response.status),
             // The statuses that OTLP calls retryable.
             may_retry: matches!(response.status.as_u16(), 429 | 502..=504),
             retry_after: Duration::from_secs(seconds.unwrap_or(0)).min(PAUSE_MAX),
@@ -141,20 +141,18 @@ impl Exporter {
                 .take(BATCH_MAX)
                 .map(|record| *record)
                 .collect();
-            let is_last = batch.len() < BATCH_MAX;
+            let is_queue_drained = batch.len() < BATCH_MAX;
 
             if !batch.is_empty() {
                 self.export(batch).await;
             }
-            self.log(
-                self.overflow.swap(0, Ordering::Relaxed),
-                "the queue is full; lower traces.sample-ratio",
-            );
+            let overflowed = self.overflow.swap(0, Ordering::Relaxed);
+            self.log(overflowed, "the queue is full; lower traces.sample-ratio");
 
-            if is_last && is_stopping {
+            if is_queue_drained && is_stopping {
                 return;
             }
-            if is_last {
+            if is_queue_drained {
                 self.pause(INTERVAL).await;
             }
         }
@@ -175,7 +173,7 @@ impl Exporter {
 
         if let Err(failure) = sent {
             counter!(DROPPED, "reason" => failure.reason).increment(spans);
-            self.log(spans, &failure.what);
+            self.log(spans, &failure.description);
             self.recover(&failure).await;
         }
     }
@@ -217,7 +215,7 @@ impl Exporter {
             && self.may_log()
         {
             tracing::warn!(
-                reason = failure.what,
+                reason = failure.description,
                 error = error.to_string(),
                 "cannot reload a file for the trace collector"
             );
