@@ -58,9 +58,9 @@ pub async fn leader(admin: &ClusterClient) -> Result<u64> {
     }
 }
 
-/// Kills the leader and signs through the other nodes until one succeeds. `duty` returns a new
+/// Kills the leader and signs through the other nodes until one succeeds. `next_duty` returns a new
 /// message for each attempt.
-pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<Kill> {
+pub async fn kill_leader(dir: &Path, mut next_duty: impl FnMut() -> Duty) -> Result<Kill> {
     let deployment = Deployment::read(dir)?;
     let leader = leader(&deployment.admin()?).await?;
     let signer = deployment.signer(4)?;
@@ -76,8 +76,8 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
     signal_pid(pid, Signal::KILL);
     let killed_at = Instant::now();
     for other in others.iter().cycle() {
-        let duty = duty();
-        if let Ok(Signed::Signature(_)) = sign(other, &duty).await {
+        let next_duty = next_duty();
+        if let Ok(Signed::Signature(_)) = sign(other, &next_duty).await {
             return Ok(Kill {
                 leader,
                 pid,
@@ -108,9 +108,8 @@ pub(crate) async fn kill_keyholders(deployment: &Deployment) -> Result<Duration>
     killed.iter().for_each(|pid| signal_pid(*pid, Signal::KILL));
 
     let started = Instant::now();
-    while keyholders().filter(|pid| !killed.contains(pid)).count() < killed.len()
-        || !not_ready(&admin).await.is_empty()
-    {
+    let replaced_count = || keyholders().filter(|pid| !killed.contains(pid)).count();
+    while replaced_count() < killed.len() || !not_ready(&admin).await.is_empty() {
         if started.elapsed() > TIMEOUT {
             return Err(timed_out("new keyholders"));
         }

@@ -16,8 +16,8 @@ pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Ep
         .iter()
         .filter_map(|history| Some(chain.network().epoch_at_slot(history.block?.slot)));
 
-    Ok(targets
+    let highest_epoch = targets
         .chain(blocks)
-        .fold(chain.newest_fork_epoch(), Epoch::max)
-        + 2)
+        .fold(chain.newest_fork_epoch(), Epoch::max);
+    Ok(highest_epoch + 2)
 }

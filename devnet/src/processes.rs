@@ -6,8 +6,8 @@ const PARENT_FIELD: usize = 1;
 /// How the command line of a node's keyholder begins.
 const KEYHOLDER: &[u8] = b"consigner\0keyholder\0run\0";
 
-/// The fields of `/proc/PID/stat` after the name, which may hold anything; 0 for those that are no
-/// count.
+/// The fields of `/proc/PID/stat` that follow the process name, which may contain any character. A
+/// field that is not an unsigned number is returned as 0.
 pub fn stat(pid: u32) -> Option<Vec<u64>> {
     let text = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
     let text = String::from_utf8_lossy(&text);

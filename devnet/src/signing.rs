@@ -294,17 +294,17 @@ pub async fn sign_as(
 ) -> Result<Signed, CallError> {
     let mut headers = json_headers().to_vec();
     headers.extend(agent.map(|agent| (USER_AGENT, HeaderValue::from_static(agent))));
-    Signed::read(
-        &client
-            .call(
-                Method::POST,
-                &duty.path(),
-                &headers,
-                duty.body.clone(),
-                SIGN_DEADLINE,
-            )
-            .await?,
-    )
+    let path = duty.path();
+    let answer = client
+        .call(
+            Method::POST,
+            &path,
+            &headers,
+            duty.body.clone(),
+            SIGN_DEADLINE,
+        )
+        .await?;
+    Signed::read(&answer)
 }
 
 /// The headers of a sign request.

@@ -78,11 +78,10 @@ impl Meter {
 
         // Threads that have exited are missing from `observed`, so use the uncounted part of the
         // lower bound if that is larger.
-        let used = observed.max(
-            lower_bound
-                .saturating_sub(self.before)
-                .saturating_sub(self.counted),
-        );
+        let uncounted = lower_bound
+            .saturating_sub(self.before)
+            .saturating_sub(self.counted);
+        let used = observed.max(uncounted);
 
         self.counted += used;
         self.flushing += flushing;
@@ -109,7 +108,7 @@ fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Durati
     let mut lower_bound = ticks(fields.get(TIME_FIELDS).unwrap_or_default().iter().sum());
     let mut by_thread = threads(pid);
     if with_children {
-        for (tid, used) in children(pid).flat_map(threads) {
+        for (tid, used) in children(pid).flat_map(thread_cpu_times) {
             lower_bound += used;
             by_thread.insert(tid, used);
         }
@@ -124,11 +123,11 @@ pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     for _ in 0..SETTLE_STEPS_MAX {
         let started = Instant::now();
         tokio::time::sleep(SETTLE_STEP).await;
-        let step = laps(meters)?;
+        let step_usage = laps(meters)?;
         used.iter_mut()
-            .zip(&step)
-            .for_each(|(sum, more)| *sum += *more);
-        if step.iter().sum::<Duration>() < started.elapsed().mul_f64(IDLE_CORE_SHARE) {
+            .zip(&step_usage)
+            .for_each(|(sum, extra)| *sum += *extra);
+        if step_usage.iter().sum::<Duration>() < started.elapsed().mul_f64(IDLE_CORE_SHARE) {
             break;
         }
     }
@@ -213,15 +212,13 @@ fn thread_cpu_time() -> Duration {
 
 /// Time on a CPU, user and system, by thread id. Skips threads that exit meanwhile.
 fn threads(pid: u32) -> BTreeMap<u32, Duration> {
-    let used = |tid: u32| {
+    let time_of_thread = |tid: u32| {
         let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/schedstat")).ok()?;
-        Some((
-            tid,
-            Duration::from_nanos(text.split_ascii_whitespace().next()?.parse().ok()?),
-        ))
+        let nanoseconds: u64 = text.split_ascii_whitespace().next()?.parse().ok()?;
+        Some((tid, Duration::from_nanos(nanoseconds)))
     };
     numbered(&format!("/proc/{pid}/task"))
-        .filter_map(used)
+        .filter_map(time_of_thread)
         .collect()
 }
 

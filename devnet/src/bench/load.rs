@@ -161,12 +161,10 @@ impl Load {
             )
         };
 
-        let (answers, mut burst) = self
-            .send(
-                keys.chunks(size)
-                    .map(|keys| (BATCH_PATH.into(), request(keys).into())),
-            )
-            .await;
+        let requests = keys
+            .chunks(size)
+            .map(|keys| (String::from(BATCH_PATH), Bytes::from(request(keys))));
+        let (answers, mut burst) = self.send(requests).await;
 
         for (Timed { took, answer, .. }, keys) in answers.into_iter().zip(keys.chunks(size)) {
             let results = answer.and_then(|answer| signatures(answer, keys));
@@ -314,22 +312,22 @@ where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
     let run = Arc::new(run);
-    let next = Arc::new(AtomicUsize::new(0));
+    let next_job = Arc::new(AtomicUsize::new(0));
     let batch_started = Instant::now();
 
-    let work = |worker| {
+    let run_worker = |worker| {
         let run = run.clone();
-        let next = next.clone();
+        let next_job = next_job.clone();
         async move {
-            let mut done = Vec::new();
+            let mut finished = Vec::new();
             loop {
-                let job = next.fetch_add(1, Ordering::Relaxed);
+                let job = next_job.fetch_add(1, Ordering::Relaxed);
                 if job >= jobs {
-                    return done;
+                    return finished;
                 }
                 let started = Instant::now();
                 let answer = run(worker, job).await;
-                done.push(Timed {
+                finished.push(Timed {
                     job,
                     took: started.elapsed(),
                     answer,
@@ -338,14 +336,14 @@ where
         }
     };
 
-    let done = (0..workers.min(jobs))
-        .map(work)
+    let finished = (0..workers.min(jobs))
+        .map(run_worker)
         .collect::<JoinSet<_>>()
         .join_all()
         .await;
     let elapsed = batch_started.elapsed();
 
-    let mut done: Vec<_> = done.into_iter().flatten().collect();
-    done.sort_by_key(|timed| timed.job);
-    (done, elapsed)
+    let mut finished: Vec<_> = finished.into_iter().flatten().collect();
+    finished.sort_by_key(|timed| timed.job);
+    (finished, elapsed)
 }

@@ -70,15 +70,11 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
     let mut measured = Measured::default();
     let mut plain_us = Vec::new();
     for number in 0..options.slots {
-        cluster
-            .play(
-                Shape {
-                    distinct_roots: options.distinct_roots,
-                    batch: options.batch,
-                },
-                &mut measured,
-            )
-            .await?;
+        let shape = Shape {
+            distinct_roots: options.distinct_roots,
+            batch: options.batch,
+        };
+        cluster.run_slot(shape, &mut measured).await?;
         plain_us.extend(cpu::plain_signatures(number));
     }
     measured.add_flushes(&cluster.flushes().await?, 1);

@@ -90,10 +90,15 @@ impl Measured {
     }
 }
 
-/// The positions of the validators whose turn it is in a slot, if each has one turn in `parts`
-/// slots.
-pub fn share(validators: usize, slot_number: u64, parts: u64) -> impl Iterator<Item = usize> {
-    (0..validators).filter(move |position| *position as u64 % parts == slot_number % parts)
+/// The positions of the validators whose turn it is in a slot, if each has one turn every
+/// `period_slots` slots.
+pub fn share(
+    validators: usize,
+    slot_number: u64,
+    period_slots: u64,
+) -> impl Iterator<Item = usize> {
+    (0..validators)
+        .filter(move |position| *position as u64 % period_slots == slot_number % period_slots)
 }
 
 /// A running development cluster under load.
@@ -169,23 +174,22 @@ impl Cluster {
         self.meters.len() > self.nodes
     }
 
-    /// Opens all connections and, for the attesters of the first `slots` slots, triggers the public
-    /// key check that each node does before a key's first signature.
+    /// Opens all connections, and signs once with each attester of the first `slots` slots on every
+    /// node. That keeps the public key check, which precedes a key's first signature, out of the
+    /// measurement.
     pub async fn warm_up(&self, slots: u64) {
         let randao = self.chain.randao(self.slot(0));
         for node in self.load.each_node() {
             for number in 0..slots.min(SLOTS_PER_ROUND) {
-                node.burst(
-                    &self.chain,
-                    &duties(&self.share(number, SLOTS_PER_ROUND), |_| randao.clone()),
-                )
-                .await;
+                let attesters = self.keys_on_duty(number, SLOTS_PER_ROUND);
+                let randao_duties = duties(&attesters, |_| randao.clone());
+                node.burst(&self.chain, &randao_duties).await;
             }
         }
     }
 
     /// Runs the next slot.
-    pub async fn play(&mut self, shape: Shape, measured: &mut Measured) -> Result<()> {
+    pub async fn run_slot(&mut self, shape: Shape, measured: &mut Measured) -> Result<()> {
         let slot_number = self.slots_run;
         self.slots_run += 1;
         let slot = self.slot(slot_number);
@@ -193,25 +197,19 @@ impl Cluster {
         laps(&mut self.meters)?;
 
         let proposer = [self.keys[usize::try_from(slot_number).unwrap_or(0) % self.keys.len()]];
-        measured.add(
-            "randao",
-            &self
-                .sign_individually(&proposer, |_| self.chain.randao(slot))
-                .await
-                .tally,
-        );
+        let randao = self
+            .sign_individually(&proposer, |_| self.chain.randao(slot))
+            .await;
+        measured.add("randao", &randao.tally);
         if self.chain.signs_headers(slot) {
-            measured.add(
-                "block",
-                &self
-                    .sign_individually(&proposer, |_| self.chain.block(slot, 1))
-                    .await
-                    .tally,
-            );
+            let block = self
+                .sign_individually(&proposer, |_| self.chain.block(slot, 1))
+                .await;
+            measured.add("block", &block.tally);
         }
-        self.settle(measured).await?;
+        self.record_cpu_once_idle(measured).await?;
 
-        let attesters = self.share(slot_number, SLOTS_PER_ROUND);
+        let attesters = self.keys_on_duty(slot_number, SLOTS_PER_ROUND);
         let attestation = |position| self.chain.attestation(&self.vote(slot, position));
         let attestations = if shape.distinct_roots {
             self.sign_individually(&attesters, attestation).await
@@ -219,27 +217,20 @@ impl Cluster {
             self.sign_same_message(&attesters, &attestation(0), shape)
                 .await
         };
-        let cpu = self.settle(measured).await?;
+        let cpu = self.record_cpu_once_idle(measured).await?;
         measured.add_attestations(&attestations.tally, &cpu);
         self.add_keyholders(&cpu, &mut measured.keyholder_attestation_cpu);
 
-        let committee = self.share(slot_number, SYNC_SHARE);
-        measured.add(
-            "sync_message",
-            &self
-                .sign_same_message(&committee, &self.chain.sync_message(slot, 1), shape)
-                .await
-                .tally,
-        );
-        self.aggregate(
-            slot,
-            &attesters[..attesters.len().min(AGGREGATORS)],
-            shape,
-            measured,
-        )
-        .await;
+        let committee = self.keys_on_duty(slot_number, SYNC_SHARE);
+        let sync_messages = self
+            .sign_same_message(&committee, &self.chain.sync_message(slot, 1), shape)
+            .await;
+        measured.add("sync_message", &sync_messages.tally);
 
-        self.settle(measured).await?;
+        let aggregators = &attesters[..attesters.len().min(AGGREGATORS)];
+        self.aggregate(slot, aggregators, shape, measured).await;
+
+        self.record_cpu_once_idle(measured).await?;
         Ok(())
     }
 
@@ -306,10 +297,8 @@ impl Cluster {
             self.chain
                 .aggregate_and_proof(&self.vote(slot, position), position as u64, &proof)
         };
-        measured.add(
-            "aggregate_and_proof",
-            &self.sign_individually(aggregators, aggregate).await.tally,
-        );
+        let aggregates = self.sign_individually(aggregators, aggregate).await;
+        measured.add("aggregate_and_proof", &aggregates.tally);
     }
 
     /// Each validator signs a message of its own.
@@ -325,7 +314,7 @@ impl Cluster {
         }
     }
 
-    async fn settle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {
+    async fn record_cpu_once_idle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {
         let used = settle(&mut self.meters).await?;
         self.node_ids
             .iter()
@@ -342,8 +331,8 @@ impl Cluster {
             .for_each(|used| *sum.get_or_insert_default() += *used);
     }
 
-    fn share(&self, number: u64, parts: u64) -> Vec<PublicKey> {
-        share(self.keys.len(), number, parts)
+    fn keys_on_duty(&self, number: u64, period_slots: u64) -> Vec<PublicKey> {
+        share(self.keys.len(), number, period_slots)
             .map(|position| self.keys[position])
             .collect()
     }

@@ -67,10 +67,10 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     };
 
     loop {
-        let result = match membership_at_leader(&members)
+        let membership = membership_at_leader(&members)
             .await
-            .map(Option::unwrap_or_default)
-        {
+            .map(Option::unwrap_or_default);
+        let result = match membership {
             Ok((voters, _)) if voters.contains(&id) => return Ok(()),
             Ok((_, learners)) if learners.contains(&id) => {
                 let promote = PromoteMembers {
@@ -91,7 +91,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
                     .for_each(|warning| say(&format!("warning: {warning}")));
                 return Ok(());
             }
-            // Nothing announces that the cause, such as an election, is over, so try again.
+            // The cause, such as an election, ends without any notification, so poll.
             Err(error) if error.is_transient() => tokio::time::sleep(RETRY_PAUSE).await,
             Err(error) => return Err(error.into()),
         }
@@ -139,15 +139,15 @@ async fn membership_at_leader(
 ) -> CallResult<Option<(BTreeSet<u64>, BTreeSet<u64>)>> {
     let status = admin::status(client).await?;
     let leader = status.leader();
-    let view = status
+    let leader_status = status
         .nodes
         .into_iter()
         .find(|node| Some(node.id) == leader)
         .and_then(|node| node.status);
-    Ok(view.map(|view| {
+    Ok(leader_status.map(|leader_status| {
         (
-            view.voters.into_iter().collect(),
-            view.learners.into_iter().collect(),
+            leader_status.voters.into_iter().collect(),
+            leader_status.learners.into_iter().collect(),
         )
     }))
 }
@@ -158,7 +158,7 @@ pub(super) async fn stop_removed_nodes(
     plan: &mut Plan,
     supervisor: &Supervisor,
 ) -> Result<()> {
-    let mut ever_members = BTreeSet::new();
+    let mut known_members = BTreeSet::new();
     let mut absences_by_node: BTreeMap<u64, u32> = BTreeMap::new();
     loop {
         tokio::time::sleep(MEMBERSHIP_POLL).await;
@@ -169,13 +169,13 @@ pub(super) async fn stop_removed_nodes(
 
         let members: BTreeSet<u64> = voters.union(&learners).copied().collect();
         absences_by_node.retain(|node, _| !members.contains(node));
-        ever_members.extend(members.iter().copied());
+        known_members.extend(members.iter().copied());
 
         for node in deployment
             .nodes
             .iter()
             .map(|node| node.id)
-            .filter(|node| ever_members.contains(node))
+            .filter(|node| known_members.contains(node))
         {
             if members.contains(&node) {
                 continue;

@@ -34,8 +34,8 @@ use std::time::Duration;
 use supervisor::Supervisor;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The allowed cluster sizes. An even number of voters adds a node that can fail without tolerating
-/// more failures.
+/// The allowed cluster sizes. They are odd, because an even number of voters tolerates no more
+/// failures than one voter fewer.
 const CLUSTER_SIZES: [u64; 4] = [1, 3, 5, 7];
 
 /// Ends a tour whose cluster never becomes ready.
@@ -83,7 +83,7 @@ impl<E: Into<Error>> From<E> for DevError {
     }
 }
 
-fn usage(error: impl Into<Error>) -> DevError {
+fn usage_error(error: impl Into<Error>) -> DevError {
     DevError::Usage(error.into())
 }
 
@@ -107,7 +107,7 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
     ));
 
     let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan))?;
-    let stopped = || {
+    let result_on_signal = || {
         if options.tour {
             Err(Error::new("the tour was interrupted"))
         } else {
@@ -116,8 +116,8 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
     };
     let result = tokio::select! {
         result = serve(&options, &layout, &mut plan, &supervisor) => result,
-        _ = interrupt.recv() => stopped(),
-        _ = terminate.recv() => stopped(),
+        _ = interrupt.recv() => result_on_signal(),
+        _ = terminate.recv() => result_on_signal(),
     };
 
     say("stopping all nodes");
@@ -158,17 +158,17 @@ struct Prepared {
 fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
     let overlay = overlay(options.config_overlay.as_deref())?;
     let layout = Layout::open(&options.dir)?;
-    let lock = lock(&layout)?;
+    let lock = lock_directory(&layout)?;
 
     let plan = match layout.read_plan()? {
-        Some(stored) => resume(stored, options, &layout).map_err(usage)?,
+        Some(stored) => resume(stored, options, &layout).map_err(usage_error)?,
         None => new_plan(options)?,
     };
 
     // Errors common to all nodes are reported once, before any of them starts.
-    plan.chain().map_err(usage)?;
+    plan.chain().map_err(usage_error)?;
     if let Some(file) = &options.raw_keys {
-        raw_secrets(file, LoosePermissions::Warn).map_err(usage)?;
+        raw_secrets(file, LoosePermissions::Warn).map_err(usage_error)?;
     }
 
     let names: Vec<String> = (1..=plan.nodes).map(node_name).collect();
@@ -208,13 +208,13 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
             .0
             .retain(|problem| !(problem.is_transient && problem.key == "node.data-dir"));
         if !error.0.is_empty() {
-            return Err(usage(error));
+            return Err(usage_error(error));
         }
     }
     Ok(())
 }
 
-fn lock(layout: &Layout) -> Result<File, Error> {
+fn lock_directory(layout: &Layout) -> Result<File, Error> {
     let path = layout.lock();
     let file = File::options()
         .create(true)
@@ -293,7 +293,7 @@ fn new_plan(options: &DevOptions) -> Result<Plan, DevError> {
         network,
     )?;
     plan.genesis_validators_root = options.genesis_validators_root;
-    check_size(&plan).map_err(usage)?;
+    check_size(&plan).map_err(usage_error)?;
     Ok(plan)
 }
 
@@ -319,7 +319,7 @@ fn overlay(file: Option<&Path>) -> Result<Tree, DevError> {
     let text = consigner_base::text::read(file, config::FILE_BYTES_MAX);
     let text = text.with_context(|| format!("overlay {} cannot be read", file.display()))?;
     Tree::parse(&text).map_err(|error| {
-        usage(Error::new(format!(
+        usage_error(Error::new(format!(
             "{}:{}: {}",
             file.display(),
             error.line,

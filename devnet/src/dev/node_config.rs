@@ -21,7 +21,8 @@ pub fn add(
     id: u64,
     batch: &mut Batch,
 ) -> std::io::Result<()> {
-    // The batch would make the folder private, but others may need to read the log.
+    // Create the folder here: the batch would make it private, but other users may need to read the
+    // log.
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
     link(&dir)?;
@@ -35,7 +36,8 @@ pub fn add(
     Ok(())
 }
 
-/// Scripts may look for `config` beside `data`, `log` and `pid`.
+/// Creates `config` as a link to `config.yaml`, because scripts may look for that name beside
+/// `data`, `log` and `pid`.
 fn link(dir: &Path) -> std::io::Result<()> {
     match std::os::unix::fs::symlink(CONFIG_FILE, dir.join("config")) {
         Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),

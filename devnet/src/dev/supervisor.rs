@@ -101,7 +101,7 @@ async fn supervise(
     loop {
         let exit = tokio::select! {
             exit = process.wait() => exit,
-            () = stop_token.cancelled() => return stop(id, process).await,
+            () = stop_token.cancelled() => return stop_node(id, process).await,
         };
         say(&format!(
             "node {id} (pid {}) ended: {}",
@@ -144,7 +144,7 @@ fn describe_exit(layout: &Layout, id: u64, exit: std::io::Result<ExitStatus>) ->
     }
 }
 
-async fn stop(id: u64, mut process: NodeProcess) {
+async fn stop_node(id: u64, mut process: NodeProcess) {
     process.signal(Signal::TERM);
     if tokio::time::timeout(STOP_TIMEOUT, process.wait())
         .await

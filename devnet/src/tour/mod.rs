@@ -30,7 +30,7 @@ pub async fn run(dir: &Path, chain: Chain, follower_requests: &str) -> Result<()
 /// Counts passed and failed steps.
 #[derive(Debug, Default)]
 struct Scorecard {
-    held: usize,
+    passed: usize,
     failed: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ impl Scorecard {
     fn step(&mut self, promise: &str, outcome: Result<String, Error>) {
         match outcome {
             Ok(outcome) => {
-                self.held += 1;
+                self.passed += 1;
                 tell(&format!("held    {promise}: {outcome}"));
             }
             Err(outcome) => {
@@ -58,14 +58,14 @@ impl Scorecard {
         if !self.failed.is_empty() {
             tell(&format!(
                 "{} held, {} FAILED: {}",
-                self.held,
+                self.passed,
                 self.failed.len(),
                 self.failed.join("; ")
             ));
             bail!("the tour failed");
         }
 
-        tell(&format!("all {} promises held", self.held));
+        tell(&format!("all {} promises held", self.passed));
         Ok(())
     }
 }

@@ -18,8 +18,8 @@ const FOLLOWING_AGENT: &str = "Go-http-client/2.0";
 /// An unknown user agent, which must be served without a redirect.
 const UNKNOWN_AGENT: &str = "tour";
 
-/// The longest acceptable failover. L1 requires one second, but only on a machine that is not
-/// overloaded.
+/// The longest acceptable failover. Invariant L1 requires one second, but only on a machine that is
+/// not overloaded.
 const GAP_MAX: Duration = Duration::from_secs(10);
 
 /// How many elections may interrupt one step.
@@ -99,7 +99,7 @@ impl Tour {
         );
     }
 
-    /// Signs through a follower, both ways.
+    /// Signs through a follower, once by redirect and once by forwarding.
     async fn followers(&self, scorecard: &mut Scorecard) {
         let redirect = "a follower redirects a client that follows";
         let forward = "a follower forwards for any other client";
@@ -181,37 +181,35 @@ impl Tour {
         self.double_vote_except(None).await
     }
 
-    async fn double_vote_except(&self, dead: Option<u64>) -> StepResult {
-        self.refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead)
+    async fn double_vote_except(&self, dead_node: Option<u64>) -> StepResult {
+        self.refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead_node)
             .await
     }
 
     async fn surround(&self) -> StepResult {
         let vote = self.vote(2, 1);
         // An earlier source and a later target, so it surrounds the newest vote.
-        let around = Vote {
+        let surrounding = Vote {
             source: vote.source - 1,
             target: vote.target + 1,
             ..vote
         };
-        self.refused_everywhere(self.chain.attestation(&around), None)
+        self.refused_everywhere(self.chain.attestation(&surrounding), None)
             .await
     }
 
     async fn double_block(&self) -> StepResult {
         let slot = self.chain.first_slot(self.first_epoch);
         let duty = self.duty(self.chain.block(slot, 1));
-        self.verified(
-            &duty,
-            sign(&self.signer.clone().following(true), &duty).await?,
-        )?;
+        let signer = self.signer.clone().following(true);
+        self.verified(&duty, sign(&signer, &duty).await?)?;
 
         self.refused_everywhere(self.chain.block(slot, 2), None)
             .await
     }
 
     /// Checks that every live node refuses the request.
-    async fn refused_everywhere(&self, body: Bytes, dead: Option<u64>) -> StepResult {
+    async fn refused_everywhere(&self, body: Bytes, dead_node: Option<u64>) -> StepResult {
         let deployment = Deployment::read(&self.dir)?;
         let duty = self.duty(body);
         let mut last_reason = String::new();
@@ -219,7 +217,7 @@ impl Tour {
         for entry in deployment
             .nodes
             .iter()
-            .filter(|entry| Some(entry.id) != dead || self.nodes == 1)
+            .filter(|entry| Some(entry.id) != dead_node || self.nodes == 1)
         {
             let node = self.signer.only(&entry.api_url).following(true);
             match sign(&node, &duty).await? {
@@ -244,11 +242,11 @@ impl Tour {
 
     async fn kill(&self) -> Result<Kill> {
         let mut step = 3;
-        let next = || {
+        let next_duty = || {
             step += 1;
             self.duty(self.chain.attestation(&self.vote(step, 1)))
         };
-        faults::kill_leader(&self.dir, next).await
+        faults::kill_leader(&self.dir, next_duty).await
     }
 
     async fn back(&self, kill: &Kill) -> StepResult {

@@ -37,7 +37,8 @@ const NODES: usize = 3;
 /// leader is killed only on request.
 const KILLS: usize = 10;
 
-/// Keys in a batch: a slot of [`VALIDATORS`] then makes one request to each node.
+/// Keys per batch request. With [`VALIDATORS`] validators, a slot then needs one request to each
+/// node.
 const BATCH: usize = 128;
 
 /// Unmeasured slots of each side. Postgres plans a statement anew for its first five uses on a
@@ -101,33 +102,37 @@ impl Target {
         }
     }
 
-    async fn play(&mut self, clusters: &mut [Cluster], measured: &mut Measured) -> Result<()> {
+    async fn run_slot(&mut self, clusters: &mut [Cluster], measured: &mut Measured) -> Result<()> {
         match self {
-            Self::Cluster(number, shape) => clusters[*number].play(*shape, measured).await,
+            Self::Cluster(number, shape) => clusters[*number].run_slot(*shape, measured).await,
             #[cfg(feature = "postgres")]
-            Self::Postgres(database) => database.play(measured).await,
+            Self::Postgres(database) => database.run_slot(measured).await,
         }
     }
 }
 
 /// Uses the cluster in `options.dir` if it is running, and starts everything else in a temporary
-/// directory. Cleans up even after an error or a signal. Progress goes to `say`.
-pub async fn run(options: &BenchOptions, others: &Others, say: fn(&str)) -> Result<Comparison> {
-    let catch = |kind| signal(kind).context("cannot install signal handlers");
-    let mut interrupt = catch(SignalKind::interrupt())?;
-    let mut terminate = catch(SignalKind::terminate())?;
-    let mut hangup = catch(SignalKind::hangup())?;
+/// directory. Cleans up even after an error or a signal. Progress goes to `report_progress`.
+pub async fn run(
+    options: &BenchOptions,
+    others: &Others,
+    report_progress: fn(&str),
+) -> Result<Comparison> {
+    let install_handler = |kind| signal(kind).context("cannot install signal handlers");
+    let mut interrupt = install_handler(SignalKind::interrupt())?;
+    let mut terminate = install_handler(SignalKind::terminate())?;
+    let mut hangup = install_handler(SignalKind::hangup())?;
 
     let mut scratch = Scratch::create()?;
     let result = tokio::select! {
-        result = compare(options, others, &mut scratch, say) => Some(result),
+        result = compare(options, others, &mut scratch, report_progress) => Some(result),
         _ = interrupt.recv() => None,
         _ = terminate.recv() => None,
         _ = hangup.recv() => None,
     };
 
     if let Err(error) = scratch.close().await {
-        say(&error.to_string());
+        report_progress(&error.to_string());
     }
     result.unwrap_or_else(|| Err(Error::new("the comparison was interrupted")))
 }
@@ -156,36 +161,27 @@ async fn compare(
     }
 
     let program = std::env::current_exe()?;
-    let ours = if running.is_some() {
+    let our_cluster = if running.is_some() {
         say(&format!(
             "using the cluster that runs in {}",
             options.dir.display()
         ));
         Cluster::open(&options.dir, options.validators, options.connections).await?
     } else {
+        let validators = options.validators.unwrap_or(VALIDATORS).max(1);
         setup
-            .cluster(
-                &program,
-                "cluster",
-                options.validators.unwrap_or(VALIDATORS).max(1),
-                false,
-            )
+            .cluster(&program, "cluster", validators, false)
             .await?
     };
 
-    let validators = ours.keys().len();
-    let mut clusters = vec![ours];
+    let validators = our_cluster.keys().len();
+    let mut clusters = vec![our_cluster];
     if others.keyholder {
-        clusters.push(
-            setup
-                .cluster(
-                    &program,
-                    "twin",
-                    validators,
-                    !clusters[OURS].has_keyholders(),
-                )
-                .await?,
-        );
+        let with_keyholders = !clusters[OURS].has_keyholders();
+        let twin = setup
+            .cluster(&program, "twin", validators, with_keyholders)
+            .await?;
+        clusters.push(twin);
     }
 
     let loads = loads(options);
@@ -239,9 +235,9 @@ async fn compare(
         .iter_mut()
         .for_each(|side| side.measured = Measured::default());
 
-    let before = cpu::CoreTime::now();
+    let core_time_before = cpu::CoreTime::now();
     let plain_us = take_turns(&mut clusters, &mut sides, options.slots).await?;
-    let steal_percent = cpu::CoreTime::now().steal_percent(before);
+    let steal_percent = cpu::CoreTime::now().steal_percent(core_time_before);
 
     if let Some(slots) = others.real_slots {
         say(&format!(
@@ -258,12 +254,19 @@ async fn compare(
     }
     let kills = Kills::of(clusters[OURS].kill_leaders(kills).await?);
 
-    let single = BenchOptions {
+    let unbatched_options = BenchOptions {
         batch: None,
         ..options.clone()
     };
     let report_of = |side: &Side, kills| {
-        report::build_report(&single, validators, &side.measured, &plain_us, None, kills)
+        report::build_report(
+            &unbatched_options,
+            validators,
+            &side.measured,
+            &plain_us,
+            None,
+            kills,
+        )
     };
 
     let in_memory =
@@ -300,7 +303,8 @@ struct Load {
 }
 
 impl Load {
-    /// Its column on our cluster, and next to it that on the twin, if there is one.
+    /// This load's column on our cluster, followed by its column on the cluster with the opposite
+    /// keyholder setting, if there is one.
     fn sides(&self, clusters: &[Cluster]) -> Vec<Side> {
         let Self { name, title, shape } = self;
         let side = |(number, cluster): (usize, &Cluster)| {
@@ -323,7 +327,7 @@ impl Load {
     }
 }
 
-/// The loads of our cluster. The first is what the other program gets too.
+/// The request patterns for our cluster. The program of `--against` gets only the first.
 fn loads(options: &BenchOptions) -> Vec<Load> {
     let load = |name, title: &str, distinct_roots, batch| Load {
         name,
@@ -357,13 +361,13 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
     let mut plain_us = Vec::new();
     for number in 0..slots {
         let mut order: Vec<&mut Side> = sides.iter_mut().collect();
-        // No side always follows the same one.
+        // Alternate the order, so that no side always runs after the same other side.
         if number % 2 == 1 {
             order.reverse();
         }
 
         for side in order {
-            side.target.play(clusters, &mut side.measured).await?;
+            side.target.run_slot(clusters, &mut side.measured).await?;
         }
         plain_us.extend(cpu::plain_signatures(number));
     }
@@ -372,10 +376,10 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
         let flushes = cluster.flushes().await?;
         let uses_cluster = |side: &&mut Side| side.target.cluster() == Some(number);
         let cluster_sides: Vec<&mut Side> = sides.iter_mut().filter(uses_cluster).collect();
-        let parts = u32::try_from(cluster_sides.len())?;
+        let side_count = u32::try_from(cluster_sides.len())?;
         cluster_sides
             .into_iter()
-            .for_each(|side| side.measured.add_flushes(&flushes, parts));
+            .for_each(|side| side.measured.add_flushes(&flushes, side_count));
     }
 
     Ok(plain_us)

@@ -20,7 +20,7 @@ pub const HISTORY: Range<i64> = 400_000..400_032;
 /// The most connections; requests beyond them wait, as in a signer's pool.
 const POOL_MAX: usize = 64;
 
-/// A primary that has lost its standby never answers.
+/// Limits the wait for a burst, because a primary that has lost its standby never answers.
 const BURST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A database under load.
@@ -29,7 +29,7 @@ pub struct Database {
     validators: usize,
     in_flight: usize,
     /// Slots so far.
-    played: u64,
+    slots_run: u64,
     meters: Vec<Meter>,
 }
 
@@ -44,26 +44,26 @@ impl Database {
         in_flight: usize,
     ) -> Result<Self> {
         let primary = installation.start(scratch, synchronous).await?;
-        // One more, for the slashable votes.
-        let spare = i32::try_from(validators)?;
-        protection::create(&primary.db, spare + 1, &HISTORY).await?;
+        // Create one extra validator, with which to test that slashable votes are refused.
+        let spare_validator = i32::try_from(validators)?;
+        protection::create(&primary.db, spare_validator + 1, &HISTORY).await?;
 
         let mut meters = vec![Meter::start(primary.pid, true)?];
         if synchronous {
-            meters.push(Meter::start(
-                installation.start_standby(scratch, &primary).await?,
-                true,
-            )?);
+            let standby_pid = installation.start_standby(scratch, &primary).await?;
+            meters.push(Meter::start(standby_pid, true)?);
         }
 
-        check_refusals(&mut Protection::connect(&primary.db).await?, spare).await?;
+        check_refusals(
+            &mut Protection::connect(&primary.db).await?,
+            spare_validator,
+        )
+        .await?;
 
         let mut pool = Vec::new();
         // Limit the pool to the size of a burst, so that no connection stays cold.
-        for _ in 0..in_flight
-            .min(POOL_MAX)
-            .min(share(validators, 0, SLOTS_PER_ROUND).count())
-        {
+        let burst_size = share(validators, 0, SLOTS_PER_ROUND).count();
+        for _ in 0..in_flight.min(POOL_MAX).min(burst_size) {
             pool.push(Mutex::new(Protection::connect(&primary.db).await?));
         }
 
@@ -71,7 +71,7 @@ impl Database {
             pool: pool.into(),
             validators,
             in_flight,
-            played: 0,
+            slots_run: 0,
             meters,
         })
     }
@@ -87,11 +87,11 @@ impl Database {
     }
 
     /// Runs the attestations of the next slot. Any failure ends the comparison.
-    pub async fn play(&mut self, measured: &mut Measured) -> Result<()> {
-        let target = HISTORY.end + i64::try_from(self.played / SLOTS_PER_ROUND)?;
-        let root = [self.played.to_le_bytes()[0]; 32];
+    pub async fn run_slot(&mut self, measured: &mut Measured) -> Result<()> {
+        let target = HISTORY.end + i64::try_from(self.slots_run / SLOTS_PER_ROUND)?;
+        let root = [self.slots_run.to_le_bytes()[0]; 32];
         let mut votes = Vec::new();
-        for position in share(self.validators, self.played, SLOTS_PER_ROUND) {
+        for position in share(self.validators, self.slots_run, SLOTS_PER_ROUND) {
             votes.push(Attestation {
                 validator: i32::try_from(position)?,
                 source: target - 1,
@@ -99,7 +99,7 @@ impl Database {
                 root,
             });
         }
-        self.played += 1;
+        self.slots_run += 1;
 
         let count = votes.len();
         let pool = self.pool.clone();
@@ -133,7 +133,8 @@ impl Database {
     }
 }
 
-/// A check that refuses nothing would be cheap, so every run proves that this one does.
+/// Checks that the database refuses slashable votes. A slashing check that refused nothing would
+/// look unfairly cheap.
 async fn check_refusals(protection: &mut Protection, validator: i32) -> Result<()> {
     let Range { start, end } = HISTORY;
     for (source, target, head, expected) in [

@@ -46,7 +46,7 @@ pub(super) async fn measure(
     for _ in 0..slots {
         let end = Instant::now() + SLOT;
         for (side, cost) in &mut sides {
-            side.target.play(clusters, &mut cost.measured).await?;
+            side.target.run_slot(clusters, &mut cost.measured).await?;
         }
         sleep_until(end).await;
     }

@@ -43,7 +43,7 @@ pub struct Process {
     stop: Signal,
     /// A watchdog shell that stops the child if this program is killed. It waits for EOF on a pipe
     /// that only this process holds open.
-    guard: Option<Child>,
+    watchdog: Option<Child>,
 }
 
 impl Scratch {
@@ -100,13 +100,13 @@ impl Scratch {
             .spawn()
             .with_context(|| format!("{name} cannot be started"))?;
 
-        let guard = child.id().and_then(|pid| guard(pid, stop));
+        let watchdog = child.id().and_then(|pid| spawn_watchdog(pid, stop));
         self.processes.push(Process {
             name,
             child,
             log,
             stop,
-            guard,
+            watchdog,
         });
         Ok(&mut self.processes[number])
     }
@@ -148,8 +148,8 @@ impl Process {
     pub async fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait().await;
         // Stop the watchdog, because the process ID may now be reused by another process.
-        if let Some(mut guard) = self.guard.take() {
-            guard.kill().await?;
+        if let Some(mut watchdog) = self.watchdog.take() {
+            watchdog.kill().await?;
         }
         status
     }
@@ -201,7 +201,7 @@ impl Process {
 
 /// Starts the watchdog shell that sends `stop` to `pid` when this process exits. `None` on a
 /// machine without a shell.
-fn guard(pid: u32, stop: Signal) -> Option<Child> {
+fn spawn_watchdog(pid: u32, stop: Signal) -> Option<Child> {
     let mut shell = Command::new("/bin/sh");
     shell
         .arg("-c")

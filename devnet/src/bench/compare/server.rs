@@ -37,7 +37,7 @@ pub struct Primary {
     pub pid: u32,
     dir: PathBuf,
     port: u16,
-    /// Without one, every local user could run programs as the server's user.
+    /// The role's password. Without one, every local user could run programs as the server's user.
     password: String,
 }
 
@@ -45,17 +45,17 @@ impl Installation {
     /// Looks in `PATH`, then for the newest version where Debian and Red Hat put them.
     pub fn find() -> Result<Self> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut places = std::env::split_paths(&path)
+        let mut search_dirs = std::env::split_paths(&path)
             .chain(versions("/usr/lib/postgresql", ""))
             .chain(versions("/usr", "pgsql-"));
-        let bin = places.find(|bin| PROGRAMS.iter().all(|program| bin.join(program).is_file())).context(
+        let bin = search_dirs.find(|bin| PROGRAMS.iter().all(|program| bin.join(program).is_file())).context(
             "--compare-postgres needs initdb, postgres and pg_basebackup: install the Postgres server (Debian: \
              postgresql), or add their directory to PATH",
         )?;
 
         Ok(Self {
             bin: std::path::absolute(bin)?,
-            owner: geteuid().is_root().then(unprivileged).transpose()?,
+            owner: geteuid().is_root().then(unprivileged_user).transpose()?,
         })
     }
 
@@ -86,11 +86,12 @@ impl Installation {
         getrandom::fill(&mut random.0).map_err(std::io::Error::from)?;
         let password = random.to_string();
         let password_file = dir.join("password");
-        // Root reads no path that the server's user can replace.
-        let own_copy = dir.with_extension("password");
+        // Keep a separate copy for this process, so that root never reads a path that the server's
+        // user can replace.
+        let our_password_file = dir.with_extension("password");
 
         DirBuilder::new().mode(0o700).create(&dir)?;
-        for file in [&password_file, &own_copy] {
+        for file in [&password_file, &our_password_file] {
             durable::replace(file, password.as_bytes(), durable::SECRET)?;
         }
         if let Some((user, group)) = self.owner {
@@ -119,7 +120,7 @@ impl Installation {
         let server = self.serve(scratch, &data, port, if synchronous { "*" } else { "" })?;
         let db = Web3SignerDb {
             url: format!("postgres://{ROLE}@127.0.0.1:{port}/postgres"),
-            password: PasswordSource::File(own_copy),
+            password: PasswordSource::File(our_password_file),
             server: ServerProof::None,
             deadline: CONNECT_TIMEOUT,
         };
@@ -143,18 +144,19 @@ impl Installation {
     /// for it.
     pub async fn start_standby(&self, scratch: &mut Scratch, primary: &Primary) -> Result<u32> {
         let data = primary.dir.join("standby");
-        let mut copy = self.command("pg_basebackup", &data);
-        copy.args([
-            "-h",
-            "127.0.0.1",
-            "-p",
-            &primary.port.to_string(),
-            "-U",
-            ROLE,
-        ])
-        .env("PGPASSWORD", &primary.password);
-        copy.args(["--write-recovery-conf", "--checkpoint=fast"]);
-        run(scratch, copy).await?;
+        let mut basebackup = self.command("pg_basebackup", &data);
+        basebackup
+            .args([
+                "-h",
+                "127.0.0.1",
+                "-p",
+                &primary.port.to_string(),
+                "-U",
+                ROLE,
+            ])
+            .env("PGPASSWORD", &primary.password);
+        basebackup.args(["--write-recovery-conf", "--checkpoint=fast"]);
+        run(scratch, basebackup).await?;
 
         let standby = self.serve(scratch, &data, free_ports(1)?, "")?;
         standby
