@@ -76,8 +76,8 @@ pub async fn kill_leader(dir: &Path, mut next_duty: impl FnMut() -> Duty) -> Res
     signal_pid(pid, Signal::KILL);
     let killed_at = Instant::now();
     for other in others.iter().cycle() {
-        let next_duty = next_duty();
-        if let Ok(Signed::Signature(_)) = sign(other, &next_duty).await {
+        let duty = next_duty();
+        if let Ok(Signed::Signature(_)) = sign(other, &duty).await {
             return Ok(Kill {
                 leader,
                 pid,

@@ -91,7 +91,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             public().find(|public| public.genesis_validators_root() == Some(root));
         let matching_network = matching_network.map_or_else(
             || "another chain".to_owned(),
-            |matching_network| matching_network.name().to_owned(),
+            |public| public.name().to_owned(),
         );
         warnings.push((
             "genesis-validators-root",
@@ -166,8 +166,8 @@ fn public_genesis_time(network: &Network) -> Option<u64> {
 /// Whether a public network is configured by name but with a different genesis validators root, as
 /// for a private chain that reuses its schedule.
 fn borrows_public_schedule(config: &NetworkConfig, network: &Network) -> bool {
-    let public_root = Network::by_name(&config.name_or_file)
-        .and_then(|public_root| public_root.genesis_validators_root());
+    let public_root =
+        Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
     public_root.is_some() && network.genesis_validators_root() != public_root
 }
 

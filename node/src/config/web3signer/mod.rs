@@ -25,8 +25,8 @@ use translate::Purpose;
 /// Web3Signer's file, and what it holds.
 type File = (PathBuf, Result<Tree, Problem>);
 
-/// Collects the settings of `consigner run`. `config` is our file, from `--config` if `config_from_flag`,
-/// else from its variable.
+/// Collects the settings of `consigner run`. `config` is our file. It came from `--config` if
+/// `config_from_flag` is set, and otherwise from the environment.
 ///
 /// Web3Signer's variables are used only if the command line has `eth2` or names a Web3Signer file.
 /// Otherwise they are assumed to be left over from an earlier deployment.

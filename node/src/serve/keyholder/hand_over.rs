@@ -115,13 +115,11 @@ pub(super) async fn request_missing_keys(
         // Cut the pause short if the enclave is replaced: the new one should not inherit the
         // backoff.
         let pause_until = tokio::time::Instant::now() + backoff.next_pause();
-        while tokio::time::Instant::now() < pause_until
-            && keyholder
-                .recipient()
-                .ok()
-                .filter(|_| keyless_enclave.is_some())
-                == keyless_enclave
-        {
+        let is_enclave_replaced = || {
+            let current_enclave = keyholder.recipient().ok();
+            keyless_enclave.is_some() && current_enclave != keyless_enclave
+        };
+        while tokio::time::Instant::now() < pause_until && !is_enclave_replaced() {
             tokio::time::sleep(until_next_multiple(POLL_INTERVAL)).await;
         }
     }
