@@ -221,7 +221,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
 
-    // Boxed to avoid duplicated code; see `exit::blocking`.
+    // Boxed to avoid duplicated code; see `exit::run_async`.
     let result = runtime.block_on(
         serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
     );
