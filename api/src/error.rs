@@ -61,7 +61,8 @@ pub(crate) enum ApiError {
         log_index: Option<u64>,
     },
     #[error(
-        "the request is for another chain: its genesis_validators_root is {}, this cluster signs for {}",
+        "the request is for another chain: its genesis_validators_root is {}, but this cluster \
+         signs for {}",
         Network::describe_root(got),
         Network::describe_root(expected)
     )]
@@ -184,7 +185,8 @@ impl ApiError {
     fn body(&self) -> Value {
         if let Self::Host(problem @ HostProblem::NotAllowed(_)) = self {
             // Tools look for Web3Signer's message.
-            let advice = "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
+            let advice = "add it to api.host-allowlist (or to this listener's own host-allowlist). If the \
+                 policy lists hosts, add it there too";
             return json!({"message": "Host not authorized.", "error": format!("{problem}: {advice}")});
         }
 

@@ -49,8 +49,8 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
         current_epoch.saturating_add(RESUME_MARGIN + 1),
     )?;
     Some(format!(
-        "warning: epoch {} lies in the future, at {} (now is epoch {current_epoch}): the validator \
-         will sign nothing before that epoch",
+        "warning: epoch {} lies in the future, at {} (the current epoch is {current_epoch}): the \
+         validator will sign nothing before that epoch",
         ahead.epoch, ahead.date
     ))
 }

@@ -22,9 +22,10 @@ use consigner_rules::{Epoch, HistoryImport, PublicKey, Root, State};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-const NEEDS_JUSTIFIED: &str = "the key has no recent history, and the cluster's records show that the chain is not \
-     justifying, so the key's floor would stop its attestations. Give the highest epoch that any \
-     of the validator's beacon nodes has justified in \"justified_epoch\" (--justified-epoch)";
+const NEEDS_JUSTIFIED: &str = "the key has no recent history, so it needs a floor. The cluster's records show that the \
+     chain is not justifying, so that floor would stop the key's attestations. Set \
+     \"justified_epoch\" (--justified-epoch) to the highest epoch that any of the validator's \
+     beacon nodes has justified";
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -232,8 +233,8 @@ impl Protection {
         );
         permitted.extend(history_import.filter_allowed(existing_keys.clone()));
 
-        let reason = "the cluster already has this key, which keeps signing without the supplied history: \
-             merging that history requires admin.history-import";
+        let reason = "the cluster already has this key, and merging a history into an existing key \
+             requires admin.history-import. The key keeps signing without the supplied history";
         not_merged.extend(
             existing_keys
                 .into_iter()

@@ -136,8 +136,8 @@ async fn disable_and_export(
         wait_until_enforced(cluster, "deletion").await.map_err(|reason| {
             ApiError::Unavailable(format!(
                 "the keys are disabled in the cluster, but not every node has confirmed that it \
-                 stopped signing with them; repeat the call to be certain before the keys sign \
-                 elsewhere: {reason}"
+                 stopped signing with them; do not sign with the keys elsewhere yet, and repeat \
+                 the call: {reason}"
             ))
         })?;
     }

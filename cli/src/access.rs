@@ -184,7 +184,7 @@ fn describe_missing_options(keys: &[&str]) -> String {
     });
 
     format!(
-        "an endpoint needs certificates; missing: {}",
+        "an endpoint is specified, but these TLS files are missing: {}",
         options.collect::<Vec<_>>().join(", ")
     )
 }

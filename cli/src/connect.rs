@@ -226,8 +226,9 @@ impl ConnectArgs {
         if identity.is_none() && token.is_none() {
             let Some(dir) = &self.dir else {
                 return Err(usage(
-                    "--keymanager-listen needs a credential of its own: --keymanager-cert with --keymanager-key, \
-                     --keymanager-token-file, or both; the certificate of --cert is for signing only",
+                    "--keymanager-listen needs a credential of its own: --keymanager-cert with \
+                     --keymanager-key, --keymanager-token-file, or both. The certificate given \
+                     with --cert is used only for signing",
                 ));
             };
             let deployment = Deployment::read(dir)?;

@@ -57,8 +57,9 @@ impl EnclaveArgs {
         let measurements = self.measurements(access)?;
         if measurements.pcr8.is_some() && measurements.pcr0.is_empty() {
             return Err(usage(
-                "PCR8 alone would also accept the signer's older images, and the signer's images \
-                 for other master keys; specify the image with --pcr0",
+                "specify the enclave image with --pcr0 too. PCR8 alone identifies only the \
+                 image's signer, so it would also accept that signer's older images, and images \
+                 built for other master keys",
             ));
         }
 

@@ -350,9 +350,10 @@ impl Node {
             let [ca, cert, key] =
                 ["certs/ca.pem", "certs/client.pem", "certs/client-key.pem"].map(path);
             format!(
-                "the API takes only TLS with a client certificate. For validator clients that speak plain HTTP, run \
-                 `consigner connect --endpoint https://{api} --ca {ca} --cert {cert} --key {key}` beside them, with a \
-                 host of api.host-allowlist, and point them at http://127.0.0.1:9900"
+                "the API takes only TLS with a client certificate. For validator clients that \
+                 speak plain HTTP, run `consigner connect --endpoint https://{api} --ca {ca} \
+                 --cert {cert} --key {key}` beside them. The endpoint's host must be in \
+                 api.host-allowlist. Then point the clients at http://127.0.0.1:9900"
             )
         };
 
@@ -386,7 +387,8 @@ impl Node {
             }
             None => {
                 let stop_step =
-                    "stop the validator clients, then every Web3Signer with these keys, for good"
+                    "stop the validator clients, then permanently stop every Web3Signer that has \
+                     these keys"
                         .to_owned();
                 let history_step = format!(
                     "import the signing history: `consigner history import {profile} --from \

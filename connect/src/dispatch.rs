@@ -127,7 +127,9 @@ impl Dispatcher {
         deadline: Instant,
     ) -> Result<Response, String> {
         if !self.nodes.pin().wait_until_all_probed(deadline).await {
-            return Err("not every endpoint has been probed yet".to_owned());
+            return Err(
+                "the sidecar has just started and has not yet probed every endpoint".to_owned(),
+            );
         }
 
         let mut dispatch = Dispatch {
@@ -442,7 +444,7 @@ fn classify(response: Response, path: &str) -> AttemptResult {
         return match redirect_target(&response, path) {
             Some(leader) => AttemptResult::Redirected(leader),
             None => AttemptResult::Failed(
-                "unexpected redirect: not to the same path on another node".to_owned(),
+                "unexpected redirect: its target is not the same path on another node".to_owned(),
             ),
         };
     }

@@ -53,9 +53,9 @@ pub(super) enum KeyManagerError {
     #[error("no node accepted the call, and nothing was changed: {0}; try again")]
     NotTaken(String),
     #[error(
-        "the call may or may not have been carried out: {0}; repeat the call. An import skips \
-         keys that the cluster already has, and a deletion returns the slashing protection data \
-         again"
+        "the call may or may not have been carried out: {0}; repeat the call. That is safe: an \
+         import skips keys that the cluster already has, and a deletion returns the slashing \
+         protection data again"
     )]
     Lost(String),
 }
@@ -89,7 +89,7 @@ impl KeyManager {
         let pin = self.signing.nodes.pin();
         if !pin.wait_until_all_probed(deadline).await {
             return Err(KeyManagerError::NotTaken(
-                "not every endpoint has been probed yet".to_owned(),
+                "the sidecar has just started and has not yet probed every endpoint".to_owned(),
             ));
         }
 
@@ -152,9 +152,8 @@ impl KeyManager {
         let describe_error = |error: ChannelError| {
             let may_need_certificate =
                 matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
-            let advice = " (the node may require a client certificate: pass --keymanager-cert, or point \
-                 --keymanager-endpoint at a node's keymanager.listen address that does not \
-                 require one)";
+            let advice = " (the node may require a client certificate. Pass --keymanager-cert, or set \
+                 --keymanager-endpoint to a keymanager.listen address that does not require one)";
             one_line(&error) + if may_need_certificate { advice } else { "" }
         };
 

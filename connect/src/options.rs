@@ -68,13 +68,13 @@ impl From<Error> for ConnectError {
 
 impl ConnectOptions {
     pub(crate) fn check(&self) -> Result<(), ConnectError> {
-        let signing_risk = "signs with this certificate";
+        let signing_risk = "can request signatures with the sidecar's certificate";
         self.require_local_listener(&self.listen, signing_risk)?;
         if let Some(metrics) = self.metrics {
             self.require_local_listener(&Listen::Tcp(metrics), signing_risk)?;
         }
         if let Some(key_manager) = &self.key_manager {
-            self.require_local_listener(&key_manager.listen, "imports and deletes keys")?;
+            self.require_local_listener(&key_manager.listen, "can import and delete keys")?;
         }
 
         if self.try_timeout >= self.deadline {
@@ -92,9 +92,9 @@ impl ConnectOptions {
         }
 
         Err(ConnectError::Usage(format!(
-            "{listen} can be reached from other machines, and whoever reaches it {risk}; listen \
-             on 127.0.0.1, or pass --allow-non-loopback if a firewall or the container's network \
-             keeps others out"
+            "{listen} can be reached from other machines, and anyone who connects to it {risk}. \
+             Listen on 127.0.0.1, or pass --allow-non-loopback if a firewall or the container's \
+             network keeps others out"
         )))
     }
 }

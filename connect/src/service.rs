@@ -229,7 +229,7 @@ impl Shared {
                 RouteError::NoSuchPath | RouteError::NoKeyManager | RouteError::Method(_)
             )
         ) {
-            tracing::debug!(reason = %denied, "not passed");
+            tracing::debug!(reason = %denied, "request not forwarded");
         } else if self.log_throttle.may_write() {
             let status = denied.status().as_u16();
             let suppressed = self.log_throttle.take_suppressed();

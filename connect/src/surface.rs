@@ -66,7 +66,8 @@ pub(crate) enum RouteError {
     NoKeyManager,
     /// Another path on a listener that only manages keys.
     #[error(
-        "only the key manager API is served here; to sign here too, give --listen the same address"
+        "only the key manager API is served here; to serve the signing API too, set --listen to \
+         the same address"
     )]
     OnlyKeyManager,
     /// The path is forwarded, but not with this method.

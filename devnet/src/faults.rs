@@ -182,7 +182,8 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
                 .find(|(_, other_index, other)| index == other_index && digest != other);
             if let Some((conflicting_id, _, other)) = other {
                 bail!(
-                    "nodes {id} and {conflicting_id} differ at index {index:?}: {digest}, {other}"
+                    "the states of nodes {id} and {conflicting_id} differ at log index \
+                     {index:?}: their digests are {digest} and {other}"
                 );
             }
         }

@@ -101,12 +101,14 @@ pub enum AttestationError {
     OtherNonce,
     /// The document was created this many seconds ago.
     #[error(
-        "the attestation document is {0} s old, more than 5 minutes; ask for a new one, and check this machine's clock"
+        "the attestation document is {0} s old, and the limit is 5 minutes; request a new one, \
+         and check this machine's clock"
     )]
     TooOld(u64),
     /// The document is dated this many seconds in the future.
     #[error(
-        "the attestation document is dated {0} s ahead, more than 5 minutes; check this machine's clock"
+        "the attestation document is dated {0} s ahead of this machine's time, and the limit is \
+         5 minutes; check this machine's clock"
     )]
     FromTheFuture(u64),
     /// The host can read the enclave's console, and nothing is measured.

@@ -74,7 +74,7 @@ impl Kms {
                 .context("one of the CA certificates for KMS is not an X.509 certificate")?;
         }
         if roots.is_empty() {
-            bail!("no CA is given for KMS; give Amazon's root certificates as PEM");
+            bail!("no CA is configured for KMS; provide Amazon's root certificates as PEM");
         }
 
         Ok(Self {

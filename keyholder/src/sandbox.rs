@@ -115,8 +115,8 @@ pub fn confine() -> Result<Confinement> {
     let all_memory_locked = lock_all_memory()?;
     let landlock = apply_landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);
     apply_seccomp().context(
-        "the keyholder cannot filter its system calls: allow seccomp on this host, or keep the keys in the node with \
-         `keys: {keyholder: {address: null}}`",
+        "the keyholder cannot install its system call filter: allow seccomp on this host, or \
+         keep the keys in the node with `keys: {keyholder: {address: null}}`",
     )?;
 
     Ok(Confinement {

@@ -184,12 +184,16 @@ fn warn_once(error: &region::Error) {
 
     WARNED.call_once(|| {
         let limit = getrlimit(Resource::Memlock).current;
-        let limit = limit.map_or_else(|| "unlimited".to_owned(), |bytes| format!("{} KiB", bytes >> 10));
+        let limit = limit.map_or_else(
+            || "unlimited".to_owned(),
+            |bytes| format!("{} KiB", bytes >> 10),
+        );
         tracing::warn!(
             %error,
-            "secret keys cannot be locked into memory (the memlock limit is {limit}) and might be written to swap; \
-             signing goes on. Raise the limit (systemd: LimitMEMLOCK=infinity; container: --ulimit memlock=-1; shell: \
-             ulimit -l unlimited), grant CAP_IPC_LOCK, or turn swap off"
+            "secret keys cannot be locked into memory (the memlock limit is {limit}) and might \
+             be written to swap; signing continues. Raise the limit (systemd: \
+             LimitMEMLOCK=infinity; container: --ulimit memlock=-1; shell: ulimit -l unlimited), \
+             grant CAP_IPC_LOCK, or turn swap off"
         );
     });
 }

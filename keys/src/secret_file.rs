@@ -165,20 +165,29 @@ impl fmt::Display for SecretVariant {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Plain => "the secret as given",
-            Self::Typed => "the secret as typed, without the file's byte-order mark or blank lines",
+            Self::Typed => "the file's text without its byte-order mark or blank lines",
             Self::Saved => {
-                "the file's bytes as saved (byte-order mark, encoding, further lines), not the secret as typed"
+                "the file's raw bytes (with any byte-order mark and further lines, and in the \
+                 file's own encoding)"
             }
             Self::FirstLine => "the first line of the secret alone",
             Self::AllLines => "all lines of the secret together",
             Self::Trimmed => "the secret without the spaces around it",
-            Self::Marked => "a byte-order mark before the secret, as in the file originally used for \
-                 encryption",
-            Self::Utf16 => "the secret in UTF-16 with a byte-order mark, as in the file originally used for \
-                 encryption",
-            Self::WithoutAccents => "the secret without its accents (u for ü), as old Prysm and ethdo encrypted it",
-            Self::NotNormalised => "the secret without EIP-2335 normalisation, which the tool that created the \
-                 keystore did not apply",
+            Self::Marked => {
+                "a byte-order mark before the secret, as in the file originally used for \
+                 encryption"
+            }
+            Self::Utf16 => {
+                "the secret in UTF-16 with a byte-order mark, as in the file originally used for \
+                 encryption"
+            }
+            Self::WithoutAccents => {
+                "the secret without its accents (u for ü), as old Prysm and ethdo encrypted it"
+            }
+            Self::NotNormalised => {
+                "the secret without EIP-2335 normalisation, which the tool that created the \
+                 keystore did not apply"
+            }
         })
     }
 }

@@ -90,7 +90,9 @@ impl PeerCertificate {
             .chain(&certificate.uris);
         // A control character could forge log lines and records.
         if names.any(|name| name.contains(char::is_control)) {
-            return Err(Invalid("control character in a name".to_owned()));
+            return Err(Invalid(
+                "control character in a name of the certificate".to_owned(),
+            ));
         }
         Ok(certificate)
     }

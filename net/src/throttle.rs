@@ -69,7 +69,7 @@ impl LogThrottle {
             door,
             count,
             what = self.what,
-            "further events, not logged one by one"
+            "suppressed similar log lines"
         );
     }
 

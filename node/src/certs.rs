@@ -178,7 +178,7 @@ impl Authority {
         let params = dated(Self::parameters(name)?, validity)?;
         let certificate = params
             .self_signed(&key.0)
-            .with_context(|| format!("certificate for {name}"))?
+            .with_context(|| format!("cannot create the certificate for {name}"))?
             .pem();
         let key_id = params.key_identifier_method.clone();
 
@@ -241,8 +241,8 @@ impl Authority {
             .is_none_or(|sample| sample.issuer != ca_certificate.subject)
         {
             bail!(
-                "its name repeats an attribute, such as DC or OU; create a CA whose name has \
-                 each attribute only once"
+                "its subject name repeats an attribute, such as DC or OU; create a CA whose name \
+                 has each attribute only once"
             );
         }
 
@@ -277,7 +277,7 @@ impl Authority {
 
         Ok(params
             .signed_by(&key.0, &self.issuer)
-            .with_context(|| format!("certificate for {}", subject.name))?
+            .with_context(|| format!("cannot issue the certificate for {}", subject.name))?
             .pem())
     }
 
@@ -320,8 +320,8 @@ impl Authority {
 }
 
 fn named(name: &str, hosts: &[String]) -> Result<CertificateParams> {
-    let mut params =
-        CertificateParams::new(hosts).with_context(|| format!("certificate for {name}"))?;
+    let mut params = CertificateParams::new(hosts)
+        .with_context(|| format!("cannot create the certificate for {name}"))?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)

@@ -235,8 +235,8 @@ fn parse_id(file: &str, name: &str, user: &str) -> Result<u32, String> {
         .map(|entry| entry.id)
         .ok_or_else(|| {
             format!(
-                "{file} has no {name:?}: give a name listed in that file, or a numeric id (id \
-                 {user})"
+                "{file} has no {name:?}: give a name listed in that file, or a numeric id (see \
+                 `id {user}`)"
             )
         })
 }

@@ -11,7 +11,7 @@ use crate::slashing::{History, Ruling, Verdict, Violation};
 
 /// Permission to make one signature, with the key and root that were checked.
 #[derive(Debug)]
-#[must_use = "a permit that is not signed wastes an agreement"]
+#[must_use = "dropping a permit discards the permission to sign"]
 pub struct SignPermit {
     public_key: PublicKey,
     signing_root: Root,

@@ -302,7 +302,10 @@ fn check_initialized(
 
     if found.cluster_id != expected.cluster_id {
         let [found, expected] = [found, expected].map(|identity| hex::encode(identity.cluster_id));
-        bail!("{dir_name} holds another cluster's data: cluster {found}, configured {expected}");
+        bail!(
+            "{dir_name} holds another cluster's data: it belongs to cluster {found}, but this \
+             node is configured for cluster {expected}"
+        );
     }
     if found.node_id != expected.node_id {
         bail!(

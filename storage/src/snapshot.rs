@@ -271,7 +271,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
         return Err("not a snapshot");
     }
     if u32_at(header, 76) != crc32fast::hash(&header[..76]) {
-        return Err("header checksum");
+        return Err("its header checksum does not match");
     }
     if u32_at(header, 8) != VERSION {
         return Err("unsupported format version");
@@ -294,10 +294,10 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
 
     let content = bytes.get(HEADER..).unwrap_or_default();
     if info.meta_len.checked_add(info.body_len) != Some(content.len() as u64) {
-        return Err("length");
+        return Err("its length does not match its header");
     }
     if u32_at(header, 72) != crc32fast::hash(content) {
-        return Err("checksum");
+        return Err("its content checksum does not match");
     }
 
     Ok(info)

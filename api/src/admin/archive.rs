@@ -90,8 +90,8 @@ fn describe_backfill(report: &BackfillReport) -> String {
     let recovered: u64 = report.given.iter().map(|range| range.rows).sum();
 
     format!(
-        "{} rows written again, {recovered} of them recovered from nodes that still had rows \
-         below the cursor; gaps of the log: {gaps}",
+        "{} rows written again, of which {recovered} were recovered from nodes that had not yet \
+         purged them; log ranges recorded as lost: {gaps}",
         report.rows
     )
 }

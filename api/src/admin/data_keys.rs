@@ -187,7 +187,7 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
     ids.retain(|id| seen.insert(*id));
     if ids.len() > REMOVED_MAX {
         return Err(ApiError::BadRequest(format!(
-            "ids: {} data keys, more than {REMOVED_MAX}",
+            "ids: {} data keys were given, but one call may remove at most {REMOVED_MAX}",
             ids.len()
         )));
     }

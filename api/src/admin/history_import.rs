@@ -49,8 +49,8 @@ pub(crate) async fn post(
     let (file, histories, reports) = run_blocking(move || parse_file(&body, &root)).await??;
     if !allow_future {
         check_not_far_ahead(&admin.app, &histories).map_err(|why| {
-            let advice =
-                "if this is intended: consigner history import --allow-future (?allow-future=true)";
+            let advice = "if this is intended, run consigner history import --allow-future \
+                 (?allow-future=true)";
             ApiError::BadRequest(format!("{why}; {advice}"))
         })?;
     }

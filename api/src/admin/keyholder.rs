@@ -29,7 +29,7 @@ pub(crate) async fn get(
     let nonce = query
         .as_deref()
         .and_then(|query| query.strip_prefix("nonce=")?.parse::<Root>().ok());
-    let reason = "the query is not ?nonce=0x.. with 32 random bytes in hexadecimal";
+    let reason = "expected the query ?nonce=0x.., with 32 random bytes in hexadecimal";
     let nonce = nonce.ok_or_else(|| ApiError::BadRequest(reason.to_owned()))?;
 
     let app = &admin.app;

@@ -115,7 +115,9 @@ async fn import_all(
     let is_keyholder_lost = |recipient| check_recipient(&request.admin.app, &recipient).is_err();
     if results.iter().any(KeyResult::is_error) && recipient.is_some_and(is_keyholder_lost) {
         return Err(ApiError::Unavailable(
-            "the keyholder was lost during the import; some keys may have been imported".to_owned(),
+            "the keyholder restarted or became unreachable during the import; some keys may have \
+             been imported"
+                .to_owned(),
         ));
     }
 

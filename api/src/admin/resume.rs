@@ -127,8 +127,8 @@ async fn plan_floor(
         (_, false, None) => Err(Rejection::NotAwaitingFloor.into()),
         (None, false, Some(floor)) => Ok((floor, None, Vec::new())),
         (None, true, _) => Err(ApiError::Conflict(
-            "the cluster is waiting to be resumed: see `consigner cluster status`, then repeat \
-             the call with \"at\" (--at-epoch) as well"
+            "the cluster is waiting to be resumed, so a justified epoch alone is not enough: see \
+             `consigner cluster status`, then repeat the call with \"at\" (--at-epoch) as well"
                 .to_owned(),
         )),
         (Some(resume_at), _, _) => {

@@ -165,7 +165,8 @@ impl Verifier<'_> {
                 }
                 Err(error) => {
                     let prefix = if accepts_node_token {
-                        "this is not the token of this node, and it could not be verified as an "
+                        "the bearer token is not the token in this node's keymanager.token-file, \
+                         and it could not be verified as an "
                     } else {
                         ""
                     };
@@ -177,7 +178,9 @@ impl Verifier<'_> {
                     }
                 }
             },
-            _ if accepts_node_token => self.reject_guess("this is not the token of this node"),
+            _ if accepts_node_token => self.reject_guess(
+                "the bearer token is not the token in this node's keymanager.token-file",
+            ),
             _ if has_policy => unauthorized(
                 "the bearer token is not a cluster token (cst_..), and this node has no oauth \
                  issuer configured",

@@ -17,8 +17,8 @@ use http::request::Parts;
 use std::sync::Arc;
 
 const ADMIN_IN_SIDECAR: &str = "the sidecar is using an administrator's certificate from CONSIGNER_CERT or \
-     CONSIGNER_PROFILE: start it with --cert and --key set to the certificate to use for signing \
-     requests";
+     CONSIGNER_PROFILE: start it with --cert and --key set to a certificate that is meant for \
+     signing";
 
 /// A caller that may use the endpoints of validator clients.
 pub(crate) struct Client {

@@ -6,8 +6,8 @@ use http::header::{HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderValue, Method};
 
-pub(super) const CROSS_SITE: &str = "another site made a browser send this request (see Sec-Fetch-Site or Origin); \
-                                     other sites may only link to /admin/status";
+pub(super) const CROSS_SITE: &str = "cross-site request refused: another site made a browser send this request (see \
+     Sec-Fetch-Site or Origin); other sites may only link to /admin/status";
 
 /// Whether a page of another origin triggered the request, other than by linking to the status
 /// page. Clients that are not browsers send neither `Sec-Fetch-Site` nor `Origin`.

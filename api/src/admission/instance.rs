@@ -80,7 +80,7 @@ pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), 
         Ok(())
     } else {
         Err(format!(
-            "{}, not to the one that is asked for",
+            "{}, not to the cluster that the health check names",
             describe_cluster(app)
         ))
     }

@@ -76,7 +76,7 @@ impl<'a> KeyAccess<'a> {
     ) -> Result<(), ApiError> {
         match requested_keys {
             Some(keys) => self.require_keys(&keys.iter().copied().collect::<Vec<_>>()),
-            None => self.require_all_keys_with_advice("list the keys that you may access"),
+            None => self.require_all_keys_with_advice("limit the call to keys that you may access"),
         }
     }
 

@@ -95,8 +95,8 @@ impl Admission {
         }
 
         if parts.extensions.get::<HealthOnly>().is_some() && !is_health_check(parts) {
-            let reason = "the balancer's own address may check health only: ip-allowlist or the policy's \
-                 addresses do not include it";
+            let reason = "the balancer's own address may only be used for health checks, because \
+                 ip-allowlist or the policy's addresses do not include it";
             self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, reason);
             return Err(ApiError::Forbidden(reason.to_owned()));
         }

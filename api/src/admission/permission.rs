@@ -17,8 +17,8 @@ const NOT_AN_ADMIN: &str = "this client certificate is not an administrator's (a
 const NOT_A_CLIENT: &str = "this client certificate may not sign (api.clients)";
 const NO_POLICY: &str = "this node admits clients only by the policy (api.clients), but the cluster has no policy: \
      run `consigner policy apply`";
-const NO_COMMITMENTS: &str =
-    "the Commit-Boost API is off: grant COMMIT_BOOST to this client with `consigner policy apply`";
+const NO_COMMITMENTS: &str = "the Commit-Boost API is disabled until a policy is applied: grant COMMIT_BOOST to this \
+     client with `consigner policy apply`";
 const UNLISTED_CLIENT: &str = "api.clients of this node does not name this client";
 const FOREIGN_CA: &str = "this client certificate was not issued by the administrators' CA";
 

@@ -69,11 +69,11 @@ pub enum AuditRateLimit {
 impl AuditRateLimit {
     pub(super) const fn description(self) -> &'static str {
         match self {
-            Self::Connections => "connections refused by their address",
+            Self::Connections => "connections refused because of their source address",
             Self::Hosts => "requests to a foreign host",
             Self::Credentials => "refused credentials",
             Self::Denied => "denied calls",
-            Self::TooMany => "calls beyond a rate",
+            Self::TooMany => "calls over a rate limit",
             Self::Administration => "denied calls of administrators and key managers",
             Self::Failed => "signatures that could not be made",
             Self::Missed => "duties that could not be signed",
@@ -81,7 +81,7 @@ impl AuditRateLimit {
             Self::Signed => "blocks and exits that were signed",
             Self::Registered => "registrations and deposits that were signed",
             Self::Committed => "commitments that were signed",
-            Self::Keyholder => "refusals of and by the keyholder",
+            Self::Keyholder => "refusals by the keyholder, or of the keyholder by this node",
         }
     }
 

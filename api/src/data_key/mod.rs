@@ -121,7 +121,7 @@ pub(crate) async fn current_data_key(
             }
             Err(error) => {
                 failure = Some(format!(
-                    "node {} cannot make a data key: {error}",
+                    "node {} cannot create a data key: {error}",
                     cluster.node_id()
                 ))
             }

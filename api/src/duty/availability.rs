@@ -24,7 +24,7 @@ const NEW_REASON_AFTER_MS: u64 = 30_000;
 pub(super) const REPEAT_AFTER_MS: u64 = 3_600_000;
 
 pub(super) const STARTING: &str = "the node is starting";
-const FROZEN: &str = "the process did not run, or its clock jumped";
+const FROZEN: &str = "the process was frozen, or its clock jumped";
 
 /// Runs until it is dropped.
 pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {

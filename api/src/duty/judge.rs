@@ -21,10 +21,12 @@ const ANSWER_TIME_MAX_MS: u64 = 10_000;
 /// Members learn of one election within this time of each other.
 const ELECTION_SPREAD_MS: u64 = 5_000;
 
-const BEYOND_THE_SIGNER: &str = "Whether the client published a signature in time, and which duties the validator had: \
-    ask a beacon node. Aggregates and sync committee messages are recorded only if they fail.";
+const BEYOND_THE_SIGNER: &str = "Whether the client published a signature in time, and which duties the validator had. Ask a \
+     beacon node about both. Aggregates and sync committee messages are recorded only if they \
+     fail.";
 
-const RETRY: &str = "If the client asked again, it may have got the signature: a repeated attestation leaves no record.";
+const RETRY: &str = "The client may have received the signature on a retry, because a repeated attestation \
+     leaves no record.";
 
 /// A client asks for its RANDAO reveal at most this long before the block's slot.
 const RANDAO_LEAD_MS: u64 = 12_000;
@@ -495,7 +497,7 @@ impl<'a> Evidence<'a> {
             .iter()
             .any(|(_, evidence)| !evidence.refused_callers.is_empty())
         {
-            advice += "The nodes turned callers away at that time, as listed below. ";
+            advice += "The nodes rejected some callers at that time, as listed below. ";
         }
         if self
             .nodes

@@ -77,7 +77,8 @@ impl ClusterOutage {
         let to = format_ms(self.period.to_ms.next_multiple_of(1000));
         if self.is_start_unknown {
             return format!(
-                "All nodes crashed or lost power at some time after {from}, perhaps only after this duty."
+                "All nodes crashed or lost power at some time after {from}. The exact time is \
+                 unknown, so the outage may have begun after this duty."
             );
         }
         format!(

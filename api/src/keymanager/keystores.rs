@@ -146,7 +146,7 @@ pub(crate) fn parse_import(
 
     if keystores.len() != passwords.len() {
         return Err(ApiError::BadRequest(format!(
-            "keystores and passwords: {} and {} items; passwords[i] must unlock keystores[i]",
+            "the request has {} keystores but {} passwords; passwords[i] must unlock keystores[i]",
             keystores.len(),
             passwords.len()
         )));
@@ -219,7 +219,7 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
         Err(reason) if stated_key.is_none() => Item::Unreadable(
             None,
             format!(
-                "{}; the keystore states no public key, so no history was merged for it",
+                "{}; the keystore has no pubkey field, so no history was merged for it",
                 one_line(&reason)
             ),
         ),

@@ -52,7 +52,7 @@ fn key_problem(node: &NodeStatus) -> Option<String> {
         (0, None) => return None,
         (0, Some(errors)) => {
             format!(
-                "all keys are open, but they could not be unsealed again after a restart \
+                "all keys are open now, but the node would fail to unseal them after a restart \
                  ({errors})"
             )
         }
@@ -91,7 +91,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     if !details.is_empty() {
         return Section {
             level: Level::Warning,
-            summary: "A sealer fails".to_owned(),
+            summary: "A sealer is failing".to_owned(),
             details,
         };
     }

@@ -25,7 +25,7 @@ const UNSIGNED_WARNING_MIN: u64 = 10;
 const CHECK_CLIENTS: &str = "Check the validator clients and their balancer. `consigner keys list --idle` lists the \
      affected keys.";
 const CHECK_SEALER: &str =
-    "Nodes keep trying. If this lasts, check `keys.sealer` and the key service behind it.";
+    "The nodes keep retrying. If this lasts, check `keys.sealer` and the key service behind it.";
 
 fn finding(
     level: Level,
@@ -214,7 +214,7 @@ impl Facts<'_> {
             && self.health.reports().all(has_keyholder_error)
         {
             (
-                "no keyholder works",
+                "no keyholder is working",
                 "Check each keyholder's process, memory and disk.",
             )
         } else if quorum.is_confirmed && self.overview.keys.level >= Level::Warning {
@@ -302,7 +302,8 @@ impl Facts<'_> {
 
         let mut findings = Vec::new();
         if validators.total == 0 {
-            let advice = "Bring keys in with `consigner keys import`, or make some with `consigner keys generate`.";
+            let advice = "Import keys with `consigner keys import`, or create new ones with `consigner \
+                 keys generate`.";
             findings.push(finding(
                 Level::Notice,
                 "the cluster holds no keys",
@@ -351,8 +352,8 @@ impl Facts<'_> {
 
         if validators.ahead > 0 {
             let problem = format!("{} cannot attest", out_of_total(validators.ahead));
-            let cause =
-                "A slashing record that lies in the future forbids every attestation until then";
+            let cause = "Their slashing protection records lie in the future, and forbid every \
+                 attestation until that epoch";
             let advice =
                 "Check the clocks of nodes and clients, and `consigner history watermark show`.";
             findings.push(finding(Level::Warning, problem, cause, advice));
@@ -410,7 +411,7 @@ impl Facts<'_> {
     /// Gives the number of signatures for comparison, and the cause of the newest matching refusal.
     fn unsigned_cause(&self, signed: u64, matches: fn(&Refusal) -> bool) -> String {
         let comparison = format!(
-            "In the last {RECENT_MINUTES} minutes, compared with {}",
+            "That was in the last {RECENT_MINUTES} minutes, during which the cluster made {}",
             count(signed, "signature")
         );
 
@@ -420,7 +421,10 @@ impl Facts<'_> {
             .iter()
             .find(|refusal| matches(refusal))
         {
-            Some(last) => format!("{comparison}. The last: {}", last.cause.to_lowercase()),
+            Some(last) => format!(
+                "{comparison}. The most recent cause: {}",
+                last.cause.to_lowercase()
+            ),
             None => comparison,
         }
     }
@@ -481,10 +485,11 @@ impl Facts<'_> {
                 .is_some_and(|activity| activity.is_disk_filling)
             {
                 let cause = format!(
-                    "{} % are used",
+                    "{} % of the disk is used",
                     node.description.disk_used_percent.unwrap_or(100)
                 );
-                let advice = "Make room: at `disk.stop-percent` the node stops signing.";
+                let advice = "Free some disk space: the node stops signing when usage reaches \
+                     `disk.stop-percent`.";
                 findings.push(finding(
                     Level::Warning,
                     format!("the disk of {name} is filling up"),
@@ -499,7 +504,7 @@ impl Facts<'_> {
                 let cause = node.description.warnings.join("; ");
                 findings.push(finding(
                     Level::Notice,
-                    format!("{name} warns"),
+                    format!("{name} reports warnings"),
                     cause,
                     "Run `consigner doctor`.",
                 ));

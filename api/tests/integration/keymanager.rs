@@ -330,10 +330,10 @@ async fn a_malformed_call_changes_nothing() {
         (String::new(), "the JSON ends too early"),
         ("[]".to_owned(), "the body is not"),
         ("{}".to_owned(), "missing field `keystores`"),
-        (with("passwords", json!([])), "1 and 0 items"),
+        (with("passwords", json!([])), "1 keystores but 0 passwords"),
         (
             with("passwords", json!(["password 0", "more"])),
-            "1 and 2 items",
+            "1 keystores but 2 passwords",
         ),
         (with("passwords", json!("password 0")), "another type"),
         (with("keystores", json!([1])), "another type"),

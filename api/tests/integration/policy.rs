@@ -254,7 +254,7 @@ async fn what_is_probably_not_meant_is_said() {
     let answer = answer.json();
     let warnings = texts(&answer["warnings"]);
     let missing =
-        format!("tag pool: the cluster does not hold 1 of 2 keys, the first is {unheld_key}");
+        format!("tag pool: the cluster does not hold 1 of 2 keys (the first is {unheld_key})");
 
     for part in [
         "token old has role validator",
@@ -396,7 +396,7 @@ async fn a_balancer_that_no_list_holds_checks_health_and_nothing_else() {
     ] {
         let answer = ask.health_only().of(&node).await;
         assert!(
-            answer.status == 403 && answer.error().contains("health only"),
+            answer.status == 403 && answer.error().contains("only be used for health checks"),
             "{}",
             answer.body
         );

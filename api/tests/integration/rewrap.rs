@@ -296,7 +296,11 @@ async fn what_cannot_be_moved_to_is_refused() {
     };
     let answer = call(&node, REMOVE, &json!({"ids": ids(17)})).await;
     assert_eq!(answer.status, 400, "{}", answer.body);
-    assert!(answer.error().contains("more than 16"), "{}", answer.body);
+    assert!(
+        answer.error().contains("may remove at most 16"),
+        "{}",
+        answer.body
+    );
 
     let each_twice = [ids(16), ids(16)].concat();
     assert_eq!(

@@ -234,7 +234,9 @@ async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
             let answer = get(&format!("{path}?a=b&cluster={named}")).of(&node).await;
             assert_eq!(answer.status, status, "{path} {named}: {}", answer.body);
             assert_eq!(
-                answer.body.contains("not to the one that is asked for"),
+                answer
+                    .body
+                    .contains("not to the cluster that the health check names"),
                 status == 503,
                 "{}",
                 answer.body

@@ -182,7 +182,8 @@ impl Scanner<'_> {
                 }
 
                 if self.sections.stray.is_none() && is_encoded_item(trim_filler(text)) {
-                    let reason = "base64 outside of a section: its BEGIN line, such as -----BEGIN CERTIFICATE-----, is lost or misspelled";
+                    let reason = "base64 outside of a section: its BEGIN line, such as -----BEGIN \
+                         CERTIFICATE-----, is missing or misspelled";
                     self.sections.stray = Some(ScanError::new(self.line, reason));
                 }
             }

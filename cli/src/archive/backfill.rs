@@ -59,8 +59,8 @@ fn print_report(report: &BackfillReport) {
     };
 
     output::line(&format!(
-        "the archive had {}, and has {} now; {} rows were written again, and the export \
-         continues from there",
+        "archive cursor before the backfill: {}; after it: {}. {} rows were written again, and \
+         the export continues from the new cursor",
         describe_cursor(report.before.as_ref()),
         describe_cursor(report.after.as_ref()),
         report.rows
@@ -70,7 +70,7 @@ fn print_report(report: &BackfillReport) {
         let nodes: Vec<String> = part.nodes.iter().map(ToString::to_string).collect();
         let range = format!("{} to {}", part.after.saturating_add(1), part.upto);
         output::line(&format!(
-            "{} rows of the log indexes {range} came from node {}",
+            "{} rows for log indexes {range} came from node {}",
             part.rows,
             nodes.join(", ")
         ));
@@ -84,7 +84,7 @@ fn print_report(report: &BackfillReport) {
 
     for (after, upto) in &report.gaps {
         output::line(&format!(
-            "GAP: the rows of the log indexes {} to {upto} are lost; in their place, the archive \
+            "GAP: the rows for log indexes {} to {upto} are lost. In their place, the archive \
              records the highest slots and epochs of {} validators",
             after.saturating_add(1),
             report.baseline

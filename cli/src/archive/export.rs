@@ -52,8 +52,8 @@ Exit codes: 0 the file covers everything that was signed up to the reported time
 2 usage, 3 done, but something is missing (it is listed; the file has each validator's highest
 slot and epochs where the archive knows them).";
 
-const NO_ROOT: &str = "the segments do not identify their chain: give --genesis-validators-root (for a running \
-     chain: `curl BEACON-NODE/eth/v1/beacon/genesis`)";
+const NO_ROOT: &str = "the archive segments do not record which chain they belong to: give \
+     --genesis-validators-root (for a running chain: `curl BEACON-NODE/eth/v1/beacon/genesis`)";
 
 struct Export {
     exporter: Exporter,
@@ -155,7 +155,7 @@ async fn export_database(
         export.missing.extend(gaps.iter().map(|gap| {
             let from = gap.after.saturating_add(1);
             format!(
-                "cluster {cluster}: the rows of log indexes {from} to {} are lost ({})",
+                "cluster {cluster}: the rows for log indexes {from} to {} are lost ({})",
                 gap.upto, gap.reason
             )
         }));
@@ -241,15 +241,15 @@ fn export_local(
                 .try_for_each(|history| export.exporter.cover(&history))?;
             export.missing.extend(disk_caveats(disk));
             export.notes.push(format!(
-                "{} was last written at {}, unless copying changed its file times: later \
-                 signatures are not included. Other nodes' disks may have them",
+                "{} was last written at {}, according to its file times, which copying may have \
+                 changed. Later signatures are not included; other nodes' disks may have them",
                 disk.name,
                 format_ms(disk.restored.newest_ms)
             ));
         }
         Err(reason) => export.missing.push(format!(
-            "signatures from before a restore or in removed rows are missing, because the node's \
-             state cannot be read: {reason}"
+            "the export lacks any signatures that predate a restore or whose rows were removed, \
+             because the node's state cannot be read: {reason}"
         )),
     }
 
@@ -264,9 +264,9 @@ fn disk_caveats(disk: &restore::Source) -> Vec<String> {
         .map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
     let never_resumed = disk.state.awaits_first_resume().then(|| {
         format!(
-            "{}: the cluster was restored and never resumed. What its predecessor signed after \
-             the newest backup is missing: also export from the predecessor's disks or archive, \
-             or raise the watermarks of the next signer",
+            "{}: the cluster was restored and never resumed. The export therefore lacks whatever \
+             the predecessor cluster signed after its newest backup. Also export from the \
+             predecessor's disks or archive, or raise the watermarks of the next signer",
             disk.name
         )
     });

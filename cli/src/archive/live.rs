@@ -105,7 +105,7 @@ impl LiveCluster {
             );
         } else if complete_from > after.saturating_add(1) {
             comparison.notes.push(format!(
-                "no node has the rows of log indexes {} to {}, so the check for missing \
+                "no node has the rows for log indexes {} to {}, so the check for missing \
                  signatures was skipped",
                 after.saturating_add(1),
                 complete_from.saturating_sub(1)

@@ -108,7 +108,7 @@ pub(super) fn read_rows(
 
 pub(super) fn describe_missing_rows(&(after, upto): &(u64, u64)) -> String {
     format!(
-        "the rows of log indexes {} to {upto} are missing",
+        "the rows for log indexes {} to {upto} are missing",
         after + 1
     )
 }
@@ -122,7 +122,7 @@ impl ReadSummary {
             }
             Tail::Running => format!(
                 "the node is running: its rows after log index {} are in its store and were not \
-                 read. `consigner history export --complete` has those rows",
+                 read. Use `consigner history export --complete` to get those rows",
                 self.last
             ),
             Tail::Absent => {
@@ -191,7 +191,7 @@ impl ReadSummary {
                     Some(bytes) => self.add_entry(index, &bytes, visit)?,
                     None => self
                         .faults
-                        .push(format!("the store's row of log index {index} is corrupt")),
+                        .push(format!("the store's row for log index {index} is corrupt")),
                 }
             }
         }
@@ -205,7 +205,7 @@ impl ReadSummary {
                 archive_rows(index, proposed_at_ms, changes).try_for_each(visit)?;
             }
             Err(error) => self.faults.push(format!(
-                "the row of log index {index} cannot be read: {error}"
+                "the row for log index {index} cannot be read: {error}"
             )),
         }
         Ok(())

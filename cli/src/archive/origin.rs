@@ -63,10 +63,11 @@ impl Origins {
         };
 
         Some(format!(
-            "cluster {cluster} was restored, or has written nothing yet: what was signed before \
-             its first row is missing for all validators without a row{listed}. Also export its \
-             predecessor cluster (without --lineage, from the predecessor's database, or from the \
-             disk of a node), or raise the watermarks of the next signer"
+            "the export is incomplete, because cluster {cluster} was restored, or has written \
+             nothing yet. Signatures from before its first row are missing for all validators \
+             without a row{listed}. Also export its predecessor cluster: run without --lineage, \
+             or read the predecessor's database or a node's disk. Otherwise, raise the watermarks \
+             of the next signer"
         ))
     }
 }

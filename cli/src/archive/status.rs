@@ -143,7 +143,7 @@ fn summarize_node(view: &ArchiveView) -> NodeStatus {
 
         let describe_gap = |(after, upto): &(u64, u64)| {
             format!(
-                "GAP: the rows of the log indexes {} to {upto} are lost for good",
+                "GAP: the rows for log indexes {} to {upto} are lost for good",
                 after.saturating_add(1)
             )
         };
@@ -160,7 +160,7 @@ fn summarize_node(view: &ArchiveView) -> NodeStatus {
     for (after, upto) in &outbox.holes {
         is_healthy = false;
         notes.push(format!(
-            "the rows of the log indexes {} to {upto} are missing on this node",
+            "the rows for log indexes {} to {upto} are missing on this node",
             after.saturating_add(1)
         ));
     }
@@ -168,8 +168,8 @@ fn summarize_node(view: &ArchiveView) -> NodeStatus {
     if matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full) {
         is_healthy = false;
         notes.push(
-            "its outbox uses 80 % of archive.outbox-share-percent or more; the node keeps \
-             signing until the disk is full"
+            "its outbox has reached 80 % of its disk quota (archive.outbox-share-percent); the \
+             node keeps signing until the disk is full"
                 .to_owned(),
         );
     }

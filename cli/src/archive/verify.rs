@@ -130,8 +130,8 @@ fn print_report(result: &ClusterReport) {
     if let Some(newer) = &result.replaced_by {
         print_escaped(&format!(
             "REPLACED: cluster {lineage} is still running, although cluster {newer} was adopted \
-             as its successor and writes to this archive: stop one of the two at once, or their \
-             keys get slashed"
+             as its successor and writes to this archive. Stop one of the two clusters \
+             immediately, or their validators will be slashed"
         ));
     }
     print_items("note", &result.notes);
@@ -145,7 +145,7 @@ fn print_report(result: &ClusterReport) {
     let comparison_suffix = match &result.live {
         Some(live) if live.agrees() && live.notes.is_empty() => {
             let mark = live.mark.map_or_else(String::new, |mark| {
-                format!(", its mark is at log index {mark}")
+                format!(", its archive cursor is at log index {mark}")
             });
             format!(
                 "; the live cluster agrees ({} validators{mark})",
@@ -157,9 +157,9 @@ fn print_report(result: &ClusterReport) {
     };
 
     let headline = if result.faults.is_empty() {
-        "the chain holds"
+        "the hash chain is intact"
     } else {
-        "the archive does NOT hold"
+        "the archive is DAMAGED"
     };
     print_escaped(&format!(
         "{headline}: cluster {lineage}, {rows} rows up to log index {upto}{comparison_suffix}"
@@ -204,7 +204,7 @@ async fn verify_database(
 
         let gaps = report.gaps.iter().map(|gap| {
             format!(
-                "the rows of log indexes {} to {} are lost ({}); in their place, the archive \
+                "the rows for log indexes {} to {} are lost ({}). In their place, the archive \
                  records the highest slots and epochs of {} validators",
                 gap.after.saturating_add(1),
                 gap.upto,

@@ -77,8 +77,8 @@ impl SourceArgs {
         if crate::init::is_init_directory(dev_dir) {
             return Err(usage(
                 "each node keeps its audit log on its own host: run this command on that host, \
-                 with --config /etc/consigner/consigner.yaml. For one duty, `consigner history \
-                 explain` asks all nodes",
+                 with --config /etc/consigner/consigner.yaml. To investigate a single duty, use \
+                 `consigner history explain`, which queries all nodes",
             ));
         }
 

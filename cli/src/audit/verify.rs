@@ -104,7 +104,7 @@ async fn fetch_cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchor
 
     let client = args.access.admin_client()?;
     let hint = if has_no_endpoint_flag {
-        "; --offline verifies the logs without it"
+        "; use --offline to verify the logs without anchors"
     } else {
         ""
     };
@@ -178,8 +178,8 @@ fn format_summary(report: &VerifyReport) -> String {
     };
 
     format!(
-        "the chain holds: node {node}, lines {first_seq} to {last_seq} ({lines} lines, {checkpoints} checkpoints, {files} \
-         files), {from} to {to}{unsigned}{anchor}; key {}",
+        "the hash chain is intact: node {node}, lines {first_seq} to {last_seq} ({lines} lines, \
+         {checkpoints} checkpoints, {files} files), {from} to {to}{unsigned}{anchor}; key {}",
         report.public_key
     )
 }

@@ -46,7 +46,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
         }) = &accepted.follows
         {
             output::line(&format!(
-                "it follows the node with the certificate {}: the members are {}",
+                "it now follows the node whose certificate is {}; the cluster's members are {}",
                 json!(certificate),
                 json!(members)
             ));

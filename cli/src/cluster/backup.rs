@@ -91,7 +91,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     };
     if args.keep.is_some() && !to.is_dir() {
         return Err(usage(format!(
-            "--keep needs a directory in --to, and {} is not one: create it first",
+            "--keep requires --to to be an existing directory, but {} is not one: create it first",
             to.display()
         )));
     }
@@ -122,8 +122,8 @@ async fn write_backup(
     // Only a warning: a nightly backup must not fail over this.
     if !passphrase.is_as_typed() {
         output::stderr_line(&format!(
-            "warning: {} is not one line of 16 or more characters, so all its bytes are the \
-             passphrase: keep this exact file",
+            "warning: {} is not a single line of at least 16 characters, so its raw bytes are \
+             used as the passphrase. Keep this exact file to decrypt the backup",
             passphrase_file.display()
         ));
     }

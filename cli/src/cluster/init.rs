@@ -84,8 +84,8 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         Outcome::Found { url, .. } => {
             return Err(failed(format!(
                 "{url} already belongs to an initialised cluster, so no new cluster was formed. \
-                 `consigner cluster status` shows the existing cluster. A node with an empty disk \
-                 joins by `cluster add` or `cluster replace`"
+                 `consigner cluster status` shows the existing cluster. To join a node with an \
+                 empty disk to it, use `cluster add` or `cluster replace`"
             )));
         }
     };
@@ -150,7 +150,7 @@ async fn form_with_retry(
                 return CommandError::from(error);
             }
             failed(format!(
-                "no cluster after {} s: {}. Start every node, then repeat",
+                "could not form a cluster within {} s: {}. Start every node, then retry",
                 wait.as_secs(),
                 one_line(&error)
             ))

@@ -73,7 +73,8 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         ahead,
     } = resumed;
     output::line(&format!(
-        "the cluster signs from epoch {epoch} on: {raised} validators have a floor at slot {}, source epoch {}, target epoch {}",
+        "the cluster signs from epoch {epoch} on. {raised} validators now have a floor at slot \
+         {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
     ));
 

@@ -24,7 +24,8 @@ pub fn examine_node(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Find
     let volume = match node.data_dir() {
         Some(dir) if is_in_memory(dir) => CheckResult::fail(
             format!(
-                "{} lies in memory (tmpfs or ramfs): the signing history is lost on a restart",
+                "{} is on an in-memory file system (tmpfs or ramfs): the signing history is lost \
+                 on a restart",
                 dir.display()
             ),
             "use a directory on a persistent disk",
@@ -61,7 +62,8 @@ fn examine_process(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
                 .into()
         }
         (None, None) => {
-            let reason = "no process is named; a node sets its core limit to 0 and makes itself undumpable at its start";
+            let reason = "the node's process id is not known; at startup, a node sets its core limit to 0 \
+                 and makes itself undumpable";
             vec![
                 CheckResult::skip(reason).into_finding(&catalog::CORE_DUMPS, node),
                 process::check_memory_lock(host.own_limits(), false)

@@ -67,7 +67,7 @@ async fn examine_configuration(
             .into_finding(&catalog::AUDIT_VERIFIED, &node.name),
     );
 
-    let reason = "the policy is stored in the cluster: ask it with --dir or --endpoint";
+    let reason = "the policy is stored in the cluster: query the cluster with --dir or --endpoint";
     findings.extend(
         [catalog::POLICY, catalog::TOKENS]
             .map(|check| CheckResult::skip(reason).into_finding(&check, &node.name)),
@@ -85,7 +85,8 @@ async fn examine_endpoints(client: &ClusterClient, trust: &Trust) -> DoctorRepor
     let mut findings = live::examine(client).await.findings;
     findings.extend(live::check_keyholders(client, trust).await);
 
-    let reason = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
+    let reason = "the machine and its configuration cannot be checked remotely: run doctor on each node \
+         with --config";
     add_skips_for_unchecked(&mut findings, |_| true, reason);
     DoctorReport::new(client.endpoints().join(","), findings)
 }

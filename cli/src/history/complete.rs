@@ -56,8 +56,8 @@ pub(super) async fn export(
     loop {
         if page.node != node {
             bail!(
-                "node {} answered after node {node}: point --endpoint at a single node, not a \
-                 load balancer",
+                "the export started on node {node}, but node {} answered a later request: point \
+                 --endpoint at a single node, not a load balancer",
                 page.node
             );
         }

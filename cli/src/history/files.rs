@@ -34,7 +34,8 @@ pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
                 Some(merged) => merged.merge(history).map_err(|_| {
                     let path = path.display();
                     failed(format!(
-                        "{path} is for another chain than the files before it: leave out those of other networks"
+                        "{path} is for another chain than the files before it: pass only the \
+                         files of one network"
                     ))
                 })?,
                 None => merged = Some(history),
@@ -140,8 +141,8 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
         || (text.contains("lastSigned") && !looks_like_history(&text))
     {
         output::stderr_line(&format!(
-            "warning: left out: {} is a client's own database; if the other files lack its records, export them with \
-             that client",
+            "warning: skipping {}: it is a client's own database, not an interchange file. If \
+             the other files lack its records, export them with that client",
             path.display()
         ));
         return Ok(false);

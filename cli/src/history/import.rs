@@ -86,8 +86,8 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     if let unrecorded @ 1.. = count_without_records(&report) {
         output::stderr_line(&format!(
             "WARNING: the file has no record at all of {unrecorded} validators: nothing is known \
-             of what they signed. Web3Signer's export looks like this after `watermark-repair`; \
-             Web3Signer's database has what the export lacks (--web3signer-db)"
+             of what they signed. Web3Signer exports such a file after `watermark-repair`. In \
+             that case, import from its database instead, with --web3signer-db"
         ));
     }
 

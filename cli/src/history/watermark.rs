@@ -190,8 +190,8 @@ fn floor_notes(watermarks: &Watermarks) -> impl Iterator<Item = String> {
 /// `when` says when the floor was set, for example "after a restore".
 pub(crate) fn floor_note(validators: usize, when: &str) -> String {
     format!(
-        "note: for {validators} validators this includes a floor, set {when}; an export treats \
-         everything up to the floor as signed"
+        "note: the watermarks of {validators} validators include a floor, set {when}. An export \
+         treats everything up to the floor as signed"
     )
 }
 

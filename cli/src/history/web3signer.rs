@@ -314,8 +314,9 @@ async fn adopt_high_watermark(
     }
     if !adoption_requested && watermarks.data.iter().any(|validator| validator.held) {
         bail!(
-            "the cluster holds keys, and would stop signing with them at epoch {} and slot {}; \
-             to adopt the high watermark anyway, repeat the command with --high-watermark",
+            "the cluster holds keys, and this high watermark would stop them from signing at \
+             epoch {} and slot {}; to adopt the high watermark anyway, repeat the command with \
+             --high-watermark",
             wanted.epoch,
             wanted.slot
         );

@@ -86,9 +86,9 @@ impl Issuers {
             if find_holder_not_trusting(holders, *ca, authority, batch).is_some() {
                 output::stderr_line(&format!(
                     "warning: the {0}' CA is a new one, and nobody trusts it yet. A running \
-                     cluster stops signing once you deploy the first new folder, until you have \
-                     deployed the last one. To avoid that, restore this directory from your copy \
-                     and follow docs/runbooks/replace-a-ca.md",
+                     cluster will not sign from the moment you deploy the first new folder until \
+                     you have deployed the last one. To avoid that, restore this directory from \
+                     your copy and follow docs/runbooks/replace-a-ca.md",
                     ca.name()
                 ));
             }

@@ -235,8 +235,9 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
         .map_err(|error| usage(format!("--network: {}", one_line(&error))))?;
     if network.genesis_time().is_none() {
         return Err(usage(format!(
-            "--network {name_or_file}: its genesis time is not known, and new keys need it for their floor; give \
-             --genesis-time (`curl BEACON-NODE/eth/v1/beacon/genesis`)"
+            "--network {name_or_file}: its genesis time is not known, and nodes need it to set \
+             the slashing protection floor of new keys. Give --genesis-time (`curl \
+             BEACON-NODE/eth/v1/beacon/genesis`)"
         )));
     }
 
@@ -254,8 +255,8 @@ fn plan_nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
     if ![1, 3, 5, 7].contains(&hosts.len()) {
         return Err(usage(format!(
             "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number of nodes \
-             tolerates no more failures than the odd number below it, and at most seven nodes \
-             vote",
+             tolerates no more failures than one node fewer would, and a cluster can have at most \
+             seven voters",
             hosts.len()
         )));
     }

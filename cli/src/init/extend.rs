@@ -138,7 +138,8 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     }
     if args.replaces.is_some() && ids.len() < 3 {
         return Err(usage(format!(
-            "--replaces needs a majority without the old node, and {} has {}: add nodes first, or `consigner cluster restore`",
+            "--replaces needs a majority without the old node, but {} has only {} node(s): add \
+             nodes first, or use `consigner cluster restore`",
             args.dir.display(),
             ids.len()
         )));

@@ -63,8 +63,8 @@ impl Host {
             return Ok(host);
         }
         Err(format!(
-            "the port must be from {NODE_PORT_MIN} to {highest_port}: the service may not bind lower ones, and peers and \
-             metrics take the next two"
+            "the port must be from {NODE_PORT_MIN} to {highest_port}: the systemd service cannot \
+             bind lower ports, and the node also uses the next two ports, for peers and metrics"
         ))
     }
 

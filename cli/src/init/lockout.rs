@@ -108,9 +108,10 @@ pub(super) async fn check_an_operator_remains(plan: &Plan, dir: &Path) -> Comman
     }
 
     Err(usage(format!(
-        "--revoke would lock out the last administrator: the cluster does not admit {0} as one yet. First run `consigner \
-         policy apply --grant {0}=operator` with the present administrator's profile or, without a policy, restart the \
-         nodes with their new folders",
+        "--revoke would lock out the last administrator: the cluster does not admit {0} as an \
+         administrator yet. First run `consigner policy apply --grant {0}=operator` with the \
+         current administrator's profile. If the cluster has no policy, restart the nodes with \
+         their new folders instead",
         plan.first_admin()
     )))
 }

@@ -30,9 +30,9 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
     if let [current, _, ..] = plan.master_keys.as_slice() {
         return Err(usage(format!(
-            "the change to {current} is not finished, so another master key cannot be created \
-             yet. Restart the nodes with their folders, then run `consigner keys rewrap` and \
-             `consigner init update --drop-old-master-keys`"
+            "the rotation to master key {current} is not finished, so another master key cannot \
+             be created yet. Restart the nodes with their folders, then run `consigner keys \
+             rewrap` and `consigner init update --drop-old-master-keys`"
         )));
     }
 
@@ -124,8 +124,8 @@ pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()
 fn check_is_managed(plan: &Plan) -> CommandResult<()> {
     if !matches!(plan.sealer, Sealer::Local) || shared::sets_any(plan, &OVERRIDING_SETTINGS)? {
         return Err(usage(format!(
-            "the master key of this cluster is not a key file of `consigner init`: change keys.sealer in {}, as \
-             docs/concepts/keys.md describes",
+            "the master key of this cluster is not a key file that `consigner init` manages: \
+             change keys.sealer in {}, as docs/concepts/keys.md describes",
             shared::SETTINGS_FILE
         )));
     }

@@ -176,7 +176,8 @@ impl Plan {
         if let Some(node) = self.node_using_port(&self.balancer) {
             let balancer = self.balancer.authority();
             return Err(format!(
-                "the balancer's {balancer} is a port of {}: choose another port for one of them",
+                "the balancer's address {balancer} collides with a port of {}: choose another \
+                 port for one of them",
                 node.name()
             ));
         }

@@ -243,9 +243,10 @@ fn certify_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<(
     for holder in holders {
         match certify(holder) {
             Ok(()) => succeeded += 1,
-            Err(error) => {
-                output::stderr_line(&format!("{} gets no certificate: {error}", holder.title()))
-            }
+            Err(error) => output::stderr_line(&format!(
+                "could not install a certificate for {}: {error}",
+                holder.title()
+            )),
         }
     }
     succeeded

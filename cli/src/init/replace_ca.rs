@@ -98,7 +98,7 @@ pub(super) fn drop_previous(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()
     let name = ca.name();
     if any_exists(dir, &ca.next_files()) && !any_exists(dir, &ca.previous_files()) {
         return Err(usage(format!(
-            "the old {name}' CA still signs: run --switch-ca {name} first"
+            "the old {name}' CA still issues the certificates: run --switch-ca {name} first"
         )));
     }
 
@@ -120,7 +120,7 @@ pub(super) fn drop_previous(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()
             let title = holder.title();
             let error = one_line(&error);
             return Err(usage(format!(
-                "{title} would be shut out: {error}. Run --switch-ca {name} again"
+                "{title} would be locked out: {error}. Run --switch-ca {name} again"
             )));
         }
     }

@@ -39,7 +39,8 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     check_empty(to)?;
     if is_inside(to, dir)? {
         return Err(usage(format!(
-            "--to lies in {}, which is deleted afterwards: choose a directory outside it",
+            "--to is inside {}, which you will delete after the restore: choose a directory \
+             outside it",
             dir.display()
         )));
     }
@@ -110,8 +111,9 @@ fn warn_of_edits(old: &Plan, source: &Batch) -> Result<()> {
     for (file, derived) in derive::derived_texts(old, source)? {
         if source.read(&file).is_ok_and(|text| *text != derived) {
             output::stderr_line(&format!(
-                "warning: {} was edited or written by another version, and the new directory lacks the differences. Put \
-                 settings for nodes into {} there, and run `consigner init update`",
+                "warning: {} was edited or written by another version, and those changes were \
+                 not copied to the new directory. Put settings for nodes into {} there, and run \
+                 `consigner init update`",
                 source.path(&file).display(),
                 shared::SETTINGS_FILE
             ));

@@ -200,7 +200,8 @@ impl Steps<'_> {
 
         if is_affected(Ca::Nodes) {
             print_step(
-                "Running nodes load the new files without a restart, once these are in their folder tls.",
+                "Running nodes load the new files without a restart, once the files are in each \
+                 node's tls folder.",
                 self.tls_commands(),
             );
         }
@@ -263,7 +264,8 @@ impl Steps<'_> {
 
     pub fn print_hand_out_revocation_lists(&self) {
         print_step(
-            "Running nodes refuse the certificates within seconds, once the lists are in their folder tls.",
+            "Running nodes reject the revoked certificates within seconds, once the revocation \
+             lists are in each node's tls folder.",
             self.tls_commands(),
         );
         self.print_offer_script("");
@@ -272,7 +274,8 @@ impl Steps<'_> {
     pub fn print_rewrap(&self) {
         let dir = self.quoted_dir();
         print_step(
-            "Put a copy of this directory, with the new key, into your safe. Then move the validator keys under the new key:",
+            "Put a copy of this directory, with the new key, into your safe. Then rewrap the \
+             validator keys with the new master key:",
             [
                 format!("consigner keys rewrap {}", self.profile_flag()),
                 format!("consigner init update --dir {dir} --drop-old-master-keys"),
@@ -361,15 +364,17 @@ impl Steps<'_> {
                 self.profile_flag()
             );
             return print_step(
-                "If the cluster is formed already, give it this role or another one:",
+                "If the cluster is already formed, grant the new certificate this role or \
+                 another one:",
                 [command],
             );
         }
 
         print_step(
             &format!(
-                "The nodes' folders now have {name} in {setting}. `consigner init update` prints how to hand them out.\n\
-                 If a policy is applied, give it a role there: consigner policy apply --grant {name}=ROLE"
+                "The nodes' folders now have {name} in {setting}. `consigner init update` prints \
+                 how to hand them out.\nIf the cluster has a policy, also grant a role in it: \
+                 consigner policy apply --grant {name}=ROLE"
             ),
             [],
         );
@@ -388,7 +393,8 @@ impl Steps<'_> {
             let others = self.plan.nodes.iter().filter(|other| other.id != node.id);
             print_step(
                 &format!(
-                    "The other nodes do not admit {address} yet. Give them their new files, one by one:"
+                    "The other nodes' IP allowlists do not include {address} yet. Update those \
+                     nodes one at a time:"
                 ),
                 others.flat_map(|other| self.restart_node_commands(other)),
             );
@@ -444,7 +450,8 @@ impl Steps<'_> {
             .collect();
         print_step(
             &format!(
-                "Stop them, erase their disks, and delete {}, which hold their keys.",
+                "Stop them and erase their disks. Also delete their folders, which hold their \
+                 keys: {}",
                 folders.join(", ")
             ),
             [],
@@ -523,8 +530,8 @@ impl Steps<'_> {
         print_step(
             "With Consigner installed on each host, restore the first node. Fill in your backup \
              and its passphrase file, and\nadd every other source that is left (consigner cluster \
-             restore --help). The backup's policy comes back with\nevery client that it allowed. \
-             If you have revoked access since, pass the current policy with --policy.",
+             restore --help). The backup's policy is restored too, with\nevery client that it \
+             allowed. If you have revoked access since, pass the current policy with --policy.",
             self.restore_commands(first),
         );
 

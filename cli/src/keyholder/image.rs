@@ -152,9 +152,10 @@ fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
     let now = time::now_secs().cast_signed();
     if now < info.not_before || info.not_after < now + CERTIFICATE_YEARS_MIN * 365 * 24 * 3600 {
         bail!(
-            "{path} is valid from {from} to {until}, and Nitro starts the image only then: sign with a certificate that \
-             is valid now and for {CERTIFICATE_YEARS_MIN} more years, such as that of `openssl req -x509 -sha384 -days \
-             10950 -subj /CN=consigner -key {} -out new-signer.pem`",
+            "{path} is valid from {from} to {until}, and Nitro starts the image only during that \
+             period. Sign with a certificate that is valid now and for {CERTIFICATE_YEARS_MIN} \
+             more years. To create one, run `openssl req -x509 -sha384 -days 10950 -subj \
+             /CN=consigner -key {} -out new-signer.pem`",
             key.display()
         );
     }

@@ -213,9 +213,9 @@ impl Unlocker {
             own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint);
         would_adopt_wrong_key.then(|| {
             format!(
-                "the key file is master key {fingerprint}, but the cluster's keys need {}; \
-                     use the file with the master key that they need, or start the keyholder with \
-                     a new master key as its --key-file",
+                "the key file is master key {fingerprint}, but the cluster's keys need {}. Use \
+                 the key file of that master key. To change to a new master key, start the \
+                 keyholder with it as its --key-file",
                 needed.join(" and ")
             )
         })

@@ -121,7 +121,7 @@ fn print_listing(listing: &Listing) {
         .filter_map(|endpoint| endpoint.error.as_ref())
         .collect();
     if errors.len() == endpoint_count {
-        output::stderr_line("no node lists its keys");
+        output::stderr_line("could not list the keys on any node");
         return errors
             .into_iter()
             .for_each(|error| output::stderr_line(error));

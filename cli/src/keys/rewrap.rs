@@ -168,7 +168,10 @@ async fn rewrap(
             return erase_on_members(client, report, timeout).await;
         }
     }
-    bail!("imports keep using another data key; repeat the command when they are done")
+    bail!(
+        "concurrent key imports keep using another data key; repeat the command when they have \
+         finished"
+    )
 }
 
 type MemberView = (u64, DataKeys);
@@ -253,8 +256,9 @@ async fn erase_on_members(
 
     if !failures.is_empty() {
         bail!(
-            "all keys are under the new data key, but a retired master key may still decrypt the \
-             keys on the disks of these members: {}; repeat the command when that is fixed",
+            "all keys are rewrapped with the new data key, but a retired master key may still \
+             decrypt the keys on the disks of these members: {}; repeat the command when that is \
+             fixed",
             failures.join("; ")
         );
     }
@@ -422,7 +426,7 @@ fn check_master_keys_agree(kind: &str, views: &[MemberView]) -> Result<()> {
         Some(format!("node {node} has {}", sealer_of(view, kind)?.master))
     });
     bail!(
-        "the members disagree on the master key of sealer {kind}: {}; no key was moved. \
+        "the members disagree on the master key of sealer {kind}: {}; no key was rewrapped. \
          Configure the same keys.sealer.{kind} on all nodes, restart the changed nodes (except \
          any on which a sealer is failing), and repeat the command",
         lines.collect::<Vec<_>>().join(", ")
@@ -474,7 +478,7 @@ async fn rewrap_all_keys(
     }
 
     bail!(
-        "no member can move the remaining keys: {}",
+        "no member can rewrap the remaining keys: {}",
         reasons.join("; ")
     )
 }
@@ -522,7 +526,7 @@ fn print_report(report: &RewrapReport) {
         .map(|remaining| format!(", {remaining} left"))
         .unwrap_or_default();
     output::line(&format!(
-        "{moved} keys moved under data key {data_key} of sealer {sealer}{left}"
+        "{moved} keys rewrapped with data key {data_key} of sealer {sealer}{left}"
     ));
     output::line(&format!("master key: {master}"));
 

@@ -62,8 +62,9 @@ impl FirstPolicy {
 
         if is_in_use {
             output::stderr_line(&format!(
-                "warning: the cluster holds keys and has no policy, so no policy was applied. To \
-                 apply one, run `consigner policy apply {}`",
+                "warning: the initial policy was not applied, because the cluster already holds \
+                 keys and the policy could lock out its clients. To apply it anyway, run \
+                 `consigner policy apply {}`",
                 self.file.display()
             ));
             return Ok(());

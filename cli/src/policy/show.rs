@@ -49,8 +49,8 @@ fn print_policy(
             output::line(text.trim_end());
         }
         None => output::line(&format!(
-            "# policy version {version}: no document was applied; api.admins of each node may do everything, \
-             api.clients may sign"
+            "# policy version {version}: no document was applied; on each node, the callers in \
+             api.admins may do everything, and those in api.clients may sign"
         )),
     }
 }

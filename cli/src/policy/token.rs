@@ -146,7 +146,8 @@ async fn create(args: &CreateArgs) -> CommandResult {
         durable::create(file, format!("{}\n", token.0).as_bytes(), durable::SECRET).with_context(
             || {
                 format!(
-                    "revoke token {id} and create a new one: {} cannot be written",
+                    "token {id} was created but not saved, so revoke it and create a new one: {} \
+                     cannot be written",
                     file.display()
                 )
             },

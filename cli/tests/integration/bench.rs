@@ -224,7 +224,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
         "{table}"
     );
     assert!(
-        table.contains("| `other` |\n|---|") && table.contains("of its attestation p99"),
+        table.contains("| `other` |\n|---|") && table.contains("times its attestation p99"),
         "{table}"
     );
     assert_nothing_is_left(&scratch(&progress));

@@ -599,7 +599,7 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
                 "--keymanager-token-file",
                 "token",
             ],
-            "imports and deletes keys",
+            "can import and delete keys",
         ),
         (
             &[

@@ -133,7 +133,7 @@ const DESERVED: &[(&str, &str)] = &[
     ),
     ("access.bind", "api listens on every address (0.0.0.0:9000)"),
     ("access.bind", "metrics listens on every address"),
-    ("access.hosts", "api serves any Host"),
+    ("access.hosts", "api accepts any Host header"),
     ("access.clients", "api.clients is \"*\""),
     ("access.clients", "api.admins is \"*\""),
     ("access.keymanager", "neither a certificate nor a token"),

@@ -220,7 +220,7 @@ async fn the_drill_of_the_document() {
     for expected in [
         "survivor, base",
         "backup",
-        "4 keys sealed anew",
+        "4 keys were re-encrypted",
         "cluster resume --at-epoch",
         "revoke its access",
     ] {
@@ -644,7 +644,7 @@ fn refusals_of_restores(drill: &Drill) {
     restore(
         &text("old/node1/config.yaml"),
         &["--survivor", &survivor],
-        "needs a new one",
+        "needs a new id",
     );
     assert!(!drill.path("old/node1/data").exists());
 
@@ -722,7 +722,7 @@ fn keys_come_back_only_if_somebody_says_so(drill: &Drill) {
 
     let (code, _, stderr) = output(&arguments);
     assert!(
-        code == 2 && stderr.contains("4 keys come back") && stderr.contains("--deleted"),
+        code == 2 && stderr.contains("4 keys will be restored") && stderr.contains("--deleted"),
         "{code} {stderr}"
     );
 

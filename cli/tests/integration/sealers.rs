@@ -511,7 +511,7 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     std::fs::remove_file(cluster.work.path().join("old.key")).unwrap();
     let (code, printed) = cluster.run(&["keys", "rewrap"]);
     assert!(
-        code == 0 && printed.contains("3 keys moved") && printed.contains("0 left"),
+        code == 0 && printed.contains("3 keys rewrapped") && printed.contains("0 left"),
         "{code}: {printed}"
     );
     cluster.until_open_everywhere(6);

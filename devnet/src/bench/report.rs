@@ -226,7 +226,7 @@ impl Report {
     pub fn text(&self) -> String {
         let mut lines = vec![
             format!(
-                "{} validators, {} slots, {} roots, {} requests under way per node{}",
+                "{} validators, {} slots, {} roots, {} requests in flight per node{}",
                 self.validators,
                 self.slots,
                 if self.distinct_roots {

@@ -120,7 +120,7 @@ async fn add(
         join_token.token.0.as_bytes(),
         durable::SECRET,
     )
-    .context("a join token cannot be written")?;
+    .context("the join token file cannot be written")?;
 
     let peer_addr = Some(plan.peer_addr(id));
     let new_member = NewMember {

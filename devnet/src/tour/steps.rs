@@ -69,7 +69,10 @@ impl Tour {
         {
             scorecard.step(second_block, self.double_block().await);
         } else {
-            scorecard.skip(second_block, "this network's forks send whole blocks");
+            scorecard.skip(
+                second_block,
+                "this network has not reached Bellatrix, so blocks are not signed by their header",
+            );
         }
 
         if self.has_keyholders {

@@ -13,7 +13,8 @@ fn main() -> ExitCode {
 #[cfg(not(target_os = "linux"))]
 fn main() -> ExitCode {
     consigner_base::output::line(
-        "consigner-enclave: an enclave runs Linux; build this program there with deploy/enclave/build",
+        "consigner-enclave: this program runs only on Linux; build it on Linux with \
+         deploy/enclave/build",
     );
     ExitCode::FAILURE
 }

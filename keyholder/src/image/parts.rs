@@ -79,7 +79,8 @@ impl Part {
         };
         if self.bytes_at(offset) != Some(*magic) {
             bail!(
-                "{} is not a kernel for {architecture}, the program's architecture: use {form}",
+                "{} is not a kernel for {architecture}, which the enclave program was built for: \
+                 use {form}",
                 self.path.display()
             );
         }

@@ -323,7 +323,7 @@ impl BackupKeys {
 
 fn truncated_error(parts: u64) -> Error {
     Error::new(format!(
-        "the backup is cut short: its last part is missing after part {parts}"
+        "the backup is cut short: it ends after part {parts}, which is not its last part"
     ))
 }
 

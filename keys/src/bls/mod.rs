@@ -41,7 +41,7 @@ pub enum BadSecret {
     #[error("the secret key is not below the group order")]
     TooLarge,
     /// The text is not 32 bytes of hexadecimal.
-    #[error("a secret key is 32 bytes of hexadecimal, optionally after 0x")]
+    #[error("a secret key is 32 bytes of hexadecimal, with an optional 0x prefix")]
     Text,
 }
 

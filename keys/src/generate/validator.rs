@@ -75,7 +75,7 @@ impl ValidatorKeys {
     /// The keystore of the signing key; takes the time and memory of the key derivation.
     pub fn keystore(&self, password: &Password, kdf: Kdf) -> Result<Keystore, Error> {
         Keystore::encrypt(&self.signing, password, &self.path(), kdf)
-            .context("the keystore could not be made")
+            .context("cannot create the keystore")
     }
 
     /// The signed deposit that makes this key a validator.

@@ -45,7 +45,10 @@ pub enum KeyholderError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The answer belongs to a different kind of request.
-    #[error("the keyholder's response does not match the request; run the same version of both")]
+    #[error(
+        "the keyholder's response does not match the request; run the same version of the node \
+         and the keyholder"
+    )]
     Unexpected,
 }
 

@@ -109,8 +109,9 @@ pub enum KmsFault {
     Dropped,
     /// The server's certificate was rejected.
     #[error(
-        "the server has no valid certificate for kms.REGION.amazonaws.com from a CA that the \
-         keyholder's image trusts; check the endpoint, and that no proxy intercepts TLS"
+        "the server has no valid certificate for kms.REGION.amazonaws.com. The certificate must \
+         come from a CA that the keyholder's image trusts. Check the endpoint, and that no proxy \
+         intercepts TLS"
     )]
     Untrusted,
     /// TLS failed otherwise.
@@ -121,8 +122,8 @@ pub enum KmsFault {
     BadResponse,
     /// KMS ignored the attestation document.
     #[error(
-        "the KMS response contains a plaintext key or no key instead of an envelope \
-         (CiphertextForRecipient), so this KMS ignores attestation documents; check the endpoint"
+        "this KMS ignores attestation documents: it returned a plaintext key, or no key, instead \
+         of a key encrypted for the enclave (CiphertextForRecipient); check the endpoint"
     )]
     NoEnvelope,
     /// The envelope cannot be decrypted.

@@ -30,8 +30,8 @@ pub enum Refusal {
     )]
     NotAgreed(PublicKey),
     #[error(
-        "the keyholder was asked to sign a message for {0} that does not have the permitted root \
-         or domain"
+        "the keyholder was asked to sign a message for {0} whose signing root or domain is not \
+         the permitted one"
     )]
     WrongRoot(PublicKey),
     #[error("the unsealed secret does not belong to {0}; import the key again")]
@@ -66,8 +66,8 @@ pub enum Refusal {
     )]
     NoAttestation,
     #[error(
-        "refusing to hand keys to an enclave whose attestation document is not signed by the \
-         root of trust"
+        "refusing to hand keys to an enclave whose attestation document is not signed under the \
+         trusted root CA"
     )]
     UntrustedDocument,
     #[error("refusing to hand keys to an enclave whose attestation document is too old")]
@@ -92,8 +92,8 @@ pub enum Refusal {
     )]
     OtherRole,
     #[error(
-        "the keyholder cannot get random bytes, or a data key has reached its limit of sealed \
-         keys"
+        "the keyholder failed the request: either it cannot get random bytes, or a data key has \
+         already sealed the maximum number of keys"
     )]
     Failed,
     #[error(transparent)]

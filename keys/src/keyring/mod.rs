@@ -60,7 +60,7 @@ pub enum SignError {
     #[error("the unsealed secret does not belong to the public key; import the key again")]
     Mismatch,
     /// The queue is full.
-    #[error("too many signatures are waiting; try again")]
+    #[error("too many signing requests are queued; try again")]
     Overloaded,
     /// The keyring was stopped.
     #[error("the keyring has stopped")]

@@ -170,7 +170,8 @@ fn read_scrypt(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
 fn describe_memory_limit(memory: u64) -> String {
     let allowed = KDF_MEMORY_BYTES_MAX >> 20;
     format!(
-        "128 * n * r may be at most {allowed} MiB of memory, and these parameters take {} MiB",
+        "scrypt's memory use (128 * n * r bytes) may be at most {allowed} MiB, and these \
+         parameters take {} MiB",
         memory >> 20
     )
 }

@@ -202,7 +202,7 @@ impl DecryptPool {
 }
 
 fn stopped_error<E>(_: E) -> KeystoreError {
-    KeystoreError::other("decryption was stopped before it was done")
+    KeystoreError::other("decryption was interrupted before it finished")
 }
 
 /// Prompts the allocator to return the last decryption's memory to the system; until then, that

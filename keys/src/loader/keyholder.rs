@@ -28,7 +28,8 @@ impl KeyLoader {
         identity: Identity,
     ) -> String {
         let Some(keyholder) = self.keyring.keyholder() else {
-            return "the keys are in this process".to_owned();
+            return "no keyholder is configured: this node holds the keys in its own process"
+                .to_owned();
         };
 
         let connection = keyholder.connect(stream, identity);

@@ -65,7 +65,7 @@ impl KeyLoader {
                      the sealer before restarting this node"
                 );
             }
-            Some(Ok(())) => tracing::info!(sealer = kind, "a sealer works again"),
+            Some(Ok(())) => tracing::info!(sealer = kind, "a sealer has recovered"),
             None => {}
         }
     }

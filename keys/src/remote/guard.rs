@@ -275,7 +275,7 @@ impl Guard {
             tracing::warn!(
                 service = self.service,
                 %error,
-                "a key service throttles calls; slowing down"
+                "a key service is throttling calls; backing off"
             );
         }
 

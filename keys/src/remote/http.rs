@@ -95,7 +95,7 @@ pub(super) async fn send<T: DeserializeOwned>(
     {
         let length = body.len() + chunk.len();
         if length > bytes_max {
-            let cause = format!("the answer is larger than {} MiB", bytes_max >> 20);
+            let cause = format!("the response is larger than {} MiB", bytes_max >> 20);
             return Err(RequestError::new(Failure::Malformed, &cause));
         }
 

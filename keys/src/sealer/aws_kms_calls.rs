@@ -354,7 +354,7 @@ fn with_policy_hint(mut error: CallError) -> CallError {
     if error.failure == Failure::Denied {
         error
             .hint
-            .push_str(", and this enclave's PCR0, PCR3 and PCR8 in the key policy");
+            .push_str(", and allow this enclave's PCR0, PCR3 and PCR8 in the key policy");
     }
     error
 }

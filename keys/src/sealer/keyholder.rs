@@ -288,7 +288,7 @@ impl Sealer for KeyholderSealer {
 
 fn only_in_keyholder_error() -> SealerError {
     SealerError::Config(Error::new(
-        "its data keys can be unwrapped only in the keyholder",
+        "with a keyholder, the local sealer's data keys can be unwrapped only in the keyholder",
     ))
 }
 

@@ -99,8 +99,8 @@ impl LocalSealer {
     pub fn warning(&self) -> Option<String> {
         (!self.current.is_plain()).then(|| {
             format!(
-                "{} has a byte-order mark, is UTF-16 or has a second line, and all its bytes are \
-                 used as the passphrase: keep an exact copy of this file. To switch to a plain \
+                "{} has a byte-order mark, is UTF-16 or has a second line. All its bytes are \
+                 used as the passphrase, so keep an exact copy of this file. To switch to a plain \
                  passphrase, configure a new file with one line of plain UTF-8, list the old file \
                  in previous-passphrase-files, and run `consigner keys rewrap`",
                 self.current.path.display()

@@ -141,7 +141,7 @@ pub enum SealerError {
     #[error(transparent)]
     Record(#[from] UnwrapError),
     /// The system gave no randomness for a new data key.
-    #[error("cannot make a data key: {0}")]
+    #[error("cannot generate a data key: {0}")]
     NewDataKey(Error),
     /// The sealer cannot be set up with these settings.
     #[error("the sealer cannot be set up: {0}")]

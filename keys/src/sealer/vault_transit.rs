@@ -61,7 +61,8 @@ impl VaultTransitSealer {
         let path = format!("{}/{}", config.mount.trim_matches('/'), config.key);
         let Some(path) = KeyPath::parse(&path).filter(|path| path.key == config.key) else {
             let problem = format!(
-                "mount and name of the transit key: {path:?} is not a path of mount and name"
+                "mount and name of the transit key: {path:?} is not a valid path of the form \
+                 MOUNT/KEY"
             );
             return Err(SealerError::Config(Error::new(problem)));
         };

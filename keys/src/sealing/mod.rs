@@ -177,7 +177,8 @@ pub(crate) fn unseal_with(
     let context = sealed_key_context(sealed.format, cluster_id, &public_key, &sealed.data_key);
     let Some(secret) = cipher.decrypt(&sealed.nonce, &context, ciphertext) else {
         bail!(
-            "the sealed key of {public_key} was altered, or is the record of another validator or cluster"
+            "the sealed key of {public_key} was altered, or belongs to another validator or \
+             cluster"
         );
     };
 

@@ -46,7 +46,7 @@ pub enum UnwrapError {
     /// This node's key file or passphrase differs from the one that wrapped the data key.
     #[error(
         "data key {} was wrapped under the key file with fingerprint {wrapped}, but this node's \
-         key file has {own}: place the same key file or passphrase on every node, and list older \
+         key file has {own}. Place the same key file or passphrase on every node, and list older \
          ones in previous-key-files or previous-passphrase-files",
         hex::encode(data_key)
     )]

@@ -22,8 +22,8 @@ const VERSION: (&str, &str) = ("api-version", "7.4");
 const PAGE_MAX: (&str, &str) = ("maxresults", "25");
 
 const HINTS: Hints<'_> = Hints {
-    denied: "the identity needs the role Key Vault Secrets User, or an access policy with Get and List on secrets; \
-             and the vault's firewall must admit this node",
+    denied: "the identity needs the role Key Vault Secrets User, or an access policy with Get and \
+         List on secrets. The vault's firewall must also allow this node",
     not_found: "are the names of vault and secret right, and is the secret not deleted?",
 };
 
@@ -63,7 +63,8 @@ impl Client {
             vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
         if vault.authority.is_some() && !has_own_secret {
             consigner_base::bail!(
-                "authorityHostOverride: needs clientSecret in the same file; else set AZURE_AUTHORITY_HOST"
+                "authorityHostOverride: needs clientSecret in the same file; without it, set \
+                 AZURE_AUTHORITY_HOST instead"
             );
         }
 

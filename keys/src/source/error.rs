@@ -42,7 +42,7 @@ pub enum SourceError {
     )]
     Disabled(PathBuf),
     /// Another signer has locked the keystore.
-    #[error("another signer runs with this key, as the lock {} shows: stop that signer, export its \
+    #[error("another signer runs with this key and holds the lock {}: stop that signer, export its \
          history, then import again with that history{hint}", lock.display())]
     InUse {
         /// The path of the lock.

@@ -130,7 +130,7 @@ fn binary_format_error(path: &Path) -> Option<SourceError> {
 pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
     if directory.is_file() {
         let advice = format!(
-            "{} is a file: name the directory that holds it",
+            "{} is a file: specify the directory that contains it",
             directory.display()
         );
         return Err(binary_format_error(directory).unwrap_or(SourceError::Invalid(advice)));

@@ -20,8 +20,8 @@ use std::path::{Path, PathBuf};
 pub const KEYSTORES_MAX: usize = 200_000;
 
 /// The patterns that [`find`] accepts, for the error about an empty directory.
-pub(super) const LOOKED_FOR: &str = "*.json, <public key>/*.json, both also below validators, keystores, keys and \
-                                     validator_keys, and Prysm's all-accounts.keystore.json";
+pub(super) const LOOKED_FOR: &str = "*.json and <public key>/*.json (also in the subfolders validators, keystores, keys and \
+     validator_keys), and Prysm's all-accounts.keystore.json";
 
 /// Folders of a client's data directory that hold its keystores.
 const FOLDERS: &[&str] = &["validators", "keystores", "keys", "validator_keys"];

@@ -60,6 +60,7 @@ where
     }
 
     Err(SourceError::invalid(
-        "the list of secrets does not end; is the endpoint right?",
+        "the list of secrets does not end: the service keeps returning another page; is the \
+         endpoint right?",
     ))
 }

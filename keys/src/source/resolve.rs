@@ -121,7 +121,7 @@ impl Resolver {
     ) -> Result<Vec<Candidate>, SourceError> {
         let Some(fetch) = &self.fetch else {
             return Err(SourceError::invalid(
-                "secrets of vaults are not fetched here",
+                "this key is in a key service, but fetching remote secrets is not enabled",
             ));
         };
 

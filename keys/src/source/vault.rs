@@ -114,7 +114,8 @@ impl Engine<'_> {
 
             if depth == DEPTH_MAX && !subfolders.is_empty() {
                 return Err(SourceError::Invalid(format!(
-                    "{folder} is {DEPTH_MAX} folders deep and has further subfolders"
+                    "{folder} has subfolders, but is already at the maximum depth of {DEPTH_MAX} \
+                     folders"
                 )));
             }
             if secrets.len() + subfolders.len() + folders.len() > SECRETS_MAX {

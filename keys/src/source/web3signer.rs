@@ -385,7 +385,8 @@ fn unsupported_type_message(kind: &str) -> String {
         other => {
             let shown: String = other.chars().take(40).collect();
             format!(
-                "type {shown} is not known; known: file-raw, file-keystore, hashicorp, aws-secret, azure-secret, gcp-secret"
+                "type {shown} is not known; the supported types are file-raw, file-keystore, \
+                 hashicorp, aws-secret, azure-secret, gcp-secret"
             )
         }
     }

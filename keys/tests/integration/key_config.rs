@@ -463,7 +463,8 @@ fn what_cannot_be_used_says_why() {
         ),
         (
             "type: FILE-RAW\nprivateKey: 0x12",
-            "type FILE-RAW is not known; known: file-raw, file-keystore, hashicorp, aws-secret, azure-secret, gcp-secret",
+            "type FILE-RAW is not known; the supported types are file-raw, file-keystore, \
+             hashicorp, aws-secret, azure-secret, gcp-secret",
         ),
     ] {
         assert_eq!(error(text), expected, "{text}");

@@ -178,7 +178,8 @@ fn values_out_of_form_are_refused() {
 fn scrypt_parameters_have_bounds() {
     let memory = |taken: u64| {
         format!(
-            "128 * n * r may be at most 1024 MiB of memory, and these parameters take {taken} MiB"
+            "scrypt's memory use (128 * n * r bytes) may be at most 1024 MiB, and these \
+             parameters take {taken} MiB"
         )
     };
     let two = "a power of two, at least 2".to_owned();

@@ -441,8 +441,8 @@ fn what_concerns_every_keystore_is_an_error_of_the_source() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     let shown = root.display();
-    let looked_for = "looked for *.json, <public key>/*.json, both also below validators, keystores, keys and \
-                      validator_keys, and Prysm's all-accounts.keystore.json";
+    let looked_for = "looked for *.json and <public key>/*.json (also in the subfolders validators, \
+         keystores, keys and validator_keys), and Prysm's all-accounts.keystore.json";
 
     assert_eq!(
         refusal(root, Passwords::Beside),
@@ -736,7 +736,7 @@ fn a_keystore_that_another_signer_has_locked_is_not_read() {
             .filter_map(|(file, reason)| Some((file, reason?)))
             .collect();
         let prefix = format!(
-            "another signer runs with this key, as the lock {} shows: stop that signer, export \
+            "another signer runs with this key and holds the lock {}: stop that signer, export \
              its history",
             lock.display()
         );

@@ -259,7 +259,7 @@ async fn remote_secrets_are_fetched_and_may_hold_several_keys() {
     let loaded = load(vec![remote("a", "1")]).await;
     assert_eq!(
         shown(&loaded),
-        ["a: secrets of vaults are not fetched here"]
+        ["a: this key is in a key service, but fetching remote secrets is not enabled"]
     );
 }
 

@@ -204,7 +204,7 @@ async fn connect_over(
 
     timeout(greeting_timeout, greeting)
         .await
-        .unwrap_or_else(|_| Err(timeout_error("TLS and HTTP/2 greeting")))
+        .unwrap_or_else(|_| Err(timeout_error("the TLS and HTTP/2 handshake")))
         .map_err(|error| connect_error(target, error))
 }
 

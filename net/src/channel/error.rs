@@ -61,7 +61,7 @@ pub enum ChannelError {
         source: Arc<hyper::Error>,
     },
     /// The answer is longer than the caller accepts. The request was processed.
-    #[error("{addr}: answer longer than {limit} bytes")]
+    #[error("{addr}: the response exceeds the limit of {limit} bytes")]
     TooLarge {
         /// The node's address.
         addr: Arc<str>,

@@ -118,7 +118,7 @@ impl PeerChannel {
                 .map_err(|error| self.http_error(error))?;
             if response.status() != StatusCode::OK {
                 return Err(self.http_error(io::Error::other(format!(
-                    "no tunnel: {}",
+                    "the node refused to open a tunnel, with status {}",
                     response.status()
                 ))));
             }

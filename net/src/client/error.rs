@@ -49,7 +49,7 @@ pub enum ClientError {
         source: hyper::Error,
     },
     /// The answer is too long.
-    #[error("{url}: answer longer than {limit} bytes")]
+    #[error("{url}: the response exceeds the limit of {limit} bytes")]
     TooLarge {
         /// The requested URL.
         url: String,

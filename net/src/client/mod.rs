@@ -168,7 +168,9 @@ impl HttpsClient {
         let next = from.join(location)?;
 
         if from.is_tls && !next.is_tls {
-            return Err(redirect_error("from https to http"));
+            return Err(redirect_error(
+                "it would downgrade the connection from https to http",
+            ));
         }
 
         Ok(Some(next))

@@ -95,9 +95,9 @@ impl Balancers {
 
         if allowed.iter().all(|network| covers(&self.0, network)) {
             return Some(format!(
-                "{list_setting} holds only balancers ({}), but clients behind a balancer of \
-                 {balancers_setting} are checked by their own addresses, so all other clients are \
-                 rejected; add the addresses of the clients",
+                "{list_setting} holds only balancers ({}). Clients that connect through a \
+                 balancer in {balancers_setting} are checked by their own addresses, so they are \
+                 rejected. Add the clients' addresses to the list",
                 format_networks(allowed)
             ));
         }
@@ -110,9 +110,9 @@ impl Balancers {
             .collect();
         (!missing.is_empty()).then(|| {
             format!(
-                "{list_setting} leaves out the balancer {} ({balancers_setting}): its health \
-                 checks are still answered, and clients behind the balancer must call from {}. \
-                 Add the balancer to silence this warning",
+                "{list_setting} leaves out the balancer {} ({balancers_setting}). Its health \
+                 checks are still answered, and clients behind it are accepted only if their own \
+                 address is in {}. To silence this warning, add the balancer to the list",
                 format_networks(&missing),
                 format_networks(allowed)
             )

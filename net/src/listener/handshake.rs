@@ -105,10 +105,9 @@ pub(super) async fn over_tunnel(
     addr: SocketAddr,
     handshake_timeout: Duration,
 ) -> Result<Established, Refused> {
-    let tls = shared
-        .tls
-        .as_ref()
-        .ok_or_else(|| Refused::handshake_failed("no TLS here"))?;
+    let tls = shared.tls.as_ref().ok_or_else(|| {
+        Refused::handshake_failed("this listener has no TLS, which a tunnel requires")
+    })?;
     shared.check_source(addr)?;
     handshake(
         tunnel,

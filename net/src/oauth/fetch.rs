@@ -45,10 +45,10 @@ pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
     let response = client
         .request(Method::GET, &url, &headers, Bytes::new(), FETCH_DEADLINE)
         .await;
-    let response = response.context("the key set was not fetched")?;
+    let response = response.context("could not fetch the key set")?;
     if response.status != StatusCode::OK {
         bail!(
-            "the issuer's server answered {} instead of a key set",
+            "the issuer's server answered with HTTP status {} instead of a key set",
             response.status.as_u16()
         );
     }

@@ -75,7 +75,7 @@ fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
         }
     }
     if !header.get("typ").is_none_or(is_access_token) {
-        return Err(JwtError::Header("another type"));
+        return Err(JwtError::Header("a token type other than access token"));
     }
 
     let key_id = match header.get("kid") {
@@ -124,7 +124,7 @@ pub(crate) fn check_claims(payload: &[u8], expected: &OAuth, now: i64) -> Result
         });
     }
 
-    if let Some(not_before) = read_date(claims, "nbf", f64::ceil, "begin")?
+    if let Some(not_before) = read_date(claims, "nbf", f64::ceil, "not-before time")?
         && now < not_before - leeway
     {
         return Err(JwtError::NotYetValid {

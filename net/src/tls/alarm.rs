@@ -104,19 +104,19 @@ fn log_expiry(door: &str, expiry: &Expiry, urgency: Urgency, days: i64) {
     let subject = &expiry.subject;
     match urgency {
         Urgency::Expired => {
-            tracing::error!(door = %door, what, subject, "has expired: renew it now")
+            tracing::error!(door = %door, what, subject, "a certificate or revocation list has expired: renew it now")
         }
         Urgency::Hour => {
-            tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list")
+            tracing::warn!(door = %door, what, subject, "a revocation list expires within an hour: fetch the next one")
         }
         Urgency::Day => {
-            tracing::error!(door = %door, what, subject, days, "expires within a day: renew it now")
+            tracing::error!(door = %door, what, subject, days, "a certificate expires within a day: renew it now")
         }
         Urgency::Week => {
-            tracing::warn!(door = %door, what, subject, days, "expires within a week: renew it")
+            tracing::warn!(door = %door, what, subject, days, "a certificate expires within a week: renew it")
         }
         Urgency::Month => {
-            tracing::warn!(door = %door, what, subject, days, "expires within 30 days")
+            tracing::warn!(door = %door, what, subject, days, "a certificate expires within 30 days")
         }
     }
 }

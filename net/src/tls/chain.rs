@@ -46,7 +46,7 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
 
     let describe_refusal = |error| {
         format!(
-            "a peer that trusts the CA bundle {} refuses {} ({error})",
+            "a peer that trusts the CA bundle {} would refuse the certificate {} ({error})",
             ca.display(),
             chain.display()
         )

@@ -157,8 +157,8 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
 
     lists.retain(|list| match &list.expiry {
         Err(error) if list.signer == Signer::UnknownKey && trusted_issuers.contains(&list.issuer) => {
-            tracing::warn!(why = %error, "revocation list ignored: it was not signed by the key of a trusted CA, and the \
-                 trusted CA with the same name has another list");
+            tracing::warn!(why = %error, "revocation list ignored: it has the name of a trusted CA, but was signed by \
+                 another key. The list that the trusted CA signed is used instead");
             false
         }
         Err(_) | Ok(_) => true,

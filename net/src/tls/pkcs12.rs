@@ -42,8 +42,8 @@ pub(super) fn load_certified_key(
     // a byte-order mark or carriage return as part of the password, and `echo` on Windows adds a
     // space.
     let raw_text = std::str::from_utf8(&password_bytes).unwrap_or(password);
-    let keep_character_advice = "the byte-order mark or carriage return of this file is part of the password: keep that \
-         character";
+    let keep_character_advice = "the PKCS#12 password includes the byte-order mark or carriage return in this password \
+         file; do not remove that character";
     let remove_spaces_advice =
         "the spaces around the password in this file are not part of the password: remove them";
 
@@ -77,7 +77,8 @@ pub(crate) fn parse_certified_key(
         KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {
             if matches!(error, p12_keystore::error::Error::MacError(_)) {
                 return pkcs12_error(
-                    "wrong password (the first line of its file counts), or the file is damaged",
+                    "wrong password, or the file is damaged. Only the first line of the password \
+                     file is used",
                 );
             }
             pkcs12_error(&error.to_string())

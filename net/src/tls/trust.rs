@@ -88,7 +88,8 @@ impl ClientVerifier {
             Some(all_cas) => crl::load(&tls.crls, tls.stale_crl, all_cas, provider)?,
             None if tls.crls.is_empty() => Crls::default(),
             None => {
-                let reason = "revocation lists are given, but no client CA: remove known clients from their file instead";
+                let reason = "revocation lists are given, but no client CA. To revoke a known client, \
+                     remove it from the known-clients file instead";
                 return Err(TlsError::Unusable(reason.to_owned()));
             }
         };

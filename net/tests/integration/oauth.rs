@@ -311,7 +311,7 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
         let more = format!(",\"nbf\":{when}");
         assert_eq!(
             issuer.refuses_claims(&claims(&more)).await,
-            JwtError::BadClaim("begin"),
+            JwtError::BadClaim("not-before time"),
             "nbf {when}"
         );
 
@@ -482,15 +482,15 @@ async fn whatever_two_readers_could_read_differently_is_refused() {
         ),
         (
             r#"{"alg":"EdDSA","kid":"d","typ":"logout+jwt"}"#,
-            JwtError::Header("another type"),
+            JwtError::Header("a token type other than access token"),
         ),
         (
             r#"{"alg":"EdDSA","kid":"d","typ":"dpop+jwt"}"#,
-            JwtError::Header("another type"),
+            JwtError::Header("a token type other than access token"),
         ),
         (
             r#"{"alg":"EdDSA","kid":"d","typ":1}"#,
-            JwtError::Header("another type"),
+            JwtError::Header("a token type other than access token"),
         ),
         (
             r#"{"alg":"EdDSA","kid":["d"]}"#,

@@ -282,18 +282,21 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
     for (then, words) in [
         (
             Some(Says::Status(StatusCode::SERVICE_UNAVAILABLE)),
-            "answered 503",
+            "answered with HTTP status 503",
         ),
-        (Some(Says::Status(StatusCode::NO_CONTENT)), "answered 204"),
+        (
+            Some(Says::Status(StatusCode::NO_CONTENT)),
+            "answered with HTTP status 204",
+        ),
         (
             Some(Says::RedirectTo(elsewhere.plain_url())),
-            "answered 307",
+            "answered with HTTP status 307",
         ),
         (
             Some(Says::Set("<html>sign in</html>".to_owned())),
             "not JSON",
         ),
-        (Some(Says::Set("x".repeat(300 << 10))), "longer than"),
+        (Some(Says::Set("x".repeat(300 << 10))), "exceeds the limit"),
         (Some(Says::Set(private)), "a private key"),
         (Some(Says::Nothing), "no answer within 5s"),
         (None, "cannot connect"),
@@ -376,7 +379,7 @@ async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
     .await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
 
-    verifier.fails_with("answered 503").await;
+    verifier.fails_with("answered with HTTP status 503").await;
     let error = verifier
         .verify(&signer.token(&claims("")))
         .await

@@ -100,7 +100,7 @@ async fn supervise(exporter: Exporter) {
         let export = async move { shared_exporter.lock().await.run().await };
         let export_task = AbortOnDropHandle::new(tokio::spawn(export));
         if let Err(panic) = export_task.await {
-            let reason = format!("a bug in this program: {panic}");
+            let reason = format!("the exporter panicked, which is a bug in Consigner: {panic}");
             tracing::error!(reason, "the exporter crashed and will restart");
             status.failed(&ErrorKind::Other.error(reason), now_ms());
         }

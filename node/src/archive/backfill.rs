@@ -302,8 +302,9 @@ fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveErro
         return Ok(());
     }
     Err(ErrorKind::Conflict.error(format!(
-        "the archive is ahead of the cluster: at log index {}, the cluster at {applied}; either \
-         another cluster with the same id writes to the archive, or this cluster has lost its log",
+        "the archive is ahead of the cluster: it is at log index {}, but the cluster has only \
+         applied up to {applied}. Either another cluster with the same id writes to the archive, \
+         or this cluster has lost its log",
         head.index
     )))
 }
@@ -323,9 +324,9 @@ fn waiting_for_members_error(
     });
 
     ErrorKind::Behind.error(format!(
-        "the archive is at log index {}, the cluster's cursor at {}, and no member that answers \
-         has the records of the log indexes {}{}. The export resumes once all members answer. To \
-         resume now and leave a gap, run `consigner archive backfill --accept-gap`",
+        "the archive is at log index {}, but the cluster's cursor is at {}, and no member that \
+         answers has the records for log indexes {}{}. The export resumes once all members \
+         answer. To resume now and leave a gap, run `consigner archive backfill --accept-gap`",
         head.index,
         cursor.index,
         lost_ranges.join(", "),
@@ -340,9 +341,9 @@ fn chain_conflict_error(
 ) -> ArchiveError {
     let ArchiveCursor { index, rows, chain } = plan.reached;
     let mut error = ErrorKind::Conflict.error(format!(
-        "the archive has different content than the cluster recorded (at log index {index} chain \
-         {chain} with {rows} rows, and {} with {}): it was altered, or is a different archive; \
-         see `consigner archive verify`",
+        "the archive has different content than the cluster recorded: expected chain hash {} and \
+         {} rows, but found {chain} and {rows} rows at log index {index}. The archive was \
+         altered, or is a different archive; see `consigner archive verify`",
         expected.chain, expected.rows
     ));
 

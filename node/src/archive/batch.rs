@@ -50,7 +50,7 @@ impl Batch {
         batch.ok_or_else(|| {
             ErrorKind::Hole.error(format!(
                 "this node lacks records after log index {}; requesting them from the other \
-                 members, all of which must respond before a gap is recorded",
+                 members. A gap is recorded only after every member has responded",
                 from.index
             ))
         })

@@ -13,9 +13,9 @@ pub const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
 pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {
     ErrorKind::Superseded.error(format!(
         "cluster {newer} was restored from this one, or adopted in its place, and writes to the \
-         archive: stop one of the two at once, because two clusters that sign with the same keys \
-         get the validators slashed. This cluster resumes its export {} minutes after the other \
-         cluster's last record",
+         archive: stop one of the two at once. Two clusters that sign with the same keys get the \
+         validators slashed. This cluster resumes its export {} minutes after the other cluster's \
+         last record",
         SUCCESSOR_SILENT.as_secs() / 60
     ))
 }

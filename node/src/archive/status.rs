@@ -205,7 +205,8 @@ impl SharedStatus {
     pub(super) fn refilled(&self, (after, upto): (u64, u64), rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason = format!(
-            "{rows} rows of the log indexes ({after}, {upto}] had been deleted, and were written again"
+            "{rows} rows for log indexes ({after}, {upto}] had been deleted, and were written \
+             again"
         );
         self.lock().last_trouble = Some(conflict(reason));
     }

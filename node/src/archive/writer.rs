@@ -215,8 +215,8 @@ async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     let lagging_nodes = cluster.members_lacking_rules(required_version).await;
     let lagging_nodes: Vec<String> = lagging_nodes.iter().map(ToString::to_string).collect();
     let reason = format!(
-        "the cluster uses rules version {current_version}, but the archive needs {required_version}; \
-         nodes that do not support that version or do not answer: {}",
+        "the cluster uses rules version {current_version}, but the archive needs \
+         {required_version}. Nodes that do not support that version or do not answer: {}",
         if lagging_nodes.is_empty() {
             "none, so the version will be raised shortly".to_owned()
         } else {

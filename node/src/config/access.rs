@@ -109,8 +109,8 @@ impl Resolver<'_> {
             .text(section.tls.client_certificate.path)
             .is_some_and(|word| word.eq_ignore_ascii_case("optional"));
         if is_certificate_optional {
-            let message = "may be optional only with keymanager.token-file or oauth.issuer: callers must \
-                 authenticate";
+            let message = "may be optional only with keymanager.token-file or oauth.issuer, because \
+                 callers without a certificate must authenticate with a token";
             self.require(
                 keymanager.token_file.is_some() || self.is_set(&TABLE.oauth.issuer),
                 &section.tls.client_certificate,
@@ -143,8 +143,8 @@ impl Resolver<'_> {
         if audiences.as_ref().is_some_and(Vec::is_empty) {
             self.report_problem(
                 section.audience.path,
-                "missing; without an audience a token for another service would be accepted here \
-                 too",
+                "missing; without an audience, a token for another service would be accepted \
+                 here too",
             );
             return None;
         }
@@ -167,7 +167,8 @@ impl Resolver<'_> {
             (None, None) => {
                 self.needs(
                     &section.jwks_url,
-                    "oauth.issuer is set, which needs its keys here or in oauth.jwks-file",
+                    "oauth.issuer is set, so give the issuer's public keys here or in \
+                     oauth.jwks-file",
                 );
                 return None;
             }

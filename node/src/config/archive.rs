@@ -179,7 +179,10 @@ impl Resolver<'_> {
 
         for (one, other) in [(&section.cert, &section.key), (&section.key, &section.cert)] {
             if self.is_set(one) {
-                self.needs(other, &format!("{} is set, which needs this too", one.path));
+                self.needs(
+                    other,
+                    &format!("{} is set, so this must be set too", one.path),
+                );
             }
         }
 

@@ -126,7 +126,8 @@ impl Form {
                 NETWORKS.join(", ")
             ),
             Self::ClusterId => "16 bytes of hexadecimal, e.g. from `openssl rand -hex 16`".into(),
-            Self::Root => "32 bytes of hexadecimal, in quotes so that no program saves it as a number".into(),
+            Self::Root => "32 bytes of hexadecimal, in quotes so that YAML tools do not treat it as a \
+                 number".into(),
             Self::Listen => "IP:PORT, e.g. 127.0.0.1:9000".into(),
             Self::HostPort => "HOST:PORT, e.g. node1.example:9001".into(),
             Self::HttpsUrl => "https://HOST[:PORT] without a path, e.g. https://node1.example:9000".into(),
@@ -141,9 +142,11 @@ impl Form {
             Self::Text => "one line of text".into(),
             Self::Texts => "a list of strings".into(),
             Self::Pairs => "a list of name=value".into(),
-            Self::Url => "https://HOST[:PORT], e.g. https://vault.example:8200; http:// to this machine only".into(),
+            Self::Url => "https://HOST[:PORT], e.g. https://vault.example:8200; http:// is allowed for \
+                 loopback addresses only".into(),
             Self::Link => {
-                "https://HOST[:PORT]/PATH, e.g. https://idp.example/keys; http:// to this machine only".into()
+                "https://HOST[:PORT]/PATH, e.g. https://idp.example/keys; http:// is allowed for \
+                 loopback addresses only".into()
             }
             Self::Collector => "http:// or https://HOST[:PORT][/PATH], e.g. http://collector.example:4318".into(),
             Self::Ratio => "a number from 0 to 1, e.g. 0.05".into(),
@@ -154,8 +157,9 @@ impl Form {
                 "a date in UTC, e.g. 2020-12-01T12:00:23Z, or seconds since 1970: a whole number from 1 up".into()
             }
             Self::Switch => "true or false".into(),
-            Self::Duration => format!("a time with a unit {DURATION_UNITS}, above zero and up to a day, e.g. 350ms"),
-            Self::TimeSpan => format!("a time with a unit {DURATION_UNITS}, e.g. 30d"),
+            Self::Duration => format!("a duration with a unit {DURATION_UNITS}, above zero and at most one day, e.g. \
+                 350ms"),
+            Self::TimeSpan => format!("a duration with a unit {DURATION_UNITS}, e.g. 30d"),
         }
     }
 }

@@ -129,7 +129,8 @@ impl KeyholderAddress {
         let path = base.join(path);
         if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
             return Err(format!(
-                "{} is longer than the {SOCKET_PATH_BYTES_MAX} bytes of a socket's path",
+                "{} is too long: the path of a Unix socket is limited to {SOCKET_PATH_BYTES_MAX} \
+                 bytes",
                 path.display()
             ));
         }

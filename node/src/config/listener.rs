@@ -371,7 +371,7 @@ impl Resolver<'_> {
             [None, None, Some(_), None] => {
                 self.needs(
                     password,
-                    &format!("{pkcs12} is set, which needs a file with its password here"),
+                    &format!("{pkcs12} is set and needs a file with its password here"),
                 );
             }
             [None, None, None, Some(_)] => self.needs(pkcs12, &format!("{password} is set")),

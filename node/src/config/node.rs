@@ -354,7 +354,7 @@ impl Resolver<'_> {
         self.require(LEASE.contains(&lease), &section.lease, message);
 
         let message = format!(
-            "must be at most a fifth of raft.lease, {:?}",
+            "must be at most a fifth of raft.lease, that is, at most {:?}",
             lease / HEARTBEATS_PER_LEASE
         );
         self.require(

@@ -156,7 +156,10 @@ impl Profile {
             return Err(Problem::new(
                 origin_at(tree.line),
                 "",
-                format!("a profile is YAML with the settings {}", KEYS.join(", ")),
+                format!(
+                    "a profile must be a YAML mapping with the settings {}",
+                    KEYS.join(", ")
+                ),
             ));
         };
 
@@ -347,7 +350,7 @@ pub fn member(text: &str) -> Result<InitMember, String> {
     let peer_addr = part("PEER-HOST:PORT")?.to_owned();
     let api_url = parts.next().unwrap_or_default().to_owned();
     if parts.next().is_some() {
-        return Err("more than four parts".to_owned());
+        return Err("more than four parts; expected ID,NAME,PEER-HOST:PORT[,API-URL]".to_owned());
     }
 
     Ok(InitMember {

@@ -164,8 +164,10 @@ impl Resolver<'_> {
             !self.settings.texts(pcr0).concat().is_empty() || self.is_set(&section.pcr8);
 
         if matches!(address, Some(KeyholderAddress::Vsock(..))) || measurements.root_ca.is_some() {
-            let message =
-                format!("missing; name the enclave's image here, or its signer in {pcr8}");
+            let message = format!(
+                "missing; give the measurement of the enclave's image here, or that of its \
+                     signer in {pcr8}"
+            );
             self.require(is_measured, &section.pcr0, message);
         }
 

@@ -51,7 +51,7 @@ impl Resolver<'_> {
                 key: self.login_file(&section.cert_key, method),
             },
             VaultMethod::Kubernetes => {
-                self.needs(&section.role, "auth is kubernetes, which needs a role");
+                self.needs(&section.role, "the kubernetes auth method needs a role");
                 VaultAuth::Kubernetes {
                     mount,
                     role: role.unwrap_or_default(),
@@ -63,7 +63,7 @@ impl Resolver<'_> {
 
     /// A file without which `method` cannot log in.
     fn login_file(&mut self, setting: &Setting<PathBuf>, method: VaultMethod) -> PathBuf {
-        let reason = format!("auth is {}, which needs a path here", method.word());
+        let reason = format!("the {} auth method needs a path here", method.word());
         self.needs(setting, &reason);
         self.get(setting).unwrap_or_default()
     }

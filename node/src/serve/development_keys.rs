@@ -131,7 +131,7 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
 
     candidates
         .await
-        .context("the computation of public keys was interrupted")?
+        .context("deriving the public keys of the development keys was interrupted")?
 }
 
 /// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are

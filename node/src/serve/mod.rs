@@ -216,7 +216,7 @@ impl Node {
             let anchoring = audit
                 .clone()
                 .anchor(cluster.clone(), settings.anchor_interval);
-            spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
+            spawn_essential("anchors the audit log", anchoring, &background, &on_fatal);
         }
 
         log_started(&config, version);
@@ -327,7 +327,7 @@ fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal
     );
     if let Some(oauth) = parts.oauth.clone() {
         spawn_essential(
-            "follows an issuer's keys",
+            "refreshes the OAuth issuer's keys",
             oauth.run(background.clone()),
             background,
             on_fatal,
@@ -394,7 +394,7 @@ fn spawn_essential(
         let result = run.await;
         if !stopped.is_cancelled() {
             on_fatal(&format!(
-                "the task that {description} ended: {:?}",
+                "the task that {description} ended unexpectedly: {:?}",
                 result.map(drop)
             ));
         }

@@ -118,8 +118,8 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         warnings.push((
             "genesis-time",
             format!(
-                "{} does not match network {name}, whose genesis time is {}; the network's \
-                 genesis time is used instead: remove this setting",
+                "{} does not match network {name}, whose genesis time is {}. The network's \
+                 genesis time is used instead, so remove this setting",
                 with_date(configured),
                 with_date(builtin)
             ),

@@ -111,8 +111,8 @@ fn stall_advice(phase: Phase, data_dir: &Path) -> String {
         Phase::Snapshots | Phase::Rebuild => advise_checking(&data_dir.join("snapshots")),
         Phase::StateStore => format!(
             "{}. If all of these are intact and the node hangs here again after a restart, move \
-             that directory away and keep it. The node then rebuilds its state, but can recover \
-             its newest archive rows only from other members",
+             that directory away and keep it. The node then rebuilds its state. Its newest \
+             archive rows can then be recovered only from other members",
             advise_checking(&data_dir.join("state"))
         ),
         Phase::Outbox | Phase::Replay | Phase::Listeners => advise_checking(data_dir),

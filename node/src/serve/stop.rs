@@ -80,7 +80,9 @@ pub async fn until_stopped(
     tokio::time::timeout(STOP_DEADLINE, stop)
         .await
         .unwrap_or_else(|_| {
-            tracing::warn!("shutdown took too long and was aborted; the log on disk is complete");
+            tracing::warn!(
+                "shutdown took too long and was aborted; the Raft log on disk is complete"
+            );
             Ok(())
         })
 }

@@ -314,7 +314,7 @@ pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
         let fall_back = "DELETE FROM consigner.batches WHERE last_index = (SELECT max(last_index) FROM consigner.batches)";
 
         site.sql(&format!("{}; {fall_back}", alter("peer || '!'")));
-        site.failing(1, "conflict", &format!("log index {index}, place"))
+        site.failing(1, "conflict", &format!("log index {index}, ordinal"))
             .await;
 
         site.sql(&alter("rtrim(peer, '!')"));

@@ -192,9 +192,9 @@ impl RowFetcher {
 
 fn member_status(reply: &Result<Rows, String>) -> MemberRows {
     match reply {
-        Ok(rows) if rows.since == u64::MAX => MemberRows::Silent(
-            "it cannot determine from which log index its outbox is complete".to_owned(),
-        ),
+        Ok(rows) if rows.since == u64::MAX => {
+            MemberRows::Silent("it does not know which range of its outbox is complete".to_owned())
+        }
         Ok(rows) => MemberRows::Since(rows.since),
         Err(reason) => MemberRows::Silent(reason.clone()),
     }

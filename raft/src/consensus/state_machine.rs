@@ -346,10 +346,10 @@ impl StateMachine {
 pub enum ApplyError {
     /// A node whose state differs from the proposer's at the same index (invariant S8) must stop.
     #[error(
-        "state differs from the proposer's: after index {index} the digest here is {here}, but \
-         the proposer's was {there}. Compare the digests in `consigner cluster status`, start the \
-         nodes that are in the majority with --accept-digest {index}, and replace the node that \
-         differs",
+        "state differs from the proposer's: after index {index}, this node's state digest is \
+         {here}, but the proposer's was {there}. Compare the digests in `consigner cluster \
+         status`, start the nodes that are in the majority with --accept-digest {index}, and \
+         replace the node that differs",
         index = .0.index, here = .0.here, there = .0.there
     )]
     Divergence(Divergence),
@@ -523,7 +523,7 @@ impl SnapshotBuilder {
         {
             // A newer snapshot was installed while this one was being built.
             let meta = codec::decode(&snapshot.meta)
-                .context("the snapshot's description cannot be decoded")?;
+                .context("the snapshot's metadata cannot be decoded")?;
             return Ok(Snapshot {
                 meta,
                 snapshot: Box::new(Cursor::new(snapshot.body)),

@@ -130,8 +130,8 @@ impl FloorKeeper {
     /// Lowers a due floor that was computed while the clocks were ahead. Otherwise the peers would
     /// reject it, and this node would neither sign nor vote until that time had come.
     ///
-    /// This node's clock alone is no evidence, because it may be the one that is wrong now. A quorum
-    /// must agree on the time, as it must for a new floor.
+    /// This node's clock alone is no evidence, because it may be the one that is wrong now. A
+    /// quorum must agree on the time, as it must for a new floor.
     async fn lower_future_floor(&self) {
         let Some(due) = self.floor.get() else { return };
         if !self.floor.is_in_future(due) {
@@ -150,8 +150,8 @@ impl FloorKeeper {
         if self.check_floor_write(result) {
             tracing::warn!(
                 epoch = due.target,
-                "the due floor was in the future by the clocks of a quorum; lowered it to the \
-                 current epoch"
+                "lowered the pending floor to the current epoch, because the clocks of a quorum \
+                 show that it was in the future"
             );
         }
     }
@@ -163,7 +163,7 @@ impl FloorKeeper {
             tracing::warn!(
                 slot = floor.slot,
                 epoch = floor.target,
-                "the floor is set: nothing is signed up to this slot and epoch"
+                "the floor is set: validators sign only above this slot and epoch"
             );
         }
     }

@@ -45,7 +45,7 @@ pub enum TransferError {
     #[error("a leadership transfer is already in progress")]
     InProgress,
     /// The requested successor is not a voter.
-    #[error("node {0} is not another voter of this cluster")]
+    #[error("node {0} cannot take over: it is not a voter, or is already the leader")]
     NotAVoter(u64),
     /// There is no other voter.
     #[error("this node is the only voter")]

@@ -144,7 +144,7 @@ impl Cluster {
             .elect(rejoin.guard.is_admitted() && options.timing.election == Election::Builtin);
 
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
-            .context("the file floor-due of the data directory cannot be read")?;
+            .context("the file `floor-due` in the data directory cannot be read")?;
         let guard = PeerGuard::new(
             me,
             Arc::clone(&wal),
@@ -325,5 +325,5 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
         ..Config::default()
     };
 
-    config.validate().context("raft timers")
+    config.validate().context("invalid Raft timing settings")
 }

@@ -115,14 +115,12 @@ pub enum MembershipRefusal {
         asked: String,
     },
     /// Its data directory is not empty.
-    #[error(
-        "node {node} already holds a log or a state: give it an empty data directory and an unused id"
-    )]
+    #[error("node {node} already has Raft data: give it an empty data directory and an unused id")]
     NotFresh { node: u64 },
     /// The node's binary is too old for the cluster's rules.
     #[error(
-        "node {node} runs {version}, which supports rules version {knows} at most; the cluster \
-         uses {needed}: upgrade the node"
+        "node {node} runs {version}, which supports rules version {knows} at most, but the \
+         cluster uses version {needed}; upgrade the node"
     )]
     RulesTooOld {
         node: u64,
@@ -153,7 +151,7 @@ pub enum MembershipRefusal {
     )]
     TokenExpired { node: u64 },
     /// The join token belongs to another node.
-    #[error("node {node} presents the join token of node {owner}: every node needs its own")]
+    #[error("node {node} presents the join token of node {owner}: every node needs its own token")]
     TokenOfOther {
         node: u64,
         /// The node that the token was made for.
@@ -184,8 +182,8 @@ pub enum MembershipRefusal {
     LastVoter { node: u64 },
     /// Too few of the resulting voters are up.
     #[error(
-        "this change would leave no quorum: {needed} of the voters {voters} must be up, but {down}; first start, \
-         remove or replace the nodes that are down"
+        "this change would leave no quorum: {needed} of the resulting voters ({voters}) must be \
+         up, but {down}. First start, remove or replace the nodes that are down"
     )]
     QuorumLost {
         /// The voters afterwards.

@@ -170,7 +170,7 @@ fn founder(
 
     if !identified.fresh {
         return Err(InitialiseError::Members(format!(
-            "node {node} at {} already holds a log or a state: give it an empty data directory",
+            "node {node} at {} already has Raft data: give it an empty data directory",
             member.peer_addr
         )));
     }

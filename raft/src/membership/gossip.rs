@@ -294,8 +294,8 @@ impl Gossip {
             .unwrap_or_else(|| known.clone());
         if current.name != last_reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
-                "node {node} has been renamed to {}: only the leader accepts a new name; run the \
-                 command at node {}",
+                "node {node} has been renamed to {}. The leader accepts a new name only directly \
+                 from an operator: run the command against node {}",
                 current.name, self.consensus.node_id
             ))
             .into());

@@ -39,8 +39,8 @@ pub(super) fn warning(voters: usize) -> Option<String> {
         let tolerated = voters - majority(voters);
         let fewer = voters - 1;
         format!(
-            "{voters} voters survive the loss of {tolerated}, the same as {fewer} voters, and \
-             every signature waits for a disk write on one more node: an odd number is better"
+            "use an odd number of voters: {voters} voters tolerate no more failures than {fewer} \
+             ({tolerated}), but every signature waits for a disk write on one more node"
         )
     })
 }

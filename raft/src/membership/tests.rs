@@ -60,9 +60,9 @@ fn only_even_numbers_are_warned_of() {
     }
 
     assert!(
-        warning(4)
-            .unwrap()
-            .starts_with("4 voters survive the loss of 1, the same as 3 voters")
+        warning(4).unwrap().starts_with(
+            "use an odd number of voters: 4 voters tolerate no more failures than 3 (1)"
+        )
     );
 }
 

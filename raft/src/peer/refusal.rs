@@ -107,8 +107,8 @@ pub enum Refusal {
     /// The sender was deposed and its log now follows its successor's, so it may send entries that
     /// were never committed.
     #[error(
-        "node {node} sent an append as the leader of term {term}, but its log ends at {last:?}, \
-         which a later leader wrote: the sender was deposed"
+        "node {node} was deposed: it sent an append as the leader of term {term}, but its log \
+         ends at {last:?}, which a later leader wrote"
     )]
     Deposed {
         /// The term of the vote.
@@ -131,10 +131,10 @@ pub enum Refusal {
     },
     /// The leader's log contradicts entries that this node has committed.
     #[error(
-        "the cluster has lost records that were committed and that this disk holds, up to log \
-         index {}: keep this disk, it may be the only one that has those records. This node no \
-         longer takes part; restore its histories into a new cluster with `consigner cluster \
-         restore --survivor DATA_DIR`", committed.index
+        "the cluster has lost records that were committed. This node still has them, up to log \
+         index {}, so keep this disk: it may hold the only copy. This node no longer takes part \
+         in the cluster. Restore its histories into a new cluster with `consigner cluster restore \
+         --survivor DATA_DIR`", committed.index
     )]
     AgreedIsLost {
         /// The committed position.
@@ -142,8 +142,8 @@ pub enum Refusal {
     },
     /// A leader that lost entries of its own term must not be followed.
     #[error(
-        "the log of the leader of term {term} ends at {theirs:?}, although it sent {here:?} in \
-         the same term: the leader has lost entries"
+        "the leader has lost entries: its log ends at {theirs:?}, although it has already sent \
+         entry {here:?} in its current term {term}"
     )]
     LostLog {
         term: u64,

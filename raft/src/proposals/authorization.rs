@@ -28,7 +28,7 @@ pub enum AuthorizeError {
         log_index: u64,
     },
     /// The request is for another chain (412).
-    #[error("genesis validators root {got} of the request is not the cluster's {expected}")]
+    #[error("the request has genesis validators root {got}, but the cluster's is {expected}")]
     OtherChain { expected: Root, got: Root },
     /// The policy does not allow this client the signature (403).
     #[error("{reason}")]

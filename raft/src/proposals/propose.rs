@@ -32,7 +32,8 @@ pub enum ProposeError {
     Unavailable(#[from] Unavailable),
     /// The command needs a newer rules version than the cluster uses. Nothing was proposed.
     #[error(
-        "this needs rules version {needed}, but the cluster uses version {current} until every member supports it; {}",
+        "this operation needs rules version {needed}, but the cluster uses version {current} \
+         until every member supports it; {}",
         waiting(waiting_for)
     )]
     NeedsRules {

@@ -52,8 +52,8 @@ struct Waiting {
 /// disk's incarnation, but only an operator can confirm the claim.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "node {by} (certificate {certificate}) claims to have joined while this node was offline, \
-     and that the members are {}: if both claims are correct, run `consigner cluster \
+    "node {by} (certificate {certificate}) claims to have joined while this node was offline. It \
+     also claims that the members are {}. If both claims are correct, run `consigner cluster \
      accept-restart --id {here}`",
     members.values().map(|member| &*member.name).collect::<Vec<_>>().join(", ")
 )]

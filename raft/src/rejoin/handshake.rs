@@ -294,7 +294,11 @@ impl Rejoiner {
             }
 
             let reason = wait_reason(&round, &Wait::Members);
-            tracing::warn!(reason, "the only voter is waiting for its learners");
+            tracing::warn!(
+                reason,
+                "this node is the only voter, and is waiting for its learners to vouch for its \
+                 disk"
+            );
             self.rejoin.guard.record_wait(
                 reason,
                 round.silent.into_keys().collect(),

@@ -29,7 +29,7 @@ pub enum BootOrder {
 pub enum BootRefusal {
     /// The node presents a different disk from the one that was admitted.
     #[error(
-        "node {node} presents disk {claimed}, but disk {known} was admitted: it was wiped or \
+        "node {node} presents disk {claimed}, but disk {known} was admitted: the disk was wiped or \
          exchanged; {}",
         replacement_advice(*node)
     )]
@@ -118,8 +118,8 @@ impl PeerIncarnations {
         }
     }
 
-    /// Compares the `claimed` boot with the node's known boot. `admitted_disk` is the node's incarnation
-    /// in the membership; empty if the membership has none.
+    /// Compares the `claimed` boot with the node's known boot. `admitted_disk` is the node's
+    /// incarnation in the membership; empty if the membership has none.
     ///
     /// # Errors
     /// [`BootRefusal`], never `NotLetIn` or `Memory`.

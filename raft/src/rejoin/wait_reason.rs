@@ -33,8 +33,8 @@ fn way_out(wait: &Wait) -> Option<String> {
     Some(match wait {
         Wait::Members => return None,
         Wait::Countdown(remaining) => format!(
-            "this node continues in {} s, and validators sign from the next epoch on; start the \
-             unreachable members to end the wait",
+            "this node will continue without the unreachable members in {} s, and validators \
+             will then sign from the next epoch on. To end the wait sooner, start those members",
             remaining.as_secs()
         ),
         Wait::Clocks(nodes) => {
@@ -45,7 +45,7 @@ fn way_out(wait: &Wait) -> Option<String> {
             )
         }
         Wait::Upgrade => {
-            format!("a floor can only be set by a quorum of upgraded members; {MANUALLY}")
+            format!("a floor cannot be set until a quorum of the members is upgraded; {MANUALLY}")
         }
         Wait::GenesisTime => format!("a floor cannot be set without genesis-time; {MANUALLY}"),
     })

@@ -89,7 +89,7 @@ impl Maxima {
 pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
     let content = backup::decode(content)?;
     let summary: BackupSummary = codec::decode(&content.meta)
-        .context("the description in the backup cannot be read by this version")?;
+        .context("the backup's summary cannot be read by this version")?;
     if content.records.len() as u64 != summary.records {
         bail!(
             "{MISMATCH}: {} records instead of {}",

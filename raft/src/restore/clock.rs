@@ -23,8 +23,8 @@ pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
 
     bail!(
         "the clock of this machine is behind: it shows {}, but {newest_of} dates from {}; set \
-         the clock and retry (if this clock is right and the old cluster's was ahead, wait until \
-         that time has passed)",
+         the clock and retry. If this clock is right and the old cluster's was ahead, wait until \
+         that time has passed",
         format_ms(now_ms),
         format_ms(*newest_ms)
     )

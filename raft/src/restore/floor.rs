@@ -49,8 +49,8 @@ pub enum FloorError {
     NoGenesisTime,
     /// The old cluster may already have signed for the requested epoch.
     #[error(
-        "epoch {asked} is too early: by the clock it is epoch {current}, and {RESUME_MARGIN} epochs more are needed; \
-         the earliest is {least}"
+        "epoch {asked} is too early: the clock shows epoch {current}, and signing can resume no \
+         sooner than {RESUME_MARGIN} epochs later. The earliest allowed epoch is {least}"
     )]
     TooEarly {
         /// The requested epoch.
@@ -82,9 +82,9 @@ pub enum FloorError {
     },
     /// The epoch is far ahead, probably mistyped.
     #[error(
-        "epoch {asked} begins at {begins}, more than {AHEAD_MAX} epochs after the earliest \
-         possible one, {least}: no validator would sign until then. Specify an earlier epoch, or \
-         `now`"
+        "epoch {asked} begins at {begins}, and no validator would sign until then. It is more \
+         than {AHEAD_MAX} epochs after the earliest allowed epoch, {least}. Specify an earlier \
+         epoch, or `now`"
     )]
     TooLate {
         /// The requested epoch.
@@ -174,8 +174,8 @@ impl std::fmt::Display for Ahead {
 /// A history that would keep its validator from signing for long.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the history of {public_key} ends in epoch {epoch}{}, but by the clock the last plausible \
-     epoch is {latest}: this history would keep the validator from signing until then, and a \
+    "the history of {public_key} ends in epoch {epoch}{}, but the last plausible epoch according \
+     to the clock is {latest}. The validator could not sign before the end of this history, and a \
      history can never be lowered again",
     date.as_ref().map(|date| format!(" ({date})")).unwrap_or_default()
 )]
@@ -199,8 +199,8 @@ pub fn newest_epoch(network: &Network, history: &HistoryImport) -> Option<Epoch>
     votes.max(history.block.map(|block| network.epoch_at_slot(block.slot)))
 }
 
-/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `genesis_time_s` is the
-/// genesis time, or 0 if unknown: no chain started before 1970.
+/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `genesis_time_s`
+/// is the genesis time, or 0 if unknown: no chain started before 1970.
 pub fn check_ahead<'h>(
     network: &Network,
     genesis_time_s: u64,

@@ -126,7 +126,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         None if records.is_empty() => {
             bail!(
                 "no backup, survivor, archive or interchange file was given: specify every \
-                 source that is left"
+                 source that you still have"
             )
         }
         None => {
@@ -242,14 +242,15 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
     {
         if found.cluster_id != expected.cluster_id {
             bail!(
-                "{other} belongs to cluster {}, {first} to cluster {}; restore one cluster at a time",
+                "{other} belongs to cluster {}, but {first} belongs to cluster {}; restore one \
+                 cluster at a time",
                 found.cluster_id,
                 expected.cluster_id
             );
         }
         if found.genesis_validators_root != expected.genesis_validators_root {
             bail!(
-                "{other} signs for the chain {}, {first} for {}",
+                "{other} signs for the chain {}, but {first} signs for the chain {}",
                 found.genesis_validators_root,
                 expected.genesis_validators_root
             );

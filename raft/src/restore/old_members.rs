@@ -192,9 +192,9 @@ impl ResumeCheck {
             return Ok(());
         };
         bail!(
-            "some validators have records above the floor, and node {node} does not answer or \
-             runs a version that cannot resume in that case: start, upgrade or remove that node, \
-             and retry"
+            "some validators have records above the floor, which older versions cannot resume \
+             with, and node {node} does not answer or runs such a version. Start, upgrade or \
+             remove that node, and retry"
         )
     }
 
@@ -240,7 +240,7 @@ impl ResumeCheck {
         Err(error).with_context(|| {
             format!(
                 "cannot check that it is safe to resume: only one node has the record of the \
-                 restore, and node {node} does not answer: start the unreachable node and retry"
+                 restore, and node {node} does not answer. Start that node and retry"
             )
         })
     }

@@ -74,7 +74,8 @@ pub fn check_vacant(dir: &Path) -> Result<(), Error> {
         return Ok(());
     };
     bail!(
-        "{} is not empty (it holds {found}); a restore makes a new data directory, and overwrites none",
+        "{} is not empty (it holds {found}); a restore makes a new data directory, and never \
+         overwrites an existing one",
         dir.display()
     )
 }
@@ -158,7 +159,7 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
 
     let wal = data
         .open_wal(WalOptions::default())
-        .context("the new log")?;
+        .context("the new log cannot be written")?;
     let vote: Vote = Vote::new(position.term, NOBODY);
     written(|done| wal.save_vote(codec::encode(&vote).into(), done))?;
     wal.save_committed(Some(position));
@@ -174,5 +175,5 @@ fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
     receiver
         .recv()
         .unwrap_or(Err(WalError::Closed))
-        .context("the new log")
+        .context("the new log cannot be written")
 }

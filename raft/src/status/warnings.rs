@@ -59,7 +59,9 @@ fn warnings(
     let describe_if_slow = |time: Option<Duration>| {
         let millis = time?.as_millis();
         let max = DELAY_MAX.as_millis();
-        (millis > max).then(|| format!("takes {millis} ms; beyond {max} ms requests may fail"))
+        (millis > max).then(|| {
+            format!("takes {millis} ms; requests may fail when it takes longer than {max} ms")
+        })
     };
 
     let mut warnings = BTreeMap::new();

@@ -128,7 +128,8 @@ pub enum Rejection {
     HighWatermarkBelowHistory(PublicKey),
     /// The key was deleted after the command was built.
     #[error(
-        "the key was deleted meanwhile ({deletions} times in all); import or delete it again if that is still wanted"
+        "the key was deleted while this request was in progress (total deletions: {deletions}); \
+         if you still want to import or delete it, repeat the request"
     )]
     DeletedMeanwhile {
         /// How often the key has been deleted.
@@ -138,7 +139,9 @@ pub enum Rejection {
     #[error("{keys} validator keys are still sealed under the data key")]
     DataKeyInUse { keys: u64 },
     /// The policy changed after the command was built.
-    #[error("the policy changed meanwhile, to version {version}; review it and try again")]
+    #[error(
+        "the policy changed meanwhile and is now at version {version}; review it and try again"
+    )]
     PolicyChangedMeanwhile {
         /// The current version.
         version: u64,
@@ -219,14 +222,17 @@ pub enum Rejection {
     #[error("the cluster has reached its limit of {} node ids", super::NODES_MAX)]
     TooManyNodes,
     /// The cluster was not restored, or was resumed already.
-    #[error("the cluster is not waiting for a floor: it already signs")]
+    #[error("the cluster is not waiting for a floor: it is already signing")]
     NotAwaitingFloor,
     /// The floor is below something already signed. Only a leader running an older version returns
     /// this.
     #[error("the floor is below the signing history of {0}")]
     FloorBelowHistory(PublicKey),
     /// The archive cursor is not where the proposer expected, or would not advance.
-    #[error("the archive is at log index {index}, and the new cursor does not continue from there")]
+    #[error(
+        "the archive is at log index {index}, but the proposed cursor does not advance from that \
+         index"
+    )]
     ArchiveMoved {
         /// The cursor's log index; 0 if nothing is archived.
         index: u64,

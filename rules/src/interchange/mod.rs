@@ -82,7 +82,8 @@ pub enum InterchangeError {
     Invalid(String),
     /// The file is about another chain.
     #[error(
-        "the history belongs to the chain {}, but this cluster signs for {}: export the history of that network",
+        "the history belongs to the chain {}, but this cluster signs for {}. Export the history \
+         of the cluster's network instead",
         Network::describe_root(found),
         Network::describe_root(expected)
     )]

@@ -59,11 +59,13 @@ impl fmt::Display for Warning {
             Self::DoubleBlock { slot } => {
                 write!(
                     formatter,
-                    "slot {slot}: two different blocks, or blocks without signing root"
+                    "slot {slot}: two different blocks, or blocks that may differ because a \
+                     signing root is missing"
                 )
             }
             Self::DoubleVote { target_epoch } => {
-                let problem = "two different attestations, or attestations without signing root";
+                let problem = "two different attestations, or attestations that may differ because a \
+                     signing root is missing";
                 write!(formatter, "target epoch {target_epoch}: {problem}")
             }
             Self::Surround { outer, inner } => {

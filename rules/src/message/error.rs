@@ -27,8 +27,9 @@ pub enum ParseError {
     /// The request is for a fork that the network's table lacks, so its signing root would be a
     /// guess.
     #[error(
-        "fork_info: unknown fork version {version}: network {network} has no such fork in this release or its network \
-         file; upgrade Consigner, or set network to a file that has the fork"
+        "fork_info: unknown fork version {version}: network {network} has no such fork in this \
+         release or its network file. Upgrade Consigner, or point the network setting at a file \
+         that has the fork"
     )]
     UnknownFork {
         /// The network's name.

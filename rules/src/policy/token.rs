@@ -36,7 +36,7 @@ pub enum BadToken {
     #[error("\"{0}\" is not a valid name: use 1 to 64 letters, digits and . _ - @ /")]
     Name(String),
     /// It has no role, or too many.
-    #[error("a token has 1 to {ROLES_PER_CALLER_MAX} roles, not {0}")]
+    #[error("a token must have 1 to {ROLES_PER_CALLER_MAX} roles, not {0}")]
     Roles(u64),
 }
 

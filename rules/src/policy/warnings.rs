@@ -32,7 +32,8 @@ impl Policy {
 
         if !self.has_policy_writer() {
             warnings.push(format!(
-                "no client has {}: only a token can change this policy again",
+                "no client has {}, so once this policy is applied, only a token with that \
+                 permission can change it",
                 Operation::Admin(AdminVerb::PolicyWrite)
             ));
         }

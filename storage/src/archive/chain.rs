@@ -94,7 +94,8 @@ impl<'a> Append<'a> {
     /// Inserts the link, written by `node`, and commits.
     pub(super) async fn commit(self, is_gap: bool, node: u64) -> Result<(), ArchiveError> {
         let to_bigint = |count: u64| {
-            i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"))
+            i64::try_from(count)
+                .map_err(|_| ArchiveError::bad_batch("its row count does not fit in 63 bits"))
         };
         let rows_in_link = to_bigint(self.after.rows.saturating_sub(self.before.rows))?;
         let values: [Parameter<'_>; 9] = [
@@ -131,7 +132,7 @@ pub(super) async fn check_head(
         None => "empty".to_owned(),
     };
     Err(ErrorKind::Behind.error(format!(
-        "the archive's head is {found}, which is not where this batch begins"
+        "this batch does not continue the archive's hash chain: the archive's head is {found}"
     )))
 }
 

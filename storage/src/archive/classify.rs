@@ -64,8 +64,8 @@ pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> Archi
         ),
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             let message = format!(
-                "the role lacks the right to {action}: the owner of the archive can grant that \
-                 right with `consigner archive migrate --writer ROLE --reader ROLE`"
+                "the database role lacks the privilege to {action}. The owner of the archive can \
+                 grant it with `consigner archive migrate --writer ROLE --reader ROLE`"
             );
             with_cause(ErrorKind::Auth, &message, error)
         }
@@ -169,11 +169,10 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         }
         None if error.to_string() == "authentication error" => {
             let message = "the password exchange with the archive's database failed before the password \
-                 was sent. If the server offers no channel binding (PgBouncer), set \
-                 channel-binding to prefer. Do the same if the server's certificate is signed \
-                 with Ed25519, RSA-PSS or ECDSA with SHA-512, which do not support channel \
-                 binding. Otherwise, the server asks for a different password authentication \
-                 method";
+                 was sent. Channel binding may be the cause: PgBouncer does not offer it, and it \
+                 does not work with a server certificate that is signed with Ed25519, RSA-PSS or \
+                 ECDSA with SHA-512. In those cases, set channel-binding to prefer. Otherwise, \
+                 the server asks for a different password authentication method";
             with_cause(ErrorKind::Auth, message, error)
         }
         Some(_) | None => query_error("authenticate this node", limit, error),

@@ -100,7 +100,8 @@ pub fn check_network(clusters: &[ArchivedCluster], expected: Root) -> Result<(),
     match roots.find(|root| *root != expected) {
         None => Ok(()),
         Some(found) => Err(ErrorKind::OtherNetwork.error(format!(
-            "the archive belongs to the chain with genesis validators root {found}, this cluster to {expected}"
+            "the archive belongs to the chain with genesis validators root {found}, but this \
+             cluster's root is {expected}"
         ))),
     }
 }

@@ -88,7 +88,9 @@ impl Archive {
         let problem = match version {
             VERSION => return Ok(()),
             0 => "the database has no archive schema".to_owned(),
-            older => format!("the archive has schema version {older}, this binary needs {VERSION}"),
+            older => format!(
+                "the archive has schema version {older}, but this binary needs version {VERSION}"
+            ),
         };
         Err(ErrorKind::Schema.error(format!("{problem}; run `consigner archive migrate`")))
     }
@@ -108,9 +110,9 @@ impl Archive {
             .await?;
         if !may_create {
             return Err(ErrorKind::Schema.error(
-                "the database has no archive schema, and this role may not create the schema: \
-                 restore a backup, run `consigner archive migrate` as the owner, or GRANT CREATE \
-                 ON DATABASE to this role",
+                "the database has no archive schema, and this role may not create the schema. \
+                 Either restore a backup, run `consigner archive migrate` as the owner, or GRANT \
+                 CREATE ON DATABASE to this role",
             ));
         }
 
@@ -310,7 +312,8 @@ async fn check_roles(
         if is_too_powerful {
             return Err(ErrorKind::Schema.error(format!(
                 "the role \"{role}\" owns the archive's tables, or is a superuser or a member of \
-                 pg_write_all_data: choose a role without privileges"
+                 pg_write_all_data, so its access cannot be restricted. Choose a role without \
+                 privileges"
             )));
         }
     }

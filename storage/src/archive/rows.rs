@@ -87,7 +87,7 @@ impl Stored {
     /// its position.
     pub(super) fn into_row_or_error(self) -> Result<ArchiveRow, ArchiveError> {
         let location = format!(
-            "{}, log index {}, place {}",
+            "{}, log index {}, ordinal {}",
             self.table.name(),
             self.index,
             self.ordinal

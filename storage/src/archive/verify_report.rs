@@ -60,7 +60,7 @@ impl fmt::Display for RowLocation {
         let mut parts = Vec::new();
         parts.extend(self.table.map(ToOwned::to_owned));
         parts.extend(self.index.map(|index| format!("log index {index}")));
-        parts.extend(self.ordinal.map(|ordinal| format!("place {ordinal}")));
+        parts.extend(self.ordinal.map(|ordinal| format!("ordinal {ordinal}")));
         parts.extend(
             self.batch
                 .map(|(after, upto)| format!("batch ({after}, {upto}]")),

@@ -166,7 +166,7 @@ impl<'a> Walk<'a> {
             .replace((row.index, row.ordinal, row.proposed_at_ms));
         let previous_in_entry = previous.filter(|(index, _, _)| *index == row.index);
         if previous_in_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
-            return self.report_fault(location, "another row has the same log index and place");
+            return self.report_fault(location, "another row has the same log index and ordinal");
         }
 
         let expected_ordinal =
@@ -175,7 +175,8 @@ impl<'a> Walk<'a> {
             self.report_fault(
                 location,
                 format!(
-                    "rows are missing before this one: place {expected_ordinal} of this log entry was expected"
+                    "rows are missing before this one: expected ordinal {expected_ordinal} of \
+                     this log entry"
                 ),
             );
         }

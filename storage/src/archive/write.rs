@@ -238,7 +238,7 @@ fn parse_position(row: &Row) -> Result<(u64, u32), ArchiveError> {
 
 fn conflict((index, ordinal): (u64, u32)) -> ArchiveError {
     ErrorKind::Conflict.error(format!(
-        "the archive holds different content at log index {index}, place {ordinal}: the archive \
+        "the archive holds different content at log index {index}, ordinal {ordinal}: the archive \
          was altered, or belongs to another cluster; see `consigner archive verify`"
     ))
 }

@@ -40,7 +40,9 @@ impl RecordSigner {
         let mut text = String::new();
         for body in lines {
             if head.seq >= SEQ_MAX {
-                return Err(io::Error::other("the line numbers are used up"));
+                return Err(io::Error::other(
+                    "the audit log has reached its highest possible line number",
+                ));
             }
 
             let time_ms = if let Body::Event(entry) = body {

@@ -74,8 +74,10 @@ pub fn decode(bytes: &[u8]) -> Result<Content, Error> {
         bail!("{DAMAGED}");
     }
 
-    parse_content(rest)
-        .context("the backup is malformed although its checksum is right: another program wrote it")
+    parse_content(rest).context(
+        "the backup is malformed, although its checksum is correct, so another program must \
+             have written it",
+    )
 }
 
 fn parse_content(bytes: &[u8]) -> Option<Content> {

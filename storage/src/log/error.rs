@@ -20,7 +20,8 @@ pub enum WalError {
     },
     /// Bytes that were durable have changed.
     #[error(
-        "log: corrupt: {0}; restore this node from its peers (replace it), do not delete files by hand"
+        "log: corrupt: {0}; replace this node so that it recovers from its peers. Do not delete \
+         files by hand"
     )]
     Corrupt(String),
     /// The log is missing, empty or shortened, although the directory is `initialized`.

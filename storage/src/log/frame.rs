@@ -177,7 +177,9 @@ pub(crate) fn decode_records(
     }
 
     if u32::try_from(records.len()) != Ok(header.records) {
-        return Err(BadRecord("number of records in the frame"));
+        return Err(BadRecord(
+            "the number of records does not match the frame header",
+        ));
     }
 
     Ok(records)

@@ -103,13 +103,14 @@ impl Record {
             .get(..RECORD_HEADER)
             .ok_or(BadRecord("record header cut short"))?;
         if u32_at(header, 32) != crc32fast::hash(header.get(..32).unwrap_or_default()) {
-            return Err(BadRecord("record header checksum"));
+            return Err(BadRecord("a record's header checksum does not match"));
         }
 
-        let len = usize::try_from(u32_at(header, 4)).map_err(|_| BadRecord("record length"))?;
+        let len = usize::try_from(u32_at(header, 4))
+            .map_err(|_| BadRecord("a record's length is out of range"))?;
         let end = RECORD_HEADER
             .checked_add(len)
-            .ok_or(BadRecord("record length"))?;
+            .ok_or(BadRecord("a record's length is out of range"))?;
         let body = bytes
             .get(..end)
             .ok_or(BadRecord("record longer than its frame"))?;
@@ -117,7 +118,7 @@ impl Record {
             .get(end..end + RECORD_TRAILER)
             .ok_or(BadRecord("record longer than its frame"))?;
         if u32_at(crc, 0) != crc32fast::hash(body) {
-            return Err(BadRecord("record checksum"));
+            return Err(BadRecord("a record's checksum does not match"));
         }
 
         let record = Record::from_parts(header, bytes.slice(RECORD_HEADER..end))?;
@@ -136,7 +137,9 @@ impl Record {
             return Err(BadRecord("reserved record bytes are set"));
         }
         if !payload.is_empty() && kind != KIND_ENTRY && kind != KIND_VOTE {
-            return Err(BadRecord("payload on a record without one"));
+            return Err(BadRecord(
+                "a record has a payload, but its kind does not allow one",
+            ));
         }
 
         match kind {

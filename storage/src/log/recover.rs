@@ -273,7 +273,8 @@ impl Scan {
 
         if segment::is_sealed(bytes, head)? && is_last {
             return Err(WalError::Incomplete(format!(
-                "segment {number} has a successor, but that segment is missing"
+                "segment {number} is sealed, which means that it has a successor, but that \
+                 segment is missing"
             )));
         }
 

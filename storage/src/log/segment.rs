@@ -172,7 +172,7 @@ impl SegmentHeader {
             return Err(corrupt("not a log segment, or its header is damaged"));
         }
         if u32_at(sector, CRC_AT) != crc32fast::hash(sector.get(..CRC_AT).unwrap_or_default()) {
-            return Err(corrupt("header checksum"));
+            return Err(corrupt("its header checksum does not match"));
         }
 
         let version = u32_at(sector, 8);

@@ -68,7 +68,7 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
             ))
         }
         None if has_trailer(tail, expected) => Tail::Corrupt(format!(
-            "frame {} was wholly written and its header is damaged",
+            "frame {} was written completely, but its header is damaged",
             expected.sequence
         )),
         None => torn("bytes that are not a frame"),
@@ -84,7 +84,7 @@ fn classify_with_header(
     let sequence = expected.sequence;
     if header.expected != expected {
         return Tail::Corrupt(format!(
-            "expected frame {sequence}, but found a frame that belongs elsewhere: {:?}",
+            "expected frame {sequence}, but found a frame of another log or position: {:?}",
             header.expected
         ));
     }
@@ -115,7 +115,7 @@ fn classify_with_header(
     }
 
     Tail::Corrupt(format!(
-        "frame {sequence} was wholly written and its checksum is wrong"
+        "frame {sequence} was written completely, but its checksum is wrong"
     ))
 }
 

@@ -363,7 +363,7 @@ fn check_append(
 
     if bytes > MAX_CALL_BYTES {
         return Err(WalError::Misuse(format!(
-            "{bytes} bytes in one append, more than {MAX_CALL_BYTES}"
+            "an append of {bytes} bytes exceeds the limit of {MAX_CALL_BYTES}"
         )));
     }
 
@@ -373,7 +373,7 @@ fn check_append(
 fn check_payload(payload: &Bytes) -> Result<(), WalError> {
     if payload.len() > MAX_PAYLOAD_BYTES {
         return Err(WalError::Misuse(format!(
-            "a record of {} bytes, more than {MAX_PAYLOAD_BYTES}",
+            "a record of {} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}",
             payload.len()
         )));
     }

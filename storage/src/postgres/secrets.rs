@@ -61,7 +61,8 @@ pub(super) fn open_private(path: &Path) -> Result<File, String> {
     let mode = metadata.permissions().mode() & 0o777;
     if mode & FORBIDDEN_MODE_BITS != 0 {
         return Err(format!(
-            "it has mode {mode:03o}; only its owner (and readers of its group) may have access"
+            "it has mode {mode:03o}; other users must have no access, and its group at most read \
+             access"
         ));
     }
 

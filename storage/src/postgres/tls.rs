@@ -42,7 +42,7 @@ pub(super) fn config(
     let private = private.map_err(|_| {
         file_fault(
             key,
-            "this kind of key cannot be used; make one with RSA 2048 or P-256".into(),
+            "this key type is not supported; generate an RSA 2048 or P-256 key".into(),
         )
     })?;
 
@@ -53,7 +53,8 @@ pub(super) fn config(
         return Err(file_fault(
             cert,
             format!(
-                "its first certificate is not for the key {}; use a matching certificate and key",
+                "its first certificate does not match the private key {}; use a matching \
+                 certificate and key",
                 key.display()
             ),
         ));

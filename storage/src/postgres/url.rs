@@ -24,7 +24,8 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     let refuse = |reason: &str| Err(ConnectFault::Url(reason.to_owned()));
     if !(url.starts_with("postgres://") || url.starts_with("postgresql://")) {
         return refuse(
-            "it must be postgres://USER@HOST:PORT/DATABASE (a JDBC URL without its \"jdbc:\", with the user)",
+            "it must be postgres://USER@HOST:PORT/DATABASE (to convert a JDBC URL, remove the \
+             \"jdbc:\" prefix and add the user)",
         );
     }
 
@@ -40,7 +41,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     // password.
     let Ok(config) = Config::from_str(&url) else {
         return refuse(
-            "it is not understood as postgres://USER@HOST:PORT/DATABASE; certificates and \
+            "it cannot be parsed as postgres://USER@HOST:PORT/DATABASE. Certificates and \
              passwords have settings of their own and cannot be given as parameters after the \
              \"?\"",
         );
@@ -48,8 +49,8 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
 
     if config.get_password().is_some() {
         return refuse(
-            "it holds a password, which everybody on this machine can read in the list of \
-             processes: change the password and put the new one into a file",
+            "it contains a password, which every user of this machine can read in the process \
+             list. Change the password, and put the new one into a file",
         );
     }
     if config.get_user().is_none() || config.get_dbname().is_none() || config.get_hosts().is_empty()

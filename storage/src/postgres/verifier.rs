@@ -111,8 +111,8 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
     let texts = [
         (
             CertificateError::NotValidForName,
-            "its certificate is for another name than the host of the URL; use that name, or add ?sslmode=verify-ca if \
-             the CA issues certificates for this database only",
+            "its certificate is not valid for the host name in the URL. Use the certificate's \
+             name, or add ?sslmode=verify-ca if the CA issues certificates for this database only",
         ),
         (CertificateError::Expired, "its certificate has expired"),
         (

@@ -33,7 +33,10 @@ pub enum SegmentError {
     #[error("archive: the row of log index {0} is too long for a segment")]
     TooLong(u64),
     /// A row is out of order, or outside its range.
-    #[error("archive: row {index} does not belong to the entries after {after}, up to {upto}")]
+    #[error(
+        "archive: the row of log index {index} is out of order or out of range: expected an \
+         index above {after} and at most {upto}"
+    )]
     Misplaced {
         /// The row's log index.
         index: u64,

@@ -83,7 +83,7 @@ impl Segment {
         {
             return Err(whole_file_fault(
                 name,
-                "its name, header and footer disagree about its entries".into(),
+                "its file name, header and footer disagree about which log entries it holds".into(),
             )
             .into());
         }

@@ -184,7 +184,7 @@ pub(super) fn reset_store(
     reason: String,
     salvage: bool,
 ) -> Result<(StateStore, Opened), StateError> {
-    tracing::warn!(reason, dir = %dir.display(), "the state store is set aside and rebuilt from snapshot and log");
+    tracing::warn!(reason, dir = %dir.display(), "moving the state store aside and rebuilding it from the snapshot and the log");
     set_aside(dir, if salvage { RESCUE } else { ASIDE })
         .map_err(failed("setting the database aside"))?;
 

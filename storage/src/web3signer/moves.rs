@@ -154,14 +154,19 @@ pub async fn known(
             read::value(transaction, "the session's mode", read_only_sql).await?;
         if is_read_only {
             return Err(Web3SignerError::permanent(
-                "a move writes to the database, but this session is read-only: use another role, or switch \
-                 default_transaction_read_only off",
+                "moving validators writes to the database, but this session is read-only: use \
+                 another role, or set default_transaction_read_only to off",
             ));
         }
 
-        let missing_grants = transaction.query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE]).await;
+        let missing_grants = transaction
+            .query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE])
+            .await;
         if let Some(row) = missing_grants.map_err(reading("the role's privileges"))? {
-            let text = |index| row.try_get::<_, &str>(index).map_err(reading("the role's privileges"));
+            let text = |index| {
+                row.try_get::<_, &str>(index)
+                    .map_err(reading("the role's privileges"))
+            };
             return Err(Web3SignerError::permanent(format!(
                 "the role {} lacks privileges that a move needs; have the owner of the database \
                  run this once: {}",
@@ -178,8 +183,13 @@ pub async fn known(
             "SELECT public_key, {WITHOUT_SIGNER_SECONDS}, {IMPORT_PENDING_SECONDS}, cluster
              FROM consigner_moves JOIN validators ON id = validator_id"
         );
-        let rows = transaction.query(sql.as_str(), &[]).await.map_err(reading("the moves"))?;
-        rows.iter().map(|row| Ok((public_key(row)?, read_move(row)?))).collect()
+        let rows = transaction
+            .query(sql.as_str(), &[])
+            .await
+            .map_err(reading("the moves"))?;
+        rows.iter()
+            .map(|row| Ok((public_key(row)?, read_move(row)?)))
+            .collect()
     })
     .await
 }

@@ -38,8 +38,8 @@ const METADATA: &str = "SELECT genesis_validators_root, high_watermark_epoch::te
 pub(super) const NO_ROOT: &str = "the database has records but no genesis validators root: the chain of these records is \
      unknown";
 
-const NOT_WEB3SIGNER: &str = "this is not a Web3Signer slashing-protection database: it has no table \"database_version\" \
-     with a row";
+const NOT_WEB3SIGNER: &str = "this is not a Web3Signer slashing-protection database: its table \"database_version\" is \
+     missing or empty";
 
 pub(super) async fn all(
     client: &mut Client,
@@ -142,9 +142,9 @@ pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), We
     match version.try_get(0).map_err(reading("the schema version"))? {
         SCHEMA_VERSION => Ok(()),
         found => Err(Web3SignerError::permanent(format!(
-            "the database has schema version {found}; only version {SCHEMA_VERSION} is read: run \
-             the migrations of a current release of Web3Signer first, or export an interchange \
-             file from Web3Signer"
+            "the database has schema version {found}, but only version {SCHEMA_VERSION} is \
+             supported. Run the migrations of a current release of Web3Signer first, or export an \
+             interchange file from Web3Signer"
         ))),
     }
 }

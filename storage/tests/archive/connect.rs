@@ -160,7 +160,7 @@ async fn direct(servers: &Servers) {
         "another host",
         ArchiveDb { url, ..right() },
         "tls",
-        "another name",
+        "not valid for the host name",
     )
     .await;
 
@@ -206,7 +206,7 @@ async fn direct(servers: &Servers) {
     .await;
 
     for (certificate, named) in [
-        (ServerCertificate::OtherName, "another name"),
+        (ServerCertificate::OtherName, "not valid for the host name"),
         (ServerCertificate::Expired, "has expired"),
         (ServerCertificate::NotYet, "not valid yet"),
         (
@@ -223,7 +223,7 @@ async fn direct(servers: &Servers) {
         };
         assert_eq!(
             any_name.connect().await.is_ok(),
-            named == "another name",
+            named == "not valid for the host name",
             "{named}"
         );
     }

@@ -87,7 +87,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
     .await
     .unwrap_err();
     assert!(
-        refused.class() == "auth" && refused.message.contains("lacks the right"),
+        refused.class() == "auth" && refused.message.contains("lacks the privilege"),
         "{refused}"
     );
 

@@ -53,7 +53,7 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
             sql(alter);
 
             let refused = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap_err();
-            let at = refused.message.contains(&format!("log index {}, place {}:", place.0, place.1));
+            let at = refused.message.contains(&format!("log index {}, ordinal {}:", place.0, place.1));
             assert!(at && refused.class() == "conflict", "{route:?} {alter}: {refused}");
             assert_eq!(archive.head(&cluster).await.unwrap(), None, "nothing was written");
 

@@ -388,11 +388,11 @@ async fn batches_ends_and_strangers_are_named() {
         ),
         (
             stranger.to_owned(),
-            "policy_events, log index 5000, place 0: this row belongs to no batch".to_owned(),
+            "policy_events, log index 5000, ordinal 0: this row belongs to no batch".to_owned(),
         ),
         (
             twice.to_owned(),
-            "another row has the same log index and place".to_owned(),
+            "another row has the same log index and ordinal".to_owned(),
         ),
         (
             "UPDATE consigner.validators SET public_key = set_byte(public_key, 0, 77) WHERE id = 1"

@@ -23,7 +23,7 @@ pub(crate) async fn post(
     let own_id = admin.app.cluster.node_id();
     if id != own_id {
         return Err(ApiError::BadRequest(format!(
-            "id: this is node {own_id}; ask node {id} itself"
+            "id: this is node {own_id}; send this request directly to node {id}"
         )));
     }
 

@@ -96,7 +96,7 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
 
     if !members.contains_key(&this_node) {
         return Err(format!(
-            "members: this node, {this_node}, must be among them"
+            "members: the list must include the node that receives this request (node {this_node})"
         ));
     }
 

@@ -108,8 +108,8 @@ fn plan_change(
         let remaining_access = write_access(policy, state.tokens().map(AsRef::as_ref), now_ms());
         if remaining_access < WriteAccess::Lasting {
             return Err(ApiError::Conflict(
-                "this policy would lock everybody out: only expiring tokens could change the \
-                 policy again; give admin.policy-write to a client"
+                "this policy would lock everybody out: only expiring tokens would be able to \
+                 change the policy. Give admin.policy-write to a client"
                     .to_owned(),
             ));
         }

@@ -138,7 +138,7 @@ fn evaluate(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiErr
     }
 
     let caveat = (!covers_requested_keys)
-        .then_some("for some keys only: a call that affects all keys is refused");
+        .then_some("allowed for some keys only: a call that affects all keys is refused");
     Ok(Ok((permission, caveat)))
 }
 

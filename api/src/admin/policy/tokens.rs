@@ -76,7 +76,8 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
 
     let added = admin.audited(audit::Operation::TokenCreate, intent, move |admin| async move {
         let committed = admin.app.cluster.commit(proposal::add_token(record, version), COMMIT_DEADLINE).await;
-        let advice = "the token may or may not have been created; if it is listed, revoke it, then create another";
+        let advice = "the token may or may not have been created; if it appears in the token list, revoke \
+             it, then create another";
         let logged = committed.map_err(|why| commit_error(advice, why))?;
 
         // The token already exists and is shown only once, so return it even if a node is lagging.

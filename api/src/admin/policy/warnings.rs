@@ -36,7 +36,7 @@ fn token_role_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
             .filter(|role| !policy.roles.contains_key(*role))
         {
             warnings.push(format!(
-                "token {} has role {role}, which this policy does not have",
+                "token {} has role {role}, which this policy does not define",
                 token.name
             ));
         }
@@ -48,8 +48,8 @@ fn token_role_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
         };
         for role in token.roles.iter().filter(is_added) {
             warnings.push(format!(
-                "token {} has role {role} already, so the token gains the rights that this \
-                 policy gives that role",
+                "token {} already has role {role}, which this policy adds, so the token will \
+                 gain that role's permissions",
                 token.name
             ));
         }
@@ -95,13 +95,18 @@ fn rejected_caller_warnings(app: &App, policy: &Policy) -> Vec<String> {
 
     let rejected = app.recent_callers.list().into_iter().filter_map(|recent| {
         let reason = rejection_reason(app, policy, &source_rules, &recent)?;
-        let RecentCaller { purpose, caller, requests } = recent;
+        let RecentCaller {
+            purpose,
+            caller,
+            requests,
+        } = recent;
         let request_kind = match purpose {
             Purpose::Duties => "validator client requests",
             Purpose::Health => "health checks",
         };
         Some(format!(
-            "this policy shuts out {} at {}, which sent this node {requests} {request_kind}, the last within {} minutes: {reason}",
+            "this policy shuts out {} at {}, which sent this node {requests} {request_kind} and \
+             was seen within the last {} minutes: {reason}",
             caller.name(),
             caller.peer.addr.ip(),
             WINDOW.as_secs() / 60
@@ -225,8 +230,8 @@ fn low_rate_warnings(network: &Network, state: &Agreed, policy: &Policy) -> Vec<
             (per_second < required_rate).then(|| {
             format!(
                 "client {name} is limited to {per_second} requests a second, but the {keys} keys \
-                 that it may attest for need {required_rate}: raise its rate limit, unless it \
-                 uses only some of these keys"
+                 that it may attest for need {required_rate} a second: raise its rate limit, \
+                 unless it uses only some of these keys"
             )
         })
         },
@@ -281,7 +286,7 @@ fn unknown_key_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
         let count = 1 + unheld.count();
         let total = keys.len();
         Some(format!(
-            "{owner}: the cluster does not hold {count} of {total} keys, the first is {first}"
+            "{owner}: the cluster does not hold {count} of {total} keys (the first is {first})"
         ))
     });
     unheld.collect()

@@ -48,7 +48,9 @@ impl RaiseWatermarks {
         let target = parse_number(self.target_epoch.as_ref(), "target_epoch")?;
 
         if source.is_some() != target.is_some() {
-            return Err("source_epoch and target_epoch are raised together; give both".to_owned());
+            return Err(
+                "source_epoch and target_epoch can only be raised together; give both".to_owned(),
+            );
         }
         if source > target {
             return Err("source_epoch must not be after target_epoch".to_owned());

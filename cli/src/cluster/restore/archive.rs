@@ -59,8 +59,8 @@ async fn read_records(
     use consigner_storage::archive::{ArchiveError, check_network};
     let name = database.address();
     let with_hint = |source: ArchiveError| {
-        let hint = "if you have another source, you can restore without --archive; the floor then \
-             covers the archive's records";
+        let hint = "if you have another source, you can restore without --archive; the restored \
+             cluster's floor then protects the signatures that only the archive records";
         Error::new(format!("{name}: {hint}: {}", Error::from(source)))
     };
 
@@ -126,9 +126,9 @@ async fn read_records(
 /// The error message for a restore that reuses the lost cluster's ID.
 pub(super) fn reused_id_message(new: &ClusterIdentity) -> String {
     format!(
-        "cluster.id in the configuration is {}, the same as the lost cluster's: a restored \
-         cluster needs a new one, so that no old node can ever talk to it (16 random bytes, e.g. \
-         `openssl rand -hex 16`)",
+        "cluster.id in the configuration is {}, the same as the lost cluster's. A restored \
+         cluster needs a new id, so that no old node can ever talk to it. Generate one with \
+         `openssl rand -hex 16`",
         new.cluster_id
     )
 }

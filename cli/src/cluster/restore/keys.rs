@@ -76,9 +76,9 @@ pub(super) fn confirmation_prompt(combined: &Combined, now_ms: u64) -> Option<St
     let name = &base.name;
     let age = format_duration(Duration::from_millis(age_ms));
     Some(format!(
-        "{count} keys come back from {name}, which is {age} old, and will sign: {}{omitted}. A key \
-         that was deleted since then may be signing elsewhere: exclude it with --deleted. Restore \
-         these?",
+        "{count} keys will be restored from {name}, which is {age} old: {}{omitted}. The new \
+         cluster will sign with them. A key that was deleted since then may be signing elsewhere: \
+         exclude it with --deleted. Restore these?",
         listed.join(" ")
     ))
 }

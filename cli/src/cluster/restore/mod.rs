@@ -64,9 +64,9 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     let sealer = &loaded.config.keys.sealer;
     if sealer.in_use == SealerKind::Local && sealer.local.is_none() {
         return Err(usage(format!(
-            "{} names no key file, because only the keyholder receives the master key, but a \
-             restore re-encrypts the keys in this process. Set the key file for this command \
-             only, on a machine that you trust with the master key: \
+            "a restore needs the master key to re-encrypt the keys, but {} names no key file, \
+             because normally only the keyholder receives that key. Set the key file for this \
+             command only, on a machine that you trust with the master key: \
              CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE consigner cluster restore ..",
             args.config.display()
         )));

@@ -67,8 +67,8 @@ impl RestoreReport {
         ));
         output::line(&if self.sources.iter().any(|source| source.base) {
             format!(
-                "{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were not \
-                 restored"
+                "{keys} keys were re-encrypted with the sealer {sealer}; tokens and join tokens \
+                 were not restored"
             )
         } else {
             "no key and no policy was restored: load the keys from their key sources or with \
@@ -102,7 +102,8 @@ impl RestoreReport {
         }
 
         output::line(&format!(
-            "{}: cluster {new_cluster}, restored from {old_cluster}, node {node} alone",
+            "{}: cluster {new_cluster}, restored from {old_cluster}, with node {node} as its \
+             only member",
             data_dir.display()
         ));
         for (number, step) in (1..).zip(self.next_steps()) {
@@ -160,7 +161,9 @@ impl RestoreReport {
         let scheduled_start = self.signs_from_epoch.zip(self.wait.as_ref());
         steps.push(match (scheduled_start, self.earliest_epoch) {
             (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
-            (None, Some(earliest)) => format!("{resume_hint} now, or an epoch from {earliest} on"),
+            (None, Some(earliest)) => format!(
+                "{resume_hint} now (instead of `now`, you can give any epoch from {earliest} on)"
+            ),
             (None, None) => {
                 format!("{resume_hint} now (this requires a correct clock and genesis-time)")
             }

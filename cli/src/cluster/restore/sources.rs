@@ -133,8 +133,8 @@ fn check_not_ahead_of_clock(files: &[Records], sources: &[Source], chain: &Netwo
         )
         .with_context(|| {
             format!(
-                "{name} is accepted only with --allow-future; use that only if the clock of this \
-                 machine is right"
+                "{name} has records in the future and is accepted only with --allow-future; use \
+                 that flag only if this machine's clock is correct"
             )
         })?;
     }

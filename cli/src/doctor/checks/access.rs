@@ -20,11 +20,13 @@ pub fn check_clients(api: &ApiConfig, policy_version: Option<u64>) -> CheckResul
             CheckResult::pass(format!("{key} is \"*\", but only the policy (version {version}) grants access"))
         }
         Some(0) => CheckResult::fail(
-            format!("{key} is \"*\" and no policy is applied: every certificate of the CA may do everything there"),
+            format!("{key} is \"*\" and no policy is applied: any certificate that the CA issued \
+                 gets all the rights that this setting grants"),
             format!("list the allowed common names in {key}, or run `consigner policy apply`"),
         ),
         None => CheckResult::fail(
-            format!("{key} is \"*\": without a policy every certificate of the CA may do everything there"),
+            format!("{key} is \"*\": without a policy, any certificate that the CA issued gets all \
+                 the rights that this setting grants"),
             format!("list the allowed common names in {key}; with --dir or --endpoint, doctor can \
                  check whether a policy is applied"),
         ),
@@ -99,7 +101,7 @@ pub fn check_key_manager(config: &Config) -> CheckResult {
     if no_token {
         results.push(CheckResult::warn(
             "no token is required in addition to the certificate",
-            "keymanager.token-file: 32 random bytes",
+            "set keymanager.token-file to a file with a random 32-byte token",
         ));
     }
     if keymanager.rate.is_none() {
@@ -130,9 +132,10 @@ pub fn check_key_manager(config: &Config) -> CheckResult {
 /// Checks the rate limits per identity, and the delays after wrong tokens.
 pub fn check_limits(config: &Config, policy_version: Option<u64>) -> CheckResult {
     let rates = match (config.limits.per_identity, policy_version) {
-        (Some(rate), _) => {
-            CheckResult::pass(format!("{} requests/s for an identity", rate.per_second))
-        }
+        (Some(rate), _) => CheckResult::pass(format!(
+            "each identity is limited to {} requests/s",
+            rate.per_second
+        )),
         (None, Some(1..)) => CheckResult::pass("rate limits are set by the policy"),
         (None, _) => CheckResult::warn(
             "there is no rate limit per identity",
@@ -145,13 +148,16 @@ pub fn check_limits(config: &Config, policy_version: Option<u64>) -> CheckResult
         .iter()
         .any(|listener| listener.tls.client_auth == ClientAuth::Optional);
     let back_off_result = match config.limits.failed_credentials {
-        _ if !tokens_can_be_guessed => CheckResult::pass("no listener where tokens can be guessed"),
+        _ if !tokens_can_be_guessed => CheckResult::pass(
+            "every listener requires a client certificate, so tokens cannot be brute-forced",
+        ),
         Some(back_off) => CheckResult::pass(format!(
             "callers are delayed after {} wrong tokens",
             back_off.free
         )),
         None => CheckResult::fail(
-            "wrong tokens cause no back-off, and a listener does not require a certificate",
+            "tokens can be brute-forced: a listener accepts callers without a certificate, and \
+             wrong tokens cause no back-off",
             "limits.failed-credentials.free: 10",
         ),
     };

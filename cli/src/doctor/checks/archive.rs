@@ -35,7 +35,8 @@ pub fn check_connection(postgres: Option<&PostgresConfig>) -> CheckResult {
         && database.channel_binding == ChannelBinding::Prefer;
     let binding_warning = is_unbound.then(|| {
         CheckResult::warn(
-            "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
+            "archive.postgres.channel-binding is prefer: anyone with a certificate from the \
+             database's CA could relay the password authentication",
             "set it to require, unless you connect through PgBouncer, which lacks channel binding",
         )
     });
@@ -121,7 +122,8 @@ fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
 }
 
 fn check_outbox(node: &str, view: &ArchiveView) -> CheckResult {
-    let fix = "bring the database back, make room, or raise archive.outbox-share-percent";
+    let fix =
+        "bring the database back online, free disk space, or raise archive.outbox-share-percent";
     if !view.outbox.holes.is_empty() {
         return CheckResult::warn(
             format!("{node}: rows are missing in its outbox"),
@@ -132,12 +134,12 @@ fn check_outbox(node: &str, view: &ArchiveView) -> CheckResult {
     match view.outbox.level {
         OutboxLevel::Full if view.exporter.is_some() => CheckResult::fail(
             format!(
-                "{node}: its outbox has outgrown its share; signing stops when the disk is full"
+                "{node}: its outbox exceeds its disk quota; signing stops when the disk is full"
             ),
             fix,
         ),
         OutboxLevel::High | OutboxLevel::Full => CheckResult::warn(
-            format!("{node}: its outbox uses 80 % of its share of the disk, or more"),
+            format!("{node}: its outbox has reached 80 % of its disk quota"),
             fix,
         ),
         OutboxLevel::Half | OutboxLevel::Fine => CheckResult::pass(""),

@@ -275,7 +275,8 @@ pub fn check_separate_cas(config: &Config) -> CheckResult {
     let shared_leaf = leaf_certificate(&config.api.listener)
         .filter(|api| Some(api) == leaf_certificate(&config.peer.listener).as_ref())
         .map(|_| {
-            let reason = "api and peer show the same certificate: one stolen key serves for both";
+            let reason = "the API and peer listeners present the same certificate, so one stolen key \
+                 compromises both";
             CheckResult::warn(
                 reason,
                 "use a separate certificate and key for each listener",
@@ -320,8 +321,8 @@ pub fn check_revocation(config: &Config) -> CheckResult {
         0 => CheckResult::warn(
             format!("{section}: no revocation list; a stolen certificate stays valid until it expires"),
             format!(
-                "after a leak, `consigner init update --revoke`; with your own CA, put its \
-                 revocation list in {section}.tls.crl"
+                "if a key leaks, run `consigner init update --revoke`; if you use your own CA, \
+                 put its revocation list in {section}.tls.crl"
             ),
         ),
         lists => CheckResult::pass(format!("{section}: {lists} file(s) of revocation lists")),
@@ -357,7 +358,7 @@ fn check_missing_crls(Listener { section, tls, .. }: &Listener) -> Vec<CheckResu
 /// The callers' intermediate CAs are not in any bundle. If `is_issued_like_callers` is set, the
 /// intermediates of the listener's own chain are used as the best guess.
 fn check_crls(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<CheckResult> {
-    let fix = format!("{section}.tls.crl: add the list of that CA");
+    let fix = format!("add that CA's revocation list to {section}.tls.crl");
     let mut results = Vec::new();
 
     for ca in subjects(loaded, ExpiryKind::Ca) {

@@ -45,9 +45,9 @@ pub fn check_quorum(quorum: Quorum) -> CheckResult {
     match voters {
         0 => CheckResult::fail("there is no cluster yet", "`consigner cluster init`"),
         1 => CheckResult::warn(
-            "one node: every duty is missed while it is down. Its disk is the only record. If \
-             that disk is restored from an older copy, only the clock keeps the node from signing \
-             twice",
+            "the cluster has only one node, so every duty is missed while that node is down. Its \
+             disk holds the only signing history. If that disk is restored from an older copy, \
+             only the clock keeps the node from signing twice",
             "run three nodes on three machines; until then, never start this node from a \
              restored disk, but use `consigner cluster restore`",
         ),
@@ -64,7 +64,8 @@ pub fn check_quorum(quorum: Quorum) -> CheckResult {
         ),
         even if even % 2 == 0 => CheckResult::warn(
             format!(
-                "{even} nodes tolerate no more failures than {}, but need one more for a quorum",
+                "{even} nodes tolerate no more failures than {} nodes do, but need one more node \
+                 for a quorum",
                 even - 1
             ),
             "run an odd number of nodes",
@@ -107,8 +108,8 @@ pub fn check_versions(health: &ClusterHealth<'_>) -> CheckResult {
             node_versions.sort();
             CheckResult::fail(
                 format!("version differs: {}", node_versions.join(", ")),
-                "run the same version on all nodes: old and new rules in one cluster could decide \
-                 differently",
+                "run the same version on all nodes: nodes with different rules versions could \
+                 reach different decisions",
             )
         }
     }
@@ -186,8 +187,9 @@ pub fn check_clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> Ch
             "upgrade every member, remove raft.rules-max, and synchronise the clocks",
         ),
         TimeStatus { pauses: false, .. } => CheckResult::warn(
-            "after an outage of over an hour the cluster signs without waiting for `cluster \
-             resume`, even with keys that were moved to another signer meanwhile",
+            "after an outage of over an hour, the cluster resumes signing without waiting for \
+             `cluster resume`. It would then also sign with keys that were moved to another \
+             signer during the outage",
             "set cluster.pause-after-outage: true on all nodes",
         ),
         TimeStatus { .. } => CheckResult::pass(""),
@@ -274,7 +276,8 @@ pub fn check_clock_skew(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult 
         CheckResult::warn(reason, fix)
     } else {
         CheckResult::pass(format!(
-            "{} node(s) and this machine agree, as far as Date headers (1 s) show",
+            "the clocks of {} node(s) and of this machine agree, within the one-second \
+             resolution of HTTP Date headers",
             offsets.len()
         ))
     }

@@ -72,7 +72,7 @@ fn check_vault_auth(settings: &Settings, section: &str, auth: &VaultAuth) -> Che
     let method = settings
         .text(&format!("{section}.auth"))
         .unwrap_or_default();
-    CheckResult::pass(format!("{section} logs in by {method}"))
+    CheckResult::pass(format!("{section} uses the auth method {method}"))
 }
 
 fn check_azure_auth(settings: &Settings, secret: Option<&ClientSecret>) -> CheckResult {
@@ -85,19 +85,23 @@ fn check_azure_auth(settings: &Settings, secret: Option<&ClientSecret>) -> Check
     let method = settings
         .text("keys.source.azure-vault.auth-mode")
         .unwrap_or_default();
-    CheckResult::pass(format!("keys.source.azure-vault logs in by {method}"))
+    CheckResult::pass(format!(
+        "keys.source.azure-vault uses the auth mode {method}"
+    ))
 }
 
 fn check_aws_auth(section: &str, profile: Option<&str>) -> CheckResult {
     match profile {
         Some(profile) => CheckResult::warn(
             format!(
-                "{section} uses the profile {profile} of the AWS files, which often hold long-lived keys"
+                "{section} uses the AWS profile {profile}; AWS credentials files often hold \
+                 long-lived access keys"
             ),
-            "leave profile out: an instance role, a task role or web identity needs no key on the disk",
+            "remove the profile setting and use an instance role, a task role or web identity, \
+             which need no access key on disk",
         ),
         None => CheckResult::pass(format!(
-            "{section} uses the standard chain: environment or role"
+            "{section} uses the default AWS credential chain (environment or IAM role)"
         )),
     }
 }
@@ -134,7 +138,7 @@ fn check_inline_secrets(directory: &Path) -> CheckResult {
         let what_and_fix = match &candidate.material {
             Material::Raw(_) => (
                 "a private key in the clear",
-                "type: file-keystore, or import once and delete",
+                "use type: file-keystore, or import the key once and delete the file",
             ),
             Material::Remote(RemoteSecret::Vault(spec))
                 if matches!(spec.auth, VaultSecretAuth::Token(_)) =>

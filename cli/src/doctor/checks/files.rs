@@ -111,7 +111,7 @@ pub fn check_key_sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult
         .iter()
         .map(|path| check_secret_file(node, "key source", path, &reader));
     let pass_reason = match sources.files.len() {
-        0 => "no key source in files".to_owned(),
+        0 => "no file-based key source is configured".to_owned(),
         count => format!("{count} file(s), all private"),
     };
     CheckResult::worst_of(
@@ -167,8 +167,7 @@ pub fn check_owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
         }
         let path = path.display();
         let reason = format!(
-            "{path} belongs to user {owner}, the node runs as {uid}: the file's owner can \
-             replace it"
+            "{path} belongs to user {owner}, who can replace it, but the node runs as user {uid}"
         );
         Some(CheckResult::fail(
             reason,

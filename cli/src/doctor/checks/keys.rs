@@ -98,7 +98,7 @@ pub fn check_development_keys(config: &Config) -> CheckResult {
 pub fn check_generation(config: &Config) -> CheckResult {
     if config.keys.import.interop_count > 0 || config.keys.import.raw_keys_file.is_some() {
         let fix = "generate keys offline with `consigner keys generate`";
-        return CheckResult::warn("keys of keys.import were not generated in secret", fix);
+        return CheckResult::warn("the keys from keys.import were not generated securely", fix);
     }
     CheckResult::skip(
         "cannot check how existing keys were generated; `consigner keys generate` uses the \
@@ -141,7 +141,8 @@ pub fn check_rotation(node: &NodeSetup) -> CheckResult {
     match age.map(|age| age.as_secs() / 86_400) {
         Some(days) if days > MASTER_KEY_DAYS_MAX => CheckResult::warn(
             format!("the local key file is {days} days old"),
-            "set a new key-file, move the old one to previous-key-files, restart, `consigner keys rewrap`",
+            "set a new key-file, list the old one in previous-key-files, restart the nodes, then \
+             run `consigner keys rewrap`",
         ),
         Some(days) => CheckResult::pass(format!(
             "the local key file is {days} days old, and no earlier one is left"
@@ -164,7 +165,9 @@ pub fn check_data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
             );
         }
         if let Some(error) = &key.error {
-            let reason = format!("data key {id} could not be decrypted after a restart: {error}");
+            let reason = format!(
+                "the node would be unable to decrypt data key {id} after a restart: {error}"
+            );
             return CheckResult::fail(reason, "fix the sealer named in the error");
         }
         if key.sealer != in_use {

@@ -82,12 +82,22 @@ pub fn check_host_allowlists(node: &NodeSetup) -> CheckResult {
         let key = format!("{section}.host-allowlist");
         // Only a wildcard matches a host name with a space.
         if allowlist.allows("any host") {
-            let reason =
-                format!("{section} serves any Host: a web page in an operator's browser can reach it by DNS rebinding");
-            return CheckResult::fail(reason, format!("set {key} to the host names and addresses that clients use to reach this \
-                 listener"));
+            let reason = format!(
+                "{section} accepts any Host header: a web page in an operator's browser can \
+                     reach it by DNS rebinding"
+            );
+            return CheckResult::fail(
+                reason,
+                format!(
+                    "set {key} to the host names and addresses that clients use to reach this \
+                 listener"
+                ),
+            );
         }
-        CheckResult::pass(format!("{section} serves {}", node.settings.texts(&key).join(", ")))
+        CheckResult::pass(format!(
+            "{section} serves {}",
+            node.settings.texts(&key).join(", ")
+        ))
     }))
 }
 
@@ -96,7 +106,8 @@ pub fn check_mutual_tls(config: &Config) -> CheckResult {
     let listeners = config.listeners().into_iter().map(|Listener { section, tls, .. }| match tls.client_auth {
         ClientAuth::Required => CheckResult::pass(format!("{section} asks every caller for a certificate")),
         ClientAuth::Optional if *section == ListenerName::Token => CheckResult::warn(
-            format!("{section} is for callers without a certificate: whoever has a copy of a token may sign"),
+            format!("{section} accepts callers without a client certificate, so anyone with a copy \
+                 of a token can sign"),
             "run `consigner connect` beside the client to add a certificate, then remove token-door.listen",
         ),
         ClientAuth::Optional => CheckResult::warn(

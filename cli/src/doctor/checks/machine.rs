@@ -57,7 +57,7 @@ pub fn check_swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Chec
         return CheckResult::pass("no swap on an unencrypted disk");
     }
     let reason = format!(
-        "swap on {}: what is not locked in memory may be written there",
+        "unencrypted swap on {}: any memory that is not locked may be written there",
         unencrypted.join(", ")
     );
     CheckResult::warn(
@@ -81,7 +81,9 @@ pub enum ClockSync {
 pub fn check_clock(sync: &ClockSync) -> CheckResult {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
-        ClockSync::Yes(service) => CheckResult::pass(format!("synchronised, says {service}")),
+        ClockSync::Yes(service) => {
+            CheckResult::pass(format!("synchronised, according to {service}"))
+        }
         ClockSync::No(service) => {
             CheckResult::fail(format!("not synchronised, according to {service}"), fix)
         }

@@ -3,7 +3,8 @@
 use super::ProbeResult;
 use crate::doctor::report::CheckResult;
 
-const NOT_OURS: &str = "another program listens at this address, or is a proxy in front of it";
+const NOT_OURS: &str = "check whether another program listens at this address, or a proxy is in front of the \
+     listener";
 const USE_TLS: &str = "enable TLS on every listener except metrics";
 
 /// Whether a caller without a certificate gets in.

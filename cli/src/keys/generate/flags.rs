@@ -184,7 +184,8 @@ impl GenerateArgs {
 
     fn credentials(&self) -> Result<WithdrawalCredentials> {
         let Some(text) = &self.withdrawal_address else {
-            let warning = "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
+            let warning = "warning: without --withdrawal-address the deposits use BLS withdrawal \
+                 credentials derived from the mnemonic";
             output::stderr_line(warning);
             return Ok(WithdrawalCredentials::Bls);
         };

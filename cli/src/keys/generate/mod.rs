@@ -126,7 +126,8 @@ async fn import(
         if let Some(failure) = failure {
             let out = out.display();
             output::stderr_line(&format!(
-                "not all keys are imported: {failure}; repeat: consigner keys import --from {out}"
+                "not all keys are imported: {failure}. To retry, run: consigner keys import \
+                 --from {out}"
             ));
             exit = Exit::Partly;
         }

@@ -64,7 +64,10 @@ impl Passphrase {
             (Some(ReadAs::Saved), _, Some(text))
             | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
-                bail!("{file} is not UTF-8, so it can only be read as typed");
+                bail!(
+                    "{file} is not UTF-8, so it cannot be read verbatim: use \
+                     --mnemonic-passphrase-as typed"
+                );
             }
             (_, Err(error), None) => bail!("{file}: {error}"),
             (_, Err(error), Some(_)) => {
@@ -115,9 +118,9 @@ impl Passphrase {
         };
 
         let explanation = format!(
-            "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it can \
-             be read in two ways: key {start} is {} as typed, and {} as saved, which is how \
-             earlier versions read the file",
+            "{} contains a byte-order mark, UTF-16 or blank lines, so it can be read in two ways \
+             that derive different keys. With the normalized text (`typed`), key {start} is {}. \
+             With the verbatim content (`saved`), which earlier versions used, it is {}",
             self.path.display(),
             abbreviated_public_key(&normalized, start)?,
             abbreviated_public_key(&verbatim, start)?,
@@ -173,8 +176,8 @@ impl Passphrase {
         }
 
         bail!(
-            "the keys that exist were made with a byte-order mark before the passphrase, but {} \
-             has no such mark: use --mnemonic-passphrase-as marked to continue those keys, or \
+            "the existing keys were derived with a byte-order mark before the passphrase, but {} \
+             has no such mark. Use --mnemonic-passphrase-as marked to continue those keys, or \
              --mnemonic-passphrase-as typed to derive different keys",
             self.path.display()
         )

@@ -65,8 +65,9 @@ impl History {
     pub(super) fn unrecorded_warning(&self) -> Option<String> {
         let count = self.unrecorded;
         let what = "validators that it lists: their keys are treated as having no signing history";
-        (count > 0)
-            .then(|| format!("warning: the slashing protection holds no record of {count} {what}"))
+        (count > 0).then(|| {
+            format!("warning: the slashing protection file holds no record of {count} {what}")
+        })
     }
 
     /// Builds an interchange file with the records of these keys. Keys without records are omitted.

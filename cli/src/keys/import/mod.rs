@@ -46,7 +46,7 @@ use tokio::sync::mpsc;
 const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
 const TWO_SIGNERS: &str =
-    "the slashing protection proves that two signers ran with this key: stop the other one";
+    "the slashing protection file proves that two signers ran with this key: stop the other signer";
 
 pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
     harden_or_warn();

@@ -94,9 +94,10 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     }
 
     for batch in already_moved.chunks(BATCH) {
-        let merged = merge_history(&sides, batch)
-            .await
-            .context("Web3Signer may sign without the cluster's history; repeat the command");
+        let merged = merge_history(&sides, batch).await.context(
+            "could not merge the cluster's history into Web3Signer's database, so Web3Signer \
+                 may sign without it; repeat the command",
+        );
         for key in batch {
             report.add(match &merged {
                 Ok(()) => MoveOutcome::new(*key, UNCHANGED, None),
@@ -116,7 +117,8 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 
     if report.count(MOVED) > 0 {
         output::stderr_line(
-            "Web3Signer signs with these keys once every instance has their keystores: POST /reload",
+            "Web3Signer signs with these keys once every instance has loaded their keystores; to \
+             load them, send POST /reload to each instance",
         );
     }
     Ok(report.finish())
@@ -183,7 +185,7 @@ async fn move_batch(
     let removed: Vec<PublicKey> = removed.into_iter().map(|(key, _)| *key).collect();
 
     output::stderr_line(&format!(
-        "{} validators: switching them on in Web3Signer's database",
+        "{} validators: enabling them in Web3Signer's database",
         removed.len()
     ));
     let times_without_signer = retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {

@@ -118,7 +118,7 @@ pub(super) async fn check(
     }
 
     for (side, effect) in [
-        (origin, "stays behind"),
+        (origin, "is not transferred with the keys"),
         (destination, "will stop these validators too"),
     ] {
         if let Some(HighWatermark { epoch, slot }) = side.limit.filter(|_| !moving.is_empty()) {
@@ -136,7 +136,8 @@ pub(super) async fn check(
     let behind: Vec<PublicKey> = already_moved.iter().copied().filter(is_behind).collect();
     if !behind.is_empty() {
         report.warn(format!(
-            "{} sign in {} without their newest records from {}. Continuing merges those records",
+            "{} already moved to {}, which lacks their newest signing records from {}. If you \
+             continue, those records will be merged",
             describe_validators(&behind),
             destination.name,
             origin.name
@@ -157,8 +158,9 @@ fn warn_of_other_signers(
     report: &mut MoveReport,
 ) {
     if sides.web3signer_records.other_sessions == 0 {
-        let warning = "nobody else is connected to this database: any running Web3Signer uses another one, \
-             so this command can neither stop that Web3Signer nor give it the signing history";
+        let warning = "nobody else is connected to this database: if Web3Signer is running, it uses a \
+             different database. This command can then neither stop it from signing nor give it \
+             the signing history";
         report.warn(warning.to_owned());
     }
 
@@ -176,13 +178,13 @@ fn warn_of_other_signers(
     let (in_this_move, others): (Vec<_>, Vec<_>) =
         on_both_sides.partition(|key| moving.contains(key));
     for (keys, advice) in [
-        (in_this_move, "Continuing resolves this"),
+        (in_this_move, "If you continue, this will be resolved"),
         (others, "Move these validators too"),
     ] {
         if !keys.is_empty() {
             report.warn(format!(
                 "{} CAN SIGN IN BOTH PLACES NOW, which risks slashing: the cluster holds them, \
-                 and Web3Signer has them switched on. {advice}",
+                 and they are enabled in Web3Signer. {advice}",
                 describe_validators(&keys)
             ));
         }
@@ -254,7 +256,8 @@ impl Side {
         let target = target?;
         (target > epoch?.saturating_add(EPOCHS_AHEAD_MAX)).then(|| {
             format!(
-                "its watermark in {} lies in the future: move it at epoch {target}",
+                "its watermark in {} lies in the future: do not move this key before epoch \
+                 {target}",
                 self.name
             )
         })

@@ -121,7 +121,7 @@ impl MoveReport {
                 .filter_map(|outcome| outcome.seconds_without_signer)
                 .reduce(f64::max);
             let longest = longest
-                .map(|seconds| format!("; the longest {seconds} s without a signer"))
+                .map(|seconds| format!("; longest time without a signer: {seconds} s"))
                 .unwrap_or_default();
 
             let counts =
@@ -171,8 +171,8 @@ pub(super) async fn move_all<T>(
     let mut is_aborted = false;
     for batch in batches(items) {
         let outcomes = if is_aborted {
-            let reason = "not moved, because others did not arrive; repeat the command when that is \
-                 resolved";
+            let reason = "not moved, because an earlier batch of keys failed to move; repeat the command \
+                 when that is resolved";
             batch
                 .iter()
                 .map(|item| MoveOutcome::new(public_key_of(item), LEFT, Some(reason.to_owned())))

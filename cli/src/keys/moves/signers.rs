@@ -70,10 +70,10 @@ impl Signers {
             Some(false) if self.has_unfinished_move(key) => MoveDecision::Moves,
             Some(false) if is_held => MoveDecision::Unchanged,
             Some(false) => MoveDecision::Left(
-                "it is switched off in Web3Signer's database, but not by a move in the last \
-                 hour: it may be signing elsewhere. If you are sure that no other signer uses \
-                 this key, import it with `consigner history import --web3signer-db`, then \
-                 `consigner keys import`"
+                "it is disabled in Web3Signer's database, and Consigner did not disable it \
+                 within the last hour, so it may be signing elsewhere. If you are sure that no \
+                 other signer uses this key, import it with `consigner history import \
+                 --web3signer-db`, then `consigner keys import`"
                     .to_owned(),
             ),
             None if is_held => MoveDecision::Unchanged,
@@ -111,10 +111,10 @@ impl Signers {
             return MoveDecision::Unchanged;
         }
         MoveDecision::Left(
-            "the cluster does not hold it, and no move of this key was interrupted in the last \
-             hour: it may sign elsewhere. If no other signer uses this key, Web3Signer needs the \
-             history that `consigner keys delete` wrote, and the keystore, imported through its \
-             key manager API"
+            "the cluster does not hold this key, and no move of it was interrupted in the last \
+             hour, so it may be signing elsewhere. If no other signer uses it, import its \
+             keystore through Web3Signer's key manager API, together with the history that \
+             `consigner keys delete` wrote"
                 .to_owned(),
         )
     }

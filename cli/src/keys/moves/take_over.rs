@@ -145,9 +145,10 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             let merged = importer
                 .merge(&sides.web3signer_history_of(batch, root).to_json())
                 .await;
-            if let Err(error) =
-                merged.context("the cluster signs without Web3Signer's history; repeat the command")
-            {
+            if let Err(error) = merged.context(
+                "could not merge Web3Signer's history, so the cluster signs without it; \
+                     repeat the command",
+            ) {
                 unchanged.retain(|outcome| outcome.pubkey.is_none_or(|key| !batch.contains(&key)));
                 batch.iter().for_each(|key| {
                     report.add(MoveOutcome::new(*key, LEFT, Some(error.to_string())))

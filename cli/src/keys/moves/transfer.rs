@@ -21,12 +21,12 @@ pub(super) const REFUSED: &str = "this validator has no signer: repeat the comma
      hand-back`";
 
 /// The message for a key whose import got no answer.
-const OUTCOME_UNKNOWN: &str = "this key is switched off in Web3Signer, and the cluster may have it: do not enable it \
+const OUTCOME_UNKNOWN: &str = "this key is disabled in Web3Signer, and the cluster may have imported it. Do not enable it \
      anywhere by hand. Repeat the command, or give the key back with `consigner keys hand-back`";
 
 /// The message for a key that is enabled on both sides.
-const ENABLED_ON_BOTH_SIDES: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the \
-     cluster was importing it; repeat the command now";
+const ENABLED_ON_BOTH_SIDES: &str = "IT MAY SIGN IN BOTH PLACES: somebody re-enabled it in Web3Signer while the cluster was \
+     importing it; repeat the command now";
 
 /// The context for moving a batch.
 pub(super) struct Transfer<'a> {
@@ -54,28 +54,27 @@ impl Transfer<'_> {
 
         let count = keys.len();
         output::stderr_line(&format!(
-            "{count} validators: switching them off in Web3Signer's database"
+            "{count} validators: disabling them in Web3Signer's database"
         ));
         let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
-        let switched_off = match retry(RETRY_TIMEOUT, Web3SignerError::is_transient, switch_off)
-            .await
-        {
-            Ok(switched_off) => switched_off,
-            Err(error) => {
-                let reason = one_line(&error);
-                let reason = format!(
-                    "could not confirm that it is switched off in Web3Signer's database; repeat \
+        let switched_off =
+            match retry(RETRY_TIMEOUT, Web3SignerError::is_transient, switch_off).await {
+                Ok(switched_off) => switched_off,
+                Err(error) => {
+                    let reason = one_line(&error);
+                    let reason = format!(
+                        "could not confirm that it is disabled in Web3Signer's database; repeat \
                      the command: {reason}"
-                );
-                return keys
-                    .iter()
-                    .map(|key| MoveOutcome::new(*key, ERROR, Some(reason.clone())))
-                    .collect();
-            }
-        };
+                    );
+                    return keys
+                        .iter()
+                        .map(|key| MoveOutcome::new(*key, ERROR, Some(reason.clone())))
+                        .collect();
+                }
+            };
 
         output::stderr_line(&format!(
-            "{count} validators: switched off in Web3Signer; importing them into the cluster"
+            "{count} validators: disabled in Web3Signer; importing them into the cluster"
         ));
         let SwitchedOff {
             validators,
@@ -91,7 +90,8 @@ impl Transfer<'_> {
             .import_with_retry(moving, &history, import_arrives)
             .await;
 
-        let reason = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
+        let reason = "somebody else disabled it in Web3Signer's database during the move, so it may be \
+             signing elsewhere";
         outcomes.extend(
             disabled_by_others
                 .iter()
@@ -249,7 +249,7 @@ impl Transfer<'_> {
                     MoveOutcome::new(*key, ERROR, Some(ENABLED_ON_BOTH_SIDES.to_owned()))
                 } else {
                     let reason =
-                        "it was switched on again in Web3Signer meanwhile, and is left there";
+                        "it was re-enabled in Web3Signer during the move, so it stays there";
                     MoveOutcome::new(*key, LEFT, Some(reason.to_owned()))
                 };
                 AttemptResult::Final(outcome)

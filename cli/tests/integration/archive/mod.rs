@@ -64,7 +64,7 @@ async fn rows_stand_once_whatever_happens_to_the_database() {
 /// no restart.
 async fn certificates(site: &mut Site<'_>, postgres: &Postgres) {
     for (shown, reason) in [
-        (ServerCertificate::OtherName, "another name"),
+        (ServerCertificate::OtherName, "not valid for the host name"),
         (ServerCertificate::Expired, "has expired"),
         (
             ServerCertificate::UnknownCa,

@@ -200,7 +200,7 @@ fn the_archive_as_its_document_sets_it_up() {
 
     let printed = place.step("look");
     assert!(
-        printed.contains("postgres") && printed.contains("the chain holds"),
+        printed.contains("postgres") && printed.contains("the hash chain is intact"),
         "{printed}"
     );
     assert!(printed.contains("the live cluster agrees"), "{printed}");
@@ -382,7 +382,7 @@ fn tampered(place: &Place) {
         let (exit, stdout, stderr) = archive(&arguments);
         assert_eq!(exit, 1, "{stdout} {stderr}");
         assert!(
-            stdout.contains("BROKEN") && stdout.contains("does NOT hold"),
+            stdout.contains("BROKEN") && stdout.contains("is DAMAGED"),
             "{stdout}"
         );
         stdout
@@ -459,7 +459,7 @@ fn dropped(place: &Place, key: PublicKey) {
     place.step("migrate");
     eventually("a word about what is missing", || {
         let (exit, stdout, _) = archive(&["status", "--dir", &dev]);
-        (exit == 0 && stdout.contains("GAP: the rows of the log indexes 1 to")).then_some(())
+        (exit == 0 && stdout.contains("GAP: the rows for log indexes 1 to")).then_some(())
     });
 
     let report = archive_json(&["backfill", "--dir", &dev, "--accept-gap"], 0);

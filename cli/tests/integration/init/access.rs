@@ -78,7 +78,10 @@ async fn a_cluster_without_a_policy_keeps_its_rights() {
     site.ends(0, "init --to other --network mainnet --host a");
     let repeated = site.ends(0, "cluster init --wait 1m --policy other/admin/policy.yaml");
 
-    assert_says(&repeated, &["holds keys and has no policy"]);
+    assert_says(
+        &repeated,
+        &["the initial policy was not applied, because the cluster already holds keys"],
+    );
     assert_eq!(exit_status(&site, "validator").await, StatusCode::OK);
 
     assert_says(

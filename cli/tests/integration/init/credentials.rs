@@ -120,7 +120,7 @@ fn a_step_out_of_order_is_refused_and_an_interrupted_one_is_finished() {
     site.shell("cd cluster/ca; mv nodes.pem nodes-previous.pem; mv nodes-next.pem nodes.pem");
     assert_says(
         &site.ends(2, &format!("{RENEW} --drop-ca nodes")),
-        &["would be shut out"],
+        &["would be locked out"],
     );
 
     let leaked = site.read("cluster/node1/tls/node1-peer.key");

@@ -146,7 +146,10 @@ fn bad_input_is_named_and_leaves_nothing() {
         ("--host a:65534", "from 1024 to 65533"),
         ("--host a:x", "\"x\" is not a valid port"),
         ("--host a=b", "only an IP address"),
-        ("--host a --balancer a:9001", "is a port of node1"),
+        (
+            "--host a --balancer a:9001",
+            "collides with a port of node1",
+        ),
         ("--host a --client ../b", "a name has"),
         ("--host a --client b,B", "the name B is taken"),
         ("--host a --client admin", "the name admin is taken"),
@@ -297,7 +300,10 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
     site.shell("rm -r cluster/clients/validator");
     assert_says(
         &site.ends(3, "init renew --dir cluster"),
-        &["client-validator gets no certificate", "4 of 5"],
+        &[
+            "could not install a certificate for client-validator:",
+            "4 of 5",
+        ],
     );
 
     reissue_ca(Validity {

@@ -39,7 +39,7 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
 
     assert_says(
         &site.ends(1, &format!("cluster init {PROFILE} --wait 1s")),
-        &["no cluster after 1 s"],
+        &["could not form a cluster within 1 s"],
     );
 
     wait_for(&site, &hosts[0]);
@@ -242,7 +242,7 @@ async fn the_operators_own_ca_signs_the_requests() {
             &site.ends(3, "init collect --dir cluster"),
             &[
                 "node1-api.pem is not valid for 127.0.0.1",
-                "node1-peer (127.0.0.1) gets no certificate",
+                "could not install a certificate for node1-peer (127.0.0.1)",
                 "client-validator.pem is for another key",
                 "balancer.pem holds a private key",
             ],

@@ -291,7 +291,7 @@ fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() 
 
     assert_says(
         &site.ends(2, &new_key),
-        &["the change to shared/master-2.key is not finished"],
+        &["the rotation to master key shared/master-2.key is not finished"],
     );
     assert!(site.path("cluster/not-restarted").exists());
 

@@ -226,7 +226,7 @@ async fn compare(
     let postgres: Option<PostgresSetup> = None;
 
     say(&format!(
-        "measuring {} slots on each of {} sides",
+        "measuring {} slots on each of {} targets",
         options.slots,
         sides.len()
     ));

@@ -332,8 +332,9 @@ impl Comparison {
         }) = against
         {
             notes.push(format!(
-                "Against the other program ({}): {p99_ratio:.2} of its attestation p99 ({median_slot_p99_ratio:.2} \
-                 in the median slot), and {cpu_ratio:.2} of its CPU.",
+                "Against the other program ({}): this build has {p99_ratio:.2} times its \
+                 attestation p99 ({median_slot_p99_ratio:.2} times in the median slot), and uses \
+                 {cpu_ratio:.2} times its CPU time.",
                 columns[0].title
             ));
         }

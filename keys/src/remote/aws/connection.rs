@@ -83,7 +83,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         let endpoint = match &config.endpoint {
             None => format!("{title} of region {region}"),
             Some(endpoint) if is_home_region => endpoint.clone(),
-            Some(endpoint) => format!("{endpoint} (asked for region {region})"),
+            Some(endpoint) => format!("{endpoint} (for region {region})"),
         };
 
         let guard = Guard::new(service, &endpoint, ATTEMPT_DEADLINE, workload);
@@ -206,7 +206,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             Ok(Ok(cached)) => cached,
             // The task timed out, panicked or was cancelled.
             Ok(Err(_)) | Err(_) => CachedClient::new(
-                Err("the search for credentials was abandoned".to_owned()),
+                Err("gave up waiting for AWS credentials".to_owned()),
                 SystemTime::now(),
             ),
         });
@@ -241,7 +241,10 @@ impl AwsConfig {
         let sdk_config = timeout(REGION_DEADLINE, self.load_sdk_config()).await.ok();
         sdk_config
             .and_then(|sdk_config| sdk_config.region().map(Region::to_string))
-            .context("AWS region: neither configured nor in AWS_REGION, the profile or the instance's metadata")
+            .context(
+                "AWS region: not configured, and not found in AWS_REGION, the profile or the \
+                 instance metadata",
+            )
     }
 
     /// Reads the environment and the shared configuration files.
@@ -279,7 +282,7 @@ async fn resolve_credentials(
     let provider = explicit_credentials
         .map(SharedCredentialsProvider::new)
         .or_else(|| sdk_config.credentials_provider());
-    let provider = provider.ok_or("no provider of credentials")?;
+    let provider = provider.ok_or("no AWS credentials provider is available")?;
     let credentials = provider
         .provide_credentials()
         .await

@@ -57,7 +57,7 @@ pub(super) fn no_credentials(call: Call<'_>, cause: String) -> CallError {
         .iter()
         .any(|word| cause.contains(word))
     {
-        "the profile's SSO session gives no credentials; run `aws sso login` as this user"
+        "the profile's SSO session returned no credentials; run `aws sso login` as this user"
             .to_owned()
     } else if cause.contains("communicate with IMDS") {
         format!("{NO_CREDENTIALS}; {HOP_LIMIT}")
@@ -72,7 +72,8 @@ pub(super) fn no_credentials(call: Call<'_>, cause: String) -> CallError {
 pub(super) fn credentials_timed_out(call: Call<'_>, deadline: Duration) -> CallError {
     let seconds = deadline.as_secs();
     let hint = format!(
-        "no AWS credentials within {seconds} s: credential_process, STS or SSO hangs; {HOP_LIMIT}"
+        "no AWS credentials within {seconds} s: credential_process, STS or SSO is not \
+         responding; {HOP_LIMIT}"
     );
     call.failed(Failure::Unauthenticated, hint, None)
 }
@@ -88,7 +89,7 @@ pub(crate) fn error_with_hint(
     let hint = match failure {
         Failure::Denied => {
             format!(
-                "allow the IAM action {} on this resource to this node's role or user",
+                "allow the IAM action {} on this resource for this node's role or user",
                 call.name
             )
         }

@@ -143,7 +143,8 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
 
     let (Some("http"), Some(host)) = (proxy.uri().scheme_str(), proxy.uri().host()) else {
         return Err(io::Error::other(
-            "an enclave's call to KMS needs an HTTPS_PROXY with http://, or NO_PROXY",
+            "an enclave can reach KMS only through an http:// proxy; set HTTPS_PROXY to one, or \
+             exclude KMS with NO_PROXY",
         ));
     };
 
@@ -169,9 +170,11 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
     match status.and_then(|status| status.parse().ok()) {
         Some(200..=299_u16) => Ok(socket),
         Some(status) => Err(io::Error::other(format!(
-            "HTTPS_PROXY refuses a tunnel to {address} with {status}"
+            "the proxy in HTTPS_PROXY answered the request for a tunnel to {address} with {status}"
         ))),
-        None => Err(io::Error::other("HTTPS_PROXY does not answer in HTTP")),
+        None => Err(io::Error::other(
+            "the proxy in HTTPS_PROXY sent a response that is not HTTP",
+        )),
     }
 }
 

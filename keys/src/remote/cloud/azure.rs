@@ -91,7 +91,8 @@ impl Identity<'_> {
                 ClientSecret::File(path) => secret_from_file("client secret file", path)?,
             };
 
-        let hint = "check tenant id and client id, and that the client secret is the secret's value and has not expired";
+        let hint = "check tenant id and client id. Also check that the client secret is the secret's \
+             value, not its id, and that it has not expired";
         self.client_credentials_login(Vec::new(), ("client_secret", secret), hint)
     }
 

@@ -190,8 +190,8 @@ impl Credentials {
             }
             other => {
                 let reason = format!(
-                    "type \"{:.40}\" is not supported; use service_account, authorized_user, or no file and the \
-                     service account of the machine",
+                    "type \"{:.40}\" is not supported; use service_account or authorized_user \
+                     credentials, or omit the file to use the machine's service account",
                     other.escape_debug().to_string()
                 );
                 return Err(credentials_file_error(path, reason));

@@ -50,7 +50,7 @@ fn parse_address(
     text: &str,
     allows_plain_http: impl Fn(&str) -> bool,
 ) -> Result<Url, Error> {
-    const ALLOWED: &str = "use https://HOST[:PORT], or http:// to this machine";
+    const ALLOWED: &str = "use https://HOST[:PORT]; http:// is allowed only for this machine";
     if text.contains(['@', '?']) {
         bail!("{what}: an address must not contain a password or a query; {ALLOWED}");
     }

@@ -322,7 +322,10 @@ impl Session {
             } => {
                 let header = request::secret_header(&[&value.0]);
                 let header = header.ok_or_else(|| {
-                    RequestError::new(Failure::Refused, &format!("{name} is not one line"))
+                    RequestError::new(
+                        Failure::Refused,
+                        &format!("the value of the {name} header is not one line of text"),
+                    )
                 })?;
 
                 let mut request = Request::new(Method::GET, url.clone());

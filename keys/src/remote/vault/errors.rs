@@ -76,7 +76,7 @@ pub(super) fn hint(
         }
         Failure::NotFound if is_empty_path(refusal) => format!("there is no secret at {path}"),
         Failure::NotFound => {
-            format!("is {path} right, in this namespace, and is its engine mounted?")
+            format!("is {path} the right path in this namespace, and is its engine mounted?")
         }
         Failure::Disabled if mentions(refusal, SOFT_DELETED) => {
             "the key is soft-deleted; restore it: bao write -f MOUNT/keys/NAME/soft-delete-restore"
@@ -86,7 +86,9 @@ pub(super) fn hint(
              min_decryption_version"
             .to_owned(),
         Failure::Lagging => {
-            "a standby lags behind, or Vault was restored from before the key's rotation".to_owned()
+            "a standby lags behind, or Vault was restored to a state from before the key was \
+             rotated"
+                .to_owned()
         }
         Failure::Throttled => format!("raise the rate limit quota of {address}"),
         Failure::Unauthenticated => "the login or its token is not accepted".to_owned(),

@@ -146,7 +146,7 @@ impl Session {
         if let Some(login) = current.as_mut()
             && login.lease.as_mut().is_some_and(Lease::postpone_renewal)
         {
-            tracing::warn!(%error, "a Vault token could not be renewed; it is still valid");
+            tracing::warn!(%error, "a Vault token could not be renewed; using it while it is still valid");
             return Ok(login.clone());
         }
         Err(error)
@@ -248,7 +248,8 @@ impl Session {
             key: "the token",
         };
         if token.is_empty() || !is_printable(&token) {
-            let hint = "no token: set VAULT_TOKEN or a token file, one line of printable text";
+            let hint = "no token: set VAULT_TOKEN or a token file. The token must be one line of \
+                 printable text";
             return Err(call.failed(Failure::Unauthenticated, hint, None));
         }
 
@@ -368,7 +369,8 @@ fn is_printable(token: &str) -> bool {
 fn as_unauthenticated(mut error: CallError) -> CallError {
     if matches!(error.failure, Failure::Denied | Failure::Refused) {
         error.failure = Failure::Unauthenticated;
-        "is the role, secret or token right, not expired and not used up?"
+        "check that the role, secret or token is correct, and that it has not expired or reached \
+         its use limit"
             .clone_into(&mut error.hint);
     }
     error

@@ -156,7 +156,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "postgres: {url: \"postgres://w:pw@db/archive\", ca: c}",
         "archive.postgres.url",
-        "holds a password",
+        "contains a password",
     ),
     #[cfg(feature = "postgres")]
     (
@@ -173,7 +173,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "postgres: {%, ca: c, cert: d}",
         "archive.postgres.key",
-        "which needs this too",
+        "so this must be set too",
     ),
     (
         "postgres: {%, ca: c, insecure-no-tls: true}",

@@ -155,8 +155,8 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         ),
         (
             "CONSIGNER_CA=a",
-            "a profile is YAML with the settings endpoint, ca, cert, key, members, policy, pcr0, \
-             pcr8, root-ca",
+            "a profile must be a YAML mapping with the settings endpoint, ca, cert, key, \
+             members, policy, pcr0, pcr8, root-ca",
         ),
         (
             "members: [\"1,a\"]",

@@ -324,17 +324,17 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "keys: {sealer: {local: {key-file: k}, vault-transit: {address: \"http://vault:8200\", key: k}}}",
         "keys.sealer.vault-transit.address",
-        "http:// to this machine only",
+        "http:// is allowed for loopback addresses only",
     ),
     (
         "keys: {sealer: {local: {key-file: k}, vault-transit: {address: \"https://v\", key: k, auth: approle}}}",
         "keys.sealer.vault-transit.role-id-file",
-        "missing; auth is approle",
+        "missing; the approle auth method",
     ),
     (
         "keys: {sealer: {local: {key-file: k}, vault-transit: {address: \"https://v\", key: k, auth: kubernetes}}}",
         "keys.sealer.vault-transit.role",
-        "missing; auth is kubernetes",
+        "missing; the kubernetes auth method",
     ),
     (
         "keys: {sealer: {local: {key-file: k, passphrase-file: p}}}",

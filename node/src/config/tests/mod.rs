@@ -371,13 +371,13 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
         "raft: {heartbeat: 50}",
         1,
         "raft.heartbeat",
-        "a time with a unit",
+        "a duration with a unit",
     ),
     (
         "raft: {heartbeat: 0ms}",
         1,
         "raft.heartbeat",
-        "a time with a unit",
+        "a duration with a unit",
     ),
     (
         "raft: {election-min: 100ms}",

@@ -176,7 +176,8 @@ impl CommandLine {
 
     fn report_stray_word(&mut self, position: &str) {
         let message = format!(
-            "a word {position} belongs to no option: remove it, or put a value with spaces in quotes"
+            "a word {position} belongs to no option: remove it or, if it is part of a value with \
+             spaces, put that value in quotes"
         );
         let problem = Problem::new(Origin::COMMAND_LINE, "", message);
         if !self.problems.contains(&problem) {
@@ -376,7 +377,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             Some((_, None)) => problems.push(Problem::new(
                 origin_at(entry.line),
                 &display_name,
-                "takes one plain value".to_owned(),
+                "takes one plain value, not a list or a mapping".to_owned(),
             )),
             None => problems.push(Problem::new(
                 origin_at(entry.line),
@@ -435,7 +436,9 @@ fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
 
 fn unknown_key(name: &str) -> String {
     if matches!(name, "services" | "apiVersion") {
-        return "a compose file or manifest is read by `consigner config from-web3signer --from FILE`".to_owned();
+        return "this looks like a compose file or manifest: convert it with `consigner config \
+             from-web3signer --from FILE`"
+            .to_owned();
     }
 
     let known_keys: Vec<String> = options::all().flat_map(Opt::file_keys).collect();

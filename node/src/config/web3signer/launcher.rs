@@ -107,10 +107,11 @@ impl Launch {
         launches.retain(|launch| starts_signer(&launch.words));
         launches.dedup();
 
-        let several_found =
-            "starts several Web3Signers with different options: pass a copy that has only one";
-        let none_found = "starts no `web3signer .. eth2`: pass the script that does, or the command line after --, or \
-                    Web3Signer's own YAML file after --config-file";
+        let several_found = "starts several Web3Signers with different options: pass a copy of the file that \
+             starts only one";
+        let none_found = "starts no `web3signer .. eth2` command. Pass the script that starts Web3Signer \
+             instead. Alternatively, give the command line after --, or Web3Signer's own YAML \
+             file with --config-file";
         match launches.pop() {
             Some(launch) if launches.is_empty() => Ok(launch),
             Some(_) => Err(problem(0, several_found)),

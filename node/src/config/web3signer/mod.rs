@@ -164,8 +164,8 @@ pub fn convert(
 
     if words.is_empty() && variables.is_empty() && file.is_none() {
         return Err(usage_problem(
-            "no Web3Signer options given: pass its command line after --, --config-file FILE or \
-             --from FILE",
+            "no Web3Signer options given: pass its command line after `--`, or use --config-file \
+             FILE or --from FILE",
         ));
     }
 

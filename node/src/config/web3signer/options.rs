@@ -94,7 +94,7 @@ const PRUNING: &str = "not needed: the cluster keeps only the newest block and v
 const FORK: &str = "a fork epoch cannot be overridden by a flag: write the epoch into a network file and set \
      `network` to that file";
 const COMMIT_BOOST: &str =
-    "it has no effect: grant COMMIT_BOOST in the policy to serve the Commit-Boost API";
+    "has no effect: grant COMMIT_BOOST in the policy to serve the Commit-Boost API";
 const PROXY_KEYS: &str =
     "Commit-Boost's proxy keys are not supported: modules must sign with the consensus key";
 const TAGS: &str =

@@ -229,8 +229,8 @@ impl<'s> Translation<'s> {
         let url = import_url(self.given).unwrap_or_default();
         let message = format!(
             "THE HISTORY IN THIS DATABASE IS NOT READ, and Consigner cannot stop a Web3Signer \
-             that still uses the database, so Consigner does not sign with those keys yet. Move \
-             the keys with `consigner keys take-over --web3signer-db {url}`, then leave this \
+             that still uses the database. Consigner therefore does not sign with those keys yet. \
+             Move the keys with `consigner keys take-over --web3signer-db {url}`, then leave this \
              option out (docs/getting-started/migration.md)"
         );
 

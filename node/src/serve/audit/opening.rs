@@ -54,7 +54,7 @@ impl LazyLog {
             .spawn(retry_loop);
         thread.map_err(|error| {
             AuditError::Failing(format!(
-                "starting the thread that opens the audit log: {error}"
+                "cannot start the thread that opens the audit log: {error}"
             ))
         })?;
 

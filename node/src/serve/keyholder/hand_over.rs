@@ -50,7 +50,7 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
     }
     if document.len() > DOCUMENT_BYTES_MAX {
         bail!(
-            "{} bytes is too large for an attestation document",
+            "the attestation document is too large ({} bytes)",
             document.len()
         );
     }

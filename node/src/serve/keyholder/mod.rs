@@ -89,8 +89,8 @@ impl Link {
         let file = data_dir.join(NODE_KEY_FILE);
         let node_key = node_key(&file).with_context(|| {
             format!(
-                "cannot use {}, the node's key for its keyholder (remove the file and restart \
-                 the keyholder)",
+                "cannot use {}, which holds the key that identifies this node to its keyholder \
+                 (remove the file and restart the keyholder)",
                 file.display()
             )
         })?;

@@ -76,8 +76,9 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
     }
 
     if certificate.lacks_tls12_suite {
-        let warning = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS 1.3 (Teku, Nimbus) \
-                    are refused: list a TLS_ECDHE_ECDSA_* suite for an EC key, a TLS_ECDHE_RSA_* suite for an RSA key";
+        let warning = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS \
+             1.3 (Teku, Nimbus) are refused. List a TLS_ECDHE_ECDSA_* suite for an EC key, or a \
+             TLS_ECDHE_RSA_* suite for an RSA key";
         diagnostics.warn(&format!("{section}.tls.cipher-suites"), warning);
     }
 
@@ -191,8 +192,8 @@ fn check_chains(
 
         if certificate.hosts.is_empty() {
             warn(format!(
-                "the certificate of {name} has no subjectAltName, and most clients do not look \
-                 at the common name: issue the certificate with the host names and addresses that \
+                "the certificate of {name} has no subjectAltName, and most clients ignore the \
+                 common name. Reissue the certificate with the host names and addresses that \
                  clients connect to"
             ));
         }

@@ -148,8 +148,8 @@ fn warn_of_limitations(config: &Config, user: &User, diagnostics: &mut Diagnosti
         ("keys.sealer.vault-transit", sealer.vault_transit.is_some()),
     ] {
         if is_enclave && is_set {
-            let warning = "root on this host can decrypt this sealer's data keys without the enclave; \
-                 remove the sealer once no key is sealed under those data keys";
+            let warning = "root on this host can decrypt this sealer's data keys without the enclave. \
+                 Remove the sealer once no validator key is encrypted with those data keys";
             diagnostics.warn(key, warning.to_owned());
         }
     }

@@ -112,7 +112,10 @@ fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<
     if systemd_may_create_it {
         diagnostics.warn(
             key,
-            format!("{problem}, unless systemd creates it (RuntimeDirectory=, StateDirectory=)"),
+            format!(
+                "{problem}; ignore this if systemd creates it (RuntimeDirectory=, \
+                 StateDirectory=)"
+            ),
         );
     } else {
         diagnostics.refuse_transient(key, problem);
@@ -163,7 +166,7 @@ fn unwritable(path: &Path, user: &User) -> Option<String> {
     // The modes of these directories let root write, but nobody can create files there.
     if path.starts_with("/proc") || path.starts_with("/sys") {
         return Some(format!(
-            "{display_path} cannot be written: it belongs to the kernel"
+            "{display_path} cannot be written: it is on a virtual file system of the kernel"
         ));
     }
 

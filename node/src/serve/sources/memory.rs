@@ -25,7 +25,7 @@ pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
     {
         shortages.push((
             "keymanager.enabled",
-            format!("a busy node would refuse scrypt keystores: {shortage}"),
+            format!("a busy node would refuse scrypt keystores for lack of memory: {shortage}"),
         ));
     }
 

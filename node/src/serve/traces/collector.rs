@@ -51,7 +51,8 @@ impl Collector {
         if config.endpoint.contains(":4317/") {
             diagnostics.warn(
                 "traces.endpoint",
-                "4317 is the port of OTLP over gRPC; nodes speak OTLP/HTTP, usually on 4318",
+                "4317 is the port of OTLP over gRPC, but nodes export with OTLP/HTTP, which \
+                 usually uses port 4318",
             );
         }
         if config.headers_file.is_some() && !config.is_tls() {

@@ -238,7 +238,7 @@ impl Exporter {
                 spans,
                 endpoint = self.collector.config.endpoint,
                 reason,
-                "spans are dropped"
+                "trace spans are dropped"
             );
         }
     }

@@ -39,7 +39,8 @@ pub(super) fn parse_clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClie
         let credentials_key = format!("{:?}{:?}", client.certificate, client.jwt);
         if let Some(first) = credentials.insert(credentials_key, line) {
             return Err(item.at.error(format!(
-                "client {} has the same credentials as the client in line {first}; give one entry all the roles",
+                "client {} has the same credentials as the client in line {first}; merge them \
+                 into one entry with all the roles",
                 client.name
             )));
         }

@@ -43,7 +43,10 @@ fn what_is_wrong_is_named() {
     let cases = [
         (members(&[]), "not 0"),
         (members(&[1, 2]), "not 2"),
-        (members(&[2, 3, 4]), "this node, 1,"),
+        (
+            members(&[2, 3, 4]),
+            "must include the node that receives this request (node 1)",
+        ),
         (with("id", json!(1)), "members[1].id"),
         (with("id", json!(0)), "members[1].id"),
         (with("name", json!("")), "members[1].name"),
