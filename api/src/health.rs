@@ -148,7 +148,7 @@ pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> 
         let reason = app
             .key_loader
             .status()
-            .trouble()
+            .unavailable_reason()
             .unwrap_or_else(|| "the keys are still being unsealed".to_owned());
         return Err(format!(
             "none of the {key_count} keys is open on this node: {reason}"

@@ -76,7 +76,7 @@ pub(crate) fn find_conflicting_keys(cluster: &Cluster, file: &Interchange) -> BT
     for (key, records) in file.validators() {
         let local_history =
             cluster.read(|state| state.validator(key).map(|validator| validator.history));
-        if local_history.is_some_and(|local_history| records.contradict(&local_history)) {
+        if local_history.is_some_and(|local_history| records.conflicts_with(&local_history)) {
             keys.insert(*key);
         }
     }

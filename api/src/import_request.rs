@@ -257,7 +257,9 @@ impl Protection {
             }
             // A key that never signed does not appear in the file that was exported when it was
             // deleted.
-            None => self.file.is_some() && state.covered(validator) == History::default(),
+            None => {
+                self.file.is_some() && state.history_with_floor(validator) == History::default()
+            }
         };
 
         let may_have_signed_elsewhere = state
@@ -519,7 +521,7 @@ impl ImportRequest {
                 ))
             })?;
 
-        let Some(unseal_error) = app.key_loader.status().trouble() else {
+        let Some(unseal_error) = app.key_loader.status().unavailable_reason() else {
             return Ok(());
         };
 

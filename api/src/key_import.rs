@@ -66,7 +66,7 @@ impl ImportOrigin<'_> {
             reason,
         );
 
-        audit.record_intents(keys.map(|key| begun.about(Some(key))))
+        audit.record_intents(keys.map(|key| begun.with_key(Some(key))))
     }
 }
 

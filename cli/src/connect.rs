@@ -293,7 +293,7 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
 
     // The process holds the client's private key.
     let hardening = consigner_keys::harden_process();
-    if !hardening.complete() {
+    if !hardening.is_complete() {
         tracing::warn!("{hardening}");
     }
 

@@ -7,7 +7,7 @@ use crate::output;
 use clap::Args;
 use consigner_api::client::keyholder::KeyholderEvidence;
 use consigner_keyholder::attestation::{self, AttestationError, Document, Expected, Pcr};
-use consigner_keyholder::identity::{self, Distrust};
+use consigner_keyholder::identity::{self, UntrustedKeyholder};
 use consigner_keys::keyholder::{Identity, Recipient};
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::profile;
@@ -133,7 +133,7 @@ pub enum TrustError {
     /// compare it with.
     NoExpectedMeasurement(Box<Document>),
     /// The node's keyholder is not the expected enclave.
-    Distrusted(Distrust),
+    Distrusted(UntrustedKeyholder),
 }
 
 impl std::fmt::Display for TrustError {
@@ -218,12 +218,14 @@ impl Trust {
                 Ok(Accepted::Enclave(identity.recipient, Box::new(document)))
             }
             Ok(document) => Err(TrustError::NoExpectedMeasurement(Box::new(document))),
-            Err(Distrust::NotAttested) if !self.wants_enclave => {
+            Err(UntrustedKeyholder::NotAttested) if !self.wants_enclave => {
                 Ok(Accepted::Process(identity.recipient))
             }
             // The operator specified neither a root CA nor measurements. Report the missing
             // measurements first, rather than the unknown certificate chain.
-            Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => {
+            Err(UntrustedKeyholder::Document(AttestationError::ForeignChain))
+                if !self.wants_enclave =>
+            {
                 Err(missing_measurements_error(&identity))
             }
             Err(reason) => Err(TrustError::Distrusted(reason)),

@@ -17,7 +17,7 @@ fn main() {
     // build simulates the next release when it is invoked under this name.
     let name = std::env::args_os().next().unwrap_or_default();
     if cfg!(debug_assertions) && Path::new(&name).ends_with("consigner-next-rules") {
-        consigner_rules::play_next_release();
+        consigner_rules::simulate_next_release();
     }
 
     consigner_cli::main()

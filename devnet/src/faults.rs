@@ -70,7 +70,7 @@ pub async fn kill_leader(dir: &Path, mut next_duty: impl FnMut() -> Duty) -> Res
         .iter()
         // In a single-node cluster, the only node to ask is the restarted leader.
         .filter(|node| node.id != leader || deployment.nodes.len() == 1)
-        .map(|node| signer.only(&node.api_url).following(true))
+        .map(|node| signer.only(&node.api_url).following_redirects(true))
         .collect();
 
     signal_pid(pid, Signal::KILL);
@@ -109,7 +109,7 @@ pub(crate) async fn kill_keyholders(deployment: &Deployment) -> Result<Duration>
 
     let started = Instant::now();
     let replaced_count = || keyholders().filter(|pid| !killed.contains(pid)).count();
-    while replaced_count() < killed.len() || !not_ready(&admin).await.is_empty() {
+    while replaced_count() < killed.len() || !unready_reasons(&admin).await.is_empty() {
         if started.elapsed() > TIMEOUT {
             return Err(timed_out("new keyholders"));
         }
@@ -128,7 +128,7 @@ pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
         let restarted = Deployment::read(dir)?
             .node(id)
             .is_some_and(|node| node.pid != pid);
-        if restarted && not_ready(&admin).await.is_empty() {
+        if restarted && unready_reasons(&admin).await.is_empty() {
             return Ok(started.elapsed());
         }
         if started.elapsed() > TIMEOUT {
@@ -139,7 +139,7 @@ pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
 }
 
 /// The nodes that are not ready, each with its reason.
-pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
+pub(crate) async fn unready_reasons(admin: &ClusterClient) -> Vec<String> {
     let mut reasons = Vec::new();
     for endpoint in admin.endpoints() {
         match admin
@@ -156,7 +156,7 @@ pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
 }
 
 /// Waits until the node at `url` answers at all.
-pub(crate) async fn until_up(admin: &ClusterClient, url: &str) {
+pub(crate) async fn wait_until_up(admin: &ClusterClient, url: &str) {
     while admin.only(url).probe("/upcheck", PROBE_TIMEOUT).await != Some(StatusCode::OK) {
         tokio::time::sleep(POLL).await;
     }

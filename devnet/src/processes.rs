@@ -22,7 +22,7 @@ pub fn stat(pid: u32) -> Option<Vec<u64>> {
 
 /// The processes that this one has started.
 pub fn children(pid: u32) -> impl Iterator<Item = u32> {
-    numbered("/proc").filter(move |other| {
+    numbered_entries("/proc").filter(move |other| {
         stat(*other).is_some_and(|stat| stat.get(PARENT_FIELD) == Some(&pid.into()))
     })
 }
@@ -35,7 +35,7 @@ pub fn keyholder_of(node: u32) -> Option<u32> {
 }
 
 /// The entries of a directory whose names are numbers.
-pub fn numbered(dir: &str) -> impl Iterator<Item = u32> + use<> {
+pub fn numbered_entries(dir: &str) -> impl Iterator<Item = u32> + use<> {
     std::fs::read_dir(dir)
         .into_iter()
         .flatten()

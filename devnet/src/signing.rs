@@ -135,7 +135,7 @@ impl Chain {
     #[must_use]
     pub fn attestation(&self, vote: &Vote) -> Bytes {
         let payload = format!(r#""attestation":{}"#, attestation_data(vote));
-        self.body("ATTESTATION", vote.slot, &payload)
+        self.request_body("ATTESTATION", vote.slot, &payload)
     }
 
     /// Whether blocks of this slot are signed by their header; older forks send the whole block.
@@ -150,11 +150,11 @@ impl Chain {
         let version = self.network.fork_at_slot(slot).name();
         let payload = format!(
             r#""beacon_block":{{"version":"{version}","block_header":{{"slot":"{slot}","proposer_index":"1","parent_root":"{}","state_root":"{}","body_root":"{}"}}}}"#,
-            root(b'p', head),
-            root(b's', head),
-            root(b'b', head)
+            synthetic_root(b'p', head),
+            synthetic_root(b's', head),
+            synthetic_root(b'b', head)
         );
-        self.body("BLOCK_V2", slot, &payload)
+        self.request_body("BLOCK_V2", slot, &payload)
     }
 
     /// `RANDAO_REVEAL`.
@@ -164,13 +164,13 @@ impl Chain {
             r#""randao_reveal":{{"epoch":"{}"}}"#,
             self.network.epoch_at_slot(slot)
         );
-        self.body("RANDAO_REVEAL", slot, &payload)
+        self.request_body("RANDAO_REVEAL", slot, &payload)
     }
 
     /// `AGGREGATION_SLOT`: the selection proof of an aggregator.
     #[must_use]
     pub fn selection_proof(&self, slot: Slot) -> Bytes {
-        self.body(
+        self.request_body(
             "AGGREGATION_SLOT",
             slot,
             &format!(r#""aggregation_slot":{{"slot":"{slot}"}}"#),
@@ -207,7 +207,7 @@ impl Chain {
             r#""aggregate_and_proof":{{"version":"{}","data":{{"aggregator_index":"{aggregator}","aggregate":{aggregate}}},"selection_proof":"{selection_proof}"}}}}"#,
             fork.name()
         );
-        self.body("AGGREGATE_AND_PROOF_V2", vote.slot, &payload)
+        self.request_body("AGGREGATE_AND_PROOF_V2", vote.slot, &payload)
     }
 
     /// `SYNC_COMMITTEE_MESSAGE`.
@@ -215,12 +215,12 @@ impl Chain {
     pub fn sync_message(&self, slot: Slot, head: u64) -> Bytes {
         let payload = format!(
             r#""sync_committee_message":{{"beacon_block_root":"{}","slot":"{slot}"}}"#,
-            root(b'b', head)
+            synthetic_root(b'b', head)
         );
-        self.body("SYNC_COMMITTEE_MESSAGE", slot, &payload)
+        self.request_body("SYNC_COMMITTEE_MESSAGE", slot, &payload)
     }
 
-    fn body(&self, kind: &str, slot: Slot, payload: &str) -> Bytes {
+    fn request_body(&self, kind: &str, slot: Slot, payload: &str) -> Bytes {
         let fork = self.network.fork_at_slot(slot);
         let position = Fork::ALL
             .iter()
@@ -268,14 +268,14 @@ fn attestation_data(vote: &Vote) -> String {
     } = vote;
     format!(
         r#"{{"slot":"{slot}","index":"0","beacon_block_root":"{}","source":{{"epoch":"{source}","root":"{}"}},"target":{{"epoch":"{target}","root":"{}"}}}}"#,
-        root(b'b', *head),
-        root(b'j', *source),
-        root(b't', *target)
+        synthetic_root(b'b', *head),
+        synthetic_root(b'j', *source),
+        synthetic_root(b't', *target)
     )
 }
 
 /// A distinct root for each kind and number.
-fn root(kind: u8, number: u64) -> Root {
+fn synthetic_root(kind: u8, number: u64) -> Root {
     let mut bytes = [kind; 32];
     bytes[24..].copy_from_slice(&number.to_be_bytes());
     Root(bytes)

@@ -1,7 +1,7 @@
 //! How a node connects to its keyholder: a TLS handshake, then the attestation of the TLS key.
 
 use crate::attestation::Expected;
-use crate::identity::{self, Distrust};
+use crate::identity::{self, UntrustedKeyholder};
 use crate::tls::{self, TlsKey};
 use consigner_base::error::Error;
 use consigner_keys::keyholder::{Answer, Identity, Refusal, Reply, Request, frame};
@@ -25,7 +25,7 @@ pub enum ConnectError {
     Refused(#[from] Refusal),
     /// The node does not trust the keyholder.
     #[error(transparent)]
-    Distrusted(#[from] Distrust),
+    Distrusted(#[from] UntrustedKeyholder),
 }
 
 impl ConnectError {
@@ -45,7 +45,7 @@ fn connection_failed(error: impl Into<Error>) -> ConnectError {
 }
 
 /// Secures a stream to a keyholder, and verifies its attestation if one is `expected`.
-pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
+pub async fn secure_and_attest<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     node_key: &TlsKey,
     expected: Option<&Expected>,
@@ -92,7 +92,7 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     if tls::peer_fingerprint(stream.get_ref().1) != Some(identity.tls_key)
         || identity.node_key != node_key.fingerprint()
     {
-        return Err(Distrust::OtherKeys.into());
+        return Err(UntrustedKeyholder::OtherKeys.into());
     }
 
     Ok((stream, identity))

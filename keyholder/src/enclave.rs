@@ -3,7 +3,7 @@
 
 use crate::image::{MODULES, SETTINGS};
 use crate::nsm::Nsm;
-use crate::server::{Parts, serve};
+use crate::server::{Resources, serve};
 use crate::socket::{BACKLOG, VSOCK_PORT};
 use crate::watermarks::Watermarks;
 use consigner_base::bail;
@@ -64,7 +64,7 @@ fn boot() -> Result<()> {
     seed_kernel_rng(Path::new("/"), cpu_has_generator())
 }
 
-fn open_resources() -> Result<Parts> {
+fn open_resources() -> Result<Resources> {
     let nsm = Nsm::open(Path::new("/dev/nsm"))
         .context("cannot open /dev/nsm; add the kernel's nsm.ko to the image")?;
 
@@ -81,7 +81,7 @@ fn open_resources() -> Result<Parts> {
     socket.bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, VSOCK_PORT))?;
     socket.listen(BACKLOG)?;
 
-    Ok(Parts {
+    Ok(Resources {
         socket,
         settings,
         master_key: None,

@@ -174,7 +174,7 @@ const fn refusal_for(error: AttestationError) -> Refusal {
 
 /// Why a keyholder is not trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Distrust {
+pub enum UntrustedKeyholder {
     /// The keyholder presented no attestation document.
     #[error("the keyholder presented no attestation document: it does not run in an enclave")]
     NotAttested,
@@ -189,7 +189,7 @@ pub enum Distrust {
     OtherKeys,
 }
 
-impl Distrust {
+impl UntrustedKeyholder {
     /// The label value for this error in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -207,13 +207,16 @@ pub fn verify(
     identity: &Identity,
     expected: &Expected,
     nonce: &Root,
-) -> std::result::Result<Document, Distrust> {
-    let signed = identity.document.as_ref().ok_or(Distrust::NotAttested)?;
+) -> std::result::Result<Document, UntrustedKeyholder> {
+    let signed = identity
+        .document
+        .as_ref()
+        .ok_or(UntrustedKeyholder::NotAttested)?;
     let document = attestation::verify(signed, expected, Some(&nonce.0), now_ms())?;
     if document.user_data == identity.user_data() {
         Ok(document)
     } else {
-        Err(Distrust::OtherKeys)
+        Err(UntrustedKeyholder::OtherKeys)
     }
 }
 

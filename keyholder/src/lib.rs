@@ -34,6 +34,6 @@ pub mod tls;
 mod watermarks;
 
 #[cfg(target_os = "linux")]
-pub use server::{Parts, serve};
+pub use server::{Resources, serve};
 pub use settings::Settings;
 pub use watermarks::Watermarks;

@@ -100,7 +100,7 @@ pub struct Confinement {
 /// starts.
 pub fn confine() -> Result<Confinement> {
     let hardening = consigner_keys::harden_process();
-    if !hardening.complete() {
+    if !hardening.is_complete() {
         bail!(
             "the keyholder cannot protect its memory: {hardening}; allow it to call setrlimit \
              and prctl"

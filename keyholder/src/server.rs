@@ -30,7 +30,7 @@ const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 const HANDSHAKES_MAX: usize = 64;
 
 /// Every resource that a keyholder gets from outside. Once sandboxed, it cannot open any others.
-pub struct Parts {
+pub struct Resources {
     /// A listener, or a single connection. With a single connection, the keyholder exits when it
     /// closes.
     pub socket: Socket,
@@ -46,7 +46,7 @@ pub struct Parts {
 
 /// Sandboxes this process, which must still be single-threaded, and serves until the connection
 /// ends.
-pub fn serve(resources: Parts) -> Result<()> {
+pub fn serve(resources: Resources) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(4)
@@ -89,11 +89,11 @@ pub fn serve(resources: Parts) -> Result<()> {
 
 /// [`serve`] without its sandbox.
 pub(crate) async fn serve_unconfined(
-    resources: Parts,
+    resources: Resources,
     keyring_options: KeyringOptions,
     has_landlock: bool,
 ) -> Result<()> {
-    let Parts {
+    let Resources {
         socket,
         settings,
         master_key,

@@ -43,7 +43,7 @@ pub struct Hardening {
 impl Hardening {
     /// Whether everything worked.
     #[must_use]
-    pub const fn complete(&self) -> bool {
+    pub const fn is_complete(&self) -> bool {
         self.core_limit.is_ok() && self.not_dumpable.is_ok()
     }
 }

@@ -63,7 +63,7 @@ impl SecretFile {
     }
 
     /// The secret as the user typed it: the first line, provided that all other lines are blank.
-    pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
+    pub fn single_line(&self) -> Result<&str, AmbiguousSecret> {
         let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
         let rest = &text[first.len()..];
@@ -98,7 +98,7 @@ impl SecretFile {
         let line = first_line(text);
 
         // With several lines, either the first or all of them may have been meant.
-        if self.typed().is_err() {
+        if self.single_line().is_err() {
             variants.add(SecretVariant::FirstLine, line.as_bytes());
             let lines: Vec<&str> = text.trim_end_matches(['\r', '\n']).lines().collect();
             variants.add(
@@ -240,7 +240,7 @@ mod tests {
             .chain([utf16.as_slice()])
         {
             assert_eq!(
-                SecretFile::new(bytes.to_vec().into()).typed(),
+                SecretFile::new(bytes.to_vec().into()).single_line(),
                 Ok(" a ü "),
                 "{bytes:?}"
             );
@@ -253,7 +253,7 @@ mod tests {
             ("a\r\n\r\n# b\r\n", 3),
         ] {
             assert_eq!(
-                SecretFile::of_text(text).typed(),
+                SecretFile::of_text(text).single_line(),
                 Err(AmbiguousSecret::SecondLine(line)),
                 "{text:?}"
             );

@@ -7,7 +7,7 @@ use rustix::process::{DumpableBehavior, Resource, dumpable_behavior, getrlimit};
 #[test]
 fn a_hardened_process_leaves_no_core() {
     let report = consigner_keys::harden_process();
-    assert!(report.complete(), "{report}");
+    assert!(report.is_complete(), "{report}");
     assert_eq!(
         report.to_string(),
         "core dumps are off, the process cannot be dumped or traced"

@@ -35,7 +35,7 @@ pub mod wire;
 
 pub use body::{BodyError, BodyReader, BufferedBody};
 pub use budget::{Budget, Share};
-pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
+pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, upgrade_to_tunnel};
 pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;
 pub use host::{HostAllowlist, HostProblem};

@@ -52,7 +52,7 @@ impl Batch {
     /// is any, or else what is on disk.
     pub fn read(&self, file: &str) -> Result<Zeroizing<String>> {
         let path = self.path(file);
-        if let Some(entry) = self.pending().rfind(|entry| entry.path == path) {
+        if let Some(entry) = self.pending_entries().rfind(|entry| entry.path == path) {
             return Ok(Zeroizing::new(
                 std::str::from_utf8(&entry.content)?.to_owned(),
             ));
@@ -80,7 +80,7 @@ impl Batch {
         }
 
         for entry in self
-            .pending()
+            .pending_entries()
             .filter(|entry| entry.path.parent() == Some(&folder))
         {
             files.insert(entry.path.clone(), entry.content.clone());
@@ -90,7 +90,7 @@ impl Batch {
     }
 
     /// The files in the order in which they are written.
-    fn pending(&self) -> impl DoubleEndedIterator<Item = &Entry> {
+    fn pending_entries(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.ensured
             .iter()
             .chain(&self.created)
@@ -100,7 +100,7 @@ impl Batch {
     /// Adds a file to an existing folder, unless the file exists. This is for commands that can be
     /// run again. The file is created atomically, because the next run would keep a partial one.
     pub fn ensure(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
-        let entry = self.entry(file, content.as_ref(), mode);
+        let entry = self.new_entry(file, content.as_ref(), mode);
         if !entry.path.exists() {
             self.ensured.push(entry);
         }
@@ -114,13 +114,14 @@ impl Batch {
 
     /// Adds a file that must not exist yet.
     pub fn create(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
-        self.created.push(self.entry(file, content.as_ref(), mode));
+        self.created
+            .push(self.new_entry(file, content.as_ref(), mode));
     }
 
     /// Adds a file that may exist already. Callers must use this for a key only if the operator
     /// asked to replace that key.
     pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
-        let entry = self.entry(file, content.as_ref(), mode);
+        let entry = self.new_entry(file, content.as_ref(), mode);
         for earlier in [&mut self.created, &mut self.replaced] {
             earlier.retain(|earlier| earlier.path != entry.path);
         }
@@ -132,7 +133,7 @@ impl Batch {
         }
     }
 
-    fn entry(&self, file: &str, content: &[u8], mode: Mode) -> Entry {
+    fn new_entry(&self, file: &str, content: &[u8], mode: Mode) -> Entry {
         Entry {
             path: self.path(file),
             content: Zeroizing::new(content.to_vec()),
@@ -144,7 +145,7 @@ impl Batch {
     /// are removed again, except those of [`Self::ensure`].
     pub fn write(self) -> Result<()> {
         let mut created_paths = Vec::new();
-        let result = self.write_tracking(&mut created_paths);
+        let result = self.write_and_track_created(&mut created_paths);
         if result.is_err() {
             for path in created_paths.iter().rev() {
                 let _gone_or_not_empty =
@@ -154,7 +155,7 @@ impl Batch {
         result
     }
 
-    fn write_tracking(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
+    fn write_and_track_created(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
         for entry in &self.ensured {
             durable::create_atomically(&entry.path, &entry.content, entry.mode)
                 .with_context(|| write_failed(&entry.path))?;

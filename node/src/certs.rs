@@ -35,7 +35,7 @@ const LONG_VALIDITY: Validity = Validity {
 };
 
 /// How many seconds a certificate is backdated, so that machines whose clocks are behind accept it.
-const BACKDATING: u64 = 3600;
+const BACKDATING_SECS: u64 = 3600;
 
 /// When a certificate is valid, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Validity {
     pub fn days(days: u16) -> Self {
         let now = time::now_secs();
         Self {
-            from: now.saturating_sub(BACKDATING),
+            from: now.saturating_sub(BACKDATING_SECS),
             until: now + u64::from(days) * 86_400,
         }
     }
@@ -90,7 +90,7 @@ impl Subject {
     }
 
     fn parameters(&self) -> Result<CertificateParams> {
-        let mut params = named(&self.name, &self.hosts)?;
+        let mut params = named_params(&self.name, &self.hosts)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match self.usage {
             Usage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
@@ -175,7 +175,7 @@ pub struct Authority {
 impl Authority {
     /// A new CA, and its certificate as PEM.
     pub fn create(name: &str, key: Key, validity: Validity) -> Result<(Self, String)> {
-        let params = dated(Self::parameters(name)?, validity)?;
+        let params = with_validity_and_serial(Self::parameters(name)?, validity)?;
         let certificate = params
             .self_signed(&key.0)
             .with_context(|| format!("cannot create the certificate for {name}"))?
@@ -265,7 +265,7 @@ impl Authority {
 
     /// Issues a certificate as PEM. It expires no later than the CA.
     pub fn issue(&self, subject: &Subject, key: &Key, validity: Validity) -> Result<String> {
-        let mut params = dated(
+        let mut params = with_validity_and_serial(
             subject.parameters()?,
             Validity {
                 until: validity.until.min(self.until),
@@ -285,7 +285,7 @@ impl Authority {
     /// would reissue it periodically.
     pub fn revocation_list(&self, revoked: &[CertificateInfo]) -> Result<String> {
         let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
-        let issued_at = date(time::now_secs().saturating_sub(BACKDATING));
+        let issued_at = date(time::now_secs().saturating_sub(BACKDATING_SECS));
         let revoked_certs = revoked
             .iter()
             .map(|certificate| RevokedCertParams {
@@ -312,14 +312,14 @@ impl Authority {
     }
 
     fn parameters(name: &str) -> Result<CertificateParams> {
-        let mut params = named(name, &[])?;
+        let mut params = named_params(name, &[])?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         Ok(params)
     }
 }
 
-fn named(name: &str, hosts: &[String]) -> Result<CertificateParams> {
+fn named_params(name: &str, hosts: &[String]) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(hosts)
         .with_context(|| format!("cannot create the certificate for {name}"))?;
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -327,7 +327,10 @@ fn named(name: &str, hosts: &[String]) -> Result<CertificateParams> {
     Ok(params)
 }
 
-fn dated(mut params: CertificateParams, validity: Validity) -> Result<CertificateParams> {
+fn with_validity_and_serial(
+    mut params: CertificateParams,
+    validity: Validity,
+) -> Result<CertificateParams> {
     let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     params.not_before = date(validity.from);
     params.not_after = date(validity.until);
@@ -413,12 +416,12 @@ impl CertificateDir {
 
         std::fs::create_dir_all(&self.dir)
             .with_context(|| format!("{} cannot be created", self.dir.display()))?;
-        let authority = self.authority(names.authority)?;
-        self.leaf(&authority, "client", &Subject::client(names.client))?;
-        self.leaf(&authority, "admin", &Subject::client(names.admin))?;
+        let authority = self.open_or_create_authority(names.authority)?;
+        self.ensure_leaf(&authority, "client", &Subject::client(names.client))?;
+        self.ensure_leaf(&authority, "admin", &Subject::client(names.admin))?;
 
         for node in nodes {
-            self.leaf(
+            self.ensure_leaf(
                 &authority,
                 node,
                 &Subject {
@@ -433,8 +436,8 @@ impl CertificateDir {
     }
 
     /// Opens the CA, or creates it on first use.
-    fn authority(&self, name: &str) -> Result<Authority> {
-        if self.has("ca") {
+    fn open_or_create_authority(&self, name: &str) -> Result<Authority> {
+        if self.has_key_pair("ca") {
             return Authority::open(&self.cert("ca"), &self.key("ca"));
         }
 
@@ -445,8 +448,8 @@ impl CertificateDir {
         Ok(authority)
     }
 
-    fn leaf(&self, authority: &Authority, stem: &str, subject: &Subject) -> Result<()> {
-        if self.has(stem) {
+    fn ensure_leaf(&self, authority: &Authority, stem: &str, subject: &Subject) -> Result<()> {
+        if self.has_key_pair(stem) {
             return Ok(());
         }
 
@@ -458,7 +461,7 @@ impl CertificateDir {
         )
     }
 
-    fn has(&self, stem: &str) -> bool {
+    fn has_key_pair(&self, stem: &str) -> bool {
         self.cert(stem).exists() && self.key(stem).exists()
     }
 

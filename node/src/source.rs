@@ -49,14 +49,15 @@ pub(crate) async fn gather_except(
 
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();
-        let read = blocking(move || KeyConfigSource { directory }.read_with(loose)).await;
-        gathered.take(source, None, read);
+        let read =
+            read_on_blocking_thread(move || KeyConfigSource { directory }.read_with(loose)).await;
+        gathered.add_source(source, None, read);
     }
 
     if let Some(directory) = config.keystores.clone() {
         let source = directory.keystores.display().to_string();
-        let read = blocking(move || directory.read_with(loose)).await;
-        gathered.take(source, Some("keystores-bulk-loading"), read);
+        let read = read_on_blocking_thread(move || directory.read_with(loose)).await;
+        gathered.add_source(source, Some("keystores-bulk-loading"), read);
     }
 
     let search = LeftoverSearch::new(&gathered.candidates);
@@ -71,7 +72,7 @@ pub(crate) async fn gather_except(
 
     // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's
     // recursion limit.
-    Box::pin(remote(config, skip, &mut gathered)).await;
+    Box::pin(gather_remote(config, skip, &mut gathered)).await;
 
     gathered
         .candidates
@@ -83,10 +84,10 @@ pub(crate) async fn gather_except(
     not(any(feature = "aws", feature = "azure", feature = "gcp", feature = "vault")),
     expect(unused_variables, reason = "no remote source")
 )]
-async fn remote(config: &SourceConfig, skip: &HashSet<String>, gathered: &mut Gathered) {
+async fn gather_remote(config: &SourceConfig, skip: &HashSet<String>, gathered: &mut Gathered) {
     #[cfg(feature = "aws")]
     if let Some(source) = &config.aws_secrets {
-        gathered.take(
+        gathered.add_source(
             "AWS Secrets Manager".to_owned(),
             Some("aws-bulk-loading"),
             source.read(skip).await,
@@ -95,17 +96,17 @@ async fn remote(config: &SourceConfig, skip: &HashSet<String>, gathered: &mut Ga
     #[cfg(feature = "azure")]
     if let Some(source) = &config.azure_vault {
         let name = format!("Azure Key Vault {}", source.vault.name);
-        gathered.take(name, Some("azure-bulk-loading"), source.read(skip).await);
+        gathered.add_source(name, Some("azure-bulk-loading"), source.read(skip).await);
     }
     #[cfg(feature = "gcp")]
     if let Some(source) = &config.gcp_secrets {
         let name = format!("GCP Secret Manager of {}", source.project.id);
-        gathered.take(name, Some("gcp-bulk-loading"), source.read(skip).await);
+        gathered.add_source(name, Some("gcp-bulk-loading"), source.read(skip).await);
     }
     #[cfg(feature = "vault")]
     if let Some(source) = &config.vault_kv {
         let name = format!("{}/{}/{}", source.vault.address, source.mount, source.path);
-        gathered.take(name, None, source.read(skip).await);
+        gathered.add_source(name, None, source.read(skip).await);
     }
 }
 
@@ -147,7 +148,7 @@ impl Gathered {
             .filter_map(|read| Some((read.source.as_str(), read.error.as_ref()?)))
     }
 
-    fn take(
+    fn add_source(
         &mut self,
         source: String,
         check_id: Option<&'static str>,
@@ -181,7 +182,7 @@ fn refused_as_loose(candidate: &Candidate) -> Option<String> {
     }
 }
 
-async fn blocking(
+async fn read_on_blocking_thread(
     read: impl FnOnce() -> Result<Vec<Candidate>, SourceError> + Send + 'static,
 ) -> Result<Vec<Candidate>, SourceError> {
     let read = tokio::task::spawn_blocking(read).await;

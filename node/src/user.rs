@@ -153,13 +153,13 @@ impl User {
             .chain(target.ancestors().skip(1));
 
         let reason = parents
-            .find_map(|dir| self.denial(dir, ENTER))
-            .or_else(|| self.denial(&target, required_access))?;
+            .find_map(|dir| self.explain_denial(dir, ENTER))
+            .or_else(|| self.explain_denial(&target, required_access))?;
         Some(format!("by user {} ({found_by}): {reason}", self.name()))
     }
 
     /// If the owner and mode of `path` deny this access, describes them and advises a fix.
-    fn denial(&self, path: &Path, required_access: u32) -> Option<String> {
+    fn explain_denial(&self, path: &Path, required_access: u32) -> Option<String> {
         let metadata = fs::metadata(path).ok()?;
         if self.reader.may(path, &metadata, required_access) {
             return None;

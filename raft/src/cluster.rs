@@ -67,7 +67,7 @@ impl Cluster {
     ) -> Vec<Result<SignPermit, AuthorizeError>> {
         let mint = |authorization| match authorization {
             Authorization::Agreed(verdict) => SignPermit::from_verdict(&verdict.answer)
-                .map(|permit| permit.recorded_at(verdict.index))
+                .map(|permit| permit.with_log_index(verdict.index))
                 .ok_or_else(|| {
                     AuthorizeError::unavailable(
                         "the cluster's decision on this request does not allow signing",

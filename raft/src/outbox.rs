@@ -35,7 +35,7 @@ pub enum RecordedError {
 }
 
 /// Decodes a stored outbox row.
-pub(crate) fn decoded(index: u64, row: &[u8]) -> Result<Recorded, RecordedError> {
+pub(crate) fn decode_row(index: u64, row: &[u8]) -> Result<Recorded, RecordedError> {
     let (proposed_at_ms, changes) =
         codec::decode(row).map_err(|source| RecordedError::Row { index, source })?;
     Ok(Recorded {

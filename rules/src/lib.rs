@@ -32,4 +32,4 @@ pub use permit::{SignPermit, Unslashable};
 pub use policy::{Policy, TokenRecord};
 pub use primitives::{Address, Epoch, PublicKey, Root, Signature, Slot};
 pub use slashing::{AgreedDuty, Ruling, Violation};
-pub use state::{Applied, RULES_VERSION, State, play_next_release, supported_rules};
+pub use state::{Applied, RULES_VERSION, State, simulate_next_release, supported_rules};

@@ -70,12 +70,12 @@ impl SignPermit {
 
     /// Attaches the object and domain from which the signing root is computed. A keyholder checks
     /// them, and signs nothing without them.
-    pub const fn made_of(mut self, signable: Signable) -> Self {
+    pub const fn with_signable(mut self, signable: Signable) -> Self {
         self.signable = Some(signable);
         self
     }
 
-    /// See [`Self::made_of`].
+    /// See [`Self::with_signable`].
     #[must_use]
     pub const fn signable(&self) -> Option<&Signable> {
         self.signable.as_ref()
@@ -88,7 +88,7 @@ impl SignPermit {
     }
 
     /// Attaches the log index of the verdict's entry. Informational only.
-    pub const fn recorded_at(mut self, log_index: u64) -> Self {
+    pub const fn with_log_index(mut self, log_index: u64) -> Self {
         self.log_index = Some(log_index);
         self
     }

@@ -25,7 +25,7 @@ pub struct YamlError {
 
 /// A position in the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct At {
+pub struct Position {
     line: usize,
     column: usize,
 }
@@ -34,7 +34,7 @@ pub struct At {
 #[derive(Debug)]
 pub struct Node {
     /// Where the value starts.
-    pub at: At,
+    pub at: Position,
     pub value: Value,
 }
 
@@ -57,11 +57,11 @@ pub struct Entry {
     /// The key.
     pub name: String,
     /// Where the key starts.
-    pub at: At,
+    pub at: Position,
     pub node: Node,
 }
 
-impl At {
+impl Position {
     /// The start of the text.
     pub(crate) const TOP: Self = Self { line: 1, column: 1 };
 
@@ -112,7 +112,7 @@ impl Node {
         }
 
         Ok(root.unwrap_or(Self {
-            at: At::TOP,
+            at: Position::TOP,
             value: Value::Null,
         }))
     }
@@ -124,18 +124,23 @@ struct Reader<'t> {
 }
 
 impl<'t> Reader<'t> {
-    fn next_event(&mut self) -> Result<(Event<'t>, At), YamlError> {
+    fn next_event(&mut self) -> Result<(Event<'t>, Position), YamlError> {
         loop {
             match self.parser.next_event() {
-                None => return Ok((Event::StreamEnd, At::TOP)),
+                None => return Ok((Event::StreamEnd, Position::TOP)),
                 Some(Ok((Event::Comment(..), _))) => {}
-                Some(Ok((event, span))) => return Ok((event, At::of(&span))),
+                Some(Ok((event, span))) => return Ok((event, Position::of(&span))),
                 Some(Err(error)) => return Err(scan_error(&error)),
             }
         }
     }
 
-    fn read_node(&mut self, event: Event<'t>, at: At, depth: usize) -> Result<Node, YamlError> {
+    fn read_node(
+        &mut self,
+        event: Event<'t>,
+        at: Position,
+        depth: usize,
+    ) -> Result<Node, YamlError> {
         if depth > self.depth_max {
             return Err(at.error("nested too deeply"));
         }
@@ -201,7 +206,7 @@ fn scalar_value(text: &str, style: ScalarStyle) -> Value {
 
 fn scan_error(error: &ScanError) -> YamlError {
     let marker = error.marker();
-    let at = At {
+    let at = Position {
         line: marker.line().max(1),
         column: marker.col() + 1,
     };

@@ -165,7 +165,7 @@ impl FollowerLog {
 
 /// Whether installing a snapshot keeps a follower's committed entries. The first argument is the
 /// snapshot's last position and lineage; the second is the follower's commit position and lineage.
-pub fn snapshot_keeps(
+pub fn snapshot_keeps_committed(
     (snapshot_end, snapshot_lineage): (LogPosition, &Lineage),
     (committed, follower_lineage): (LogPosition, &Lineage),
 ) -> bool {
@@ -291,7 +291,7 @@ mod tests {
         let mut branch = Lineage::default();
         branch.start_branch(1);
 
-        let keeps = |end, lineage| snapshot_keeps((end, lineage), (at(2, 5), &branch));
+        let keeps = |end, lineage| snapshot_keeps_committed((end, lineage), (at(2, 5), &branch));
 
         assert!(keeps(at(3, 6), &branch) && keeps(at(2, 5), &trunk));
         assert!(!keeps(at(3, 5), &branch) && !keeps(at(3, 6), &trunk));

@@ -71,7 +71,11 @@ impl Lineage {
 /// it is not trusted. The same applies as soon as this node has voted in a branch term, because the
 /// leader may already hold the first entry of the branch. A peer that is merely lagging repeats its
 /// claim once it has caught up.
-pub const fn must_believe(own_log_term: u64, own_vote_term: u64, peer_log_term: u64) -> bool {
+pub const fn must_trust_rollback_claim(
+    own_log_term: u64,
+    own_vote_term: u64,
+    peer_log_term: u64,
+) -> bool {
     peer_log_term >= own_log_term && own_vote_term.saturating_sub(peer_log_term) < BRANCH_LEAP_MIN
 }
 
@@ -120,8 +124,8 @@ mod tests {
         let branch = log([]).branch_term(13_999);
         assert_eq!(branch, 13);
 
-        assert!(must_believe(5, 6, 5) && must_believe(5, branch, branch));
-        assert!(!must_believe(6, 6, 5) && !must_believe(5, branch, 5));
+        assert!(must_trust_rollback_claim(5, 6, 5) && must_trust_rollback_claim(5, branch, branch));
+        assert!(!must_trust_rollback_claim(6, 6, 5) && !must_trust_rollback_claim(5, branch, 5));
     }
 
     #[test]

@@ -160,7 +160,7 @@ async fn fetch_status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatu
     Ok(KeyholderStatus {
         keys: status.keys,
         closed_keys: loader.closed_keys() as u64,
-        why_closed: loader.trouble(),
+        why_closed: loader.unavailable_reason(),
         memory_locked: status.is_memory_locked,
         landlock: status.has_landlock,
         master_keys: status.master_keys.iter().map(hex::encode).collect(),
@@ -175,5 +175,7 @@ async fn fetch_status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatu
 }
 
 fn describe_error(keyholder: &Keyholder, error: KeyholderError) -> String {
-    keyholder.trouble().unwrap_or_else(|| error.to_string())
+    keyholder
+        .unavailable_reason()
+        .unwrap_or_else(|| error.to_string())
 }

@@ -130,7 +130,7 @@ impl Authorizer<'_> {
             return Vec::new();
         };
 
-        keys.retain(|key| rights.reaches(operation, key));
+        keys.retain(|key| rights.allows_key(operation, key));
 
         keys
     }

@@ -222,7 +222,7 @@ impl<'a> Event<'a> {
 
     /// Sets the key that the event concerns.
     #[must_use]
-    pub const fn about(mut self, key: Option<&'a PublicKey>) -> Self {
+    pub const fn with_key(mut self, key: Option<&'a PublicKey>) -> Self {
         self.key = key;
         self
     }

@@ -157,7 +157,7 @@ mod tests {
         let actor = Actor::node().at("api");
         let key = PublicKey([3; 48]);
         let signed = Operation::Sign(Some(SigningType::VoluntaryExit));
-        let event = Event::new(&actor, signed, Outcome::Done, "why").about(Some(&key));
+        let event = Event::new(&actor, signed, Outcome::Done, "why").with_key(Some(&key));
         let event = Event {
             log_index: Some(9),
             moment: Some(Moment::Slot(5)),

@@ -16,7 +16,7 @@ pub struct NodeReply {
 }
 
 /// Asks every endpoint; the answers are in the order of the endpoints.
-pub async fn looks(client: &ClusterClient) -> Vec<NodeReply> {
+pub async fn views_of_all_nodes(client: &ClusterClient) -> Vec<NodeReply> {
     let views = client.ask_each(view_of_node).await;
     views
         .into_iter()
@@ -28,15 +28,15 @@ pub async fn looks(client: &ClusterClient) -> Vec<NodeReply> {
 }
 
 /// The archive as one node sees it.
-pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
+pub async fn view_of_node(client: &ClusterClient) -> Result<ArchiveView, CallError> {
     client.get(path::ARCHIVE).await
 }
 
 /// The furthest cursor that any node knows; `None` if nothing was archived yet.
-pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
+pub async fn furthest_cursor(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
     let mut cursors = Vec::new();
     let mut failure = CallError::NoEndpoint;
-    for reply in looks(client).await {
+    for reply in views_of_all_nodes(client).await {
         match reply.view {
             Ok(view) => cursors.push(view.mark),
             Err(error) => failure = failure.or(error),

@@ -86,7 +86,7 @@ impl CallError {
 
 impl ClusterClient {
     /// Whether another endpoint is worth trying, given that the last call failed with `error`.
-    pub fn gives_way(&self, error: &CallError) -> bool {
+    pub fn should_try_next_endpoint(&self, error: &CallError) -> bool {
         let contact = *self.contact.lock();
         error.is_transient()
             || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))

@@ -158,7 +158,7 @@ impl ClusterClient {
     }
 
     /// The same client, following redirects to the leader or not (default: not).
-    pub fn following(mut self, follow: bool) -> Self {
+    pub fn following_redirects(mut self, follow: bool) -> Self {
         self.http = self.http.follow_redirects(follow);
         self
     }

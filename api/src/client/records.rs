@@ -155,7 +155,7 @@ pub async fn raise(
 
 /// Sets or clears the high watermark, or reports what that would change. 409 unless it is above
 /// everything signed.
-pub async fn set_high(
+pub async fn set_high_watermark(
     client: &ClusterClient,
     watermark: Option<&HighMark>,
     dry_run: bool,

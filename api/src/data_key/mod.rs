@@ -43,7 +43,7 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
     }
 
     Description {
-        not_ready: key_loader.not_ready(),
+        not_ready: key_loader.not_ready_reason(),
         sealers,
         keys_open: key_loader.keyring().len() as u64,
         keys_waiting: status.closed_keys() as u64,
@@ -51,7 +51,7 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
             in_use: in_use.kind().to_owned(),
             master: in_use.master_id(),
             error: key_loader.sealer_error(),
-            keyholder_error: key_loader.keyholder_trouble(),
+            keyholder_error: key_loader.keyholder_unavailable_reason(),
             data_keys: status
                 .data_keys
                 .iter()
@@ -150,7 +150,7 @@ pub(crate) async fn import_obstacle(cluster: &Cluster, key_loader: &KeyLoader) -
     match views.best_data_key() {
         _ if views.needs_new_data_key() => None,
         Some(best) => key_loader
-            .refuses_to_seal(best.id)
+            .seal_refusal(best.id)
             .await
             .map(|refusal| refusal.to_string()),
         None => Some(views.explain_no_usable_key(None)),

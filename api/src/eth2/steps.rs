@@ -145,7 +145,7 @@ pub(super) async fn sign(
         let mut signing_tasks = Vec::with_capacity(permits.len());
         for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
             let permit = permit
-                .map(|permit| permit.made_of(request.signable))
+                .map(|permit| permit.with_signable(request.signable))
                 .inspect(|permit| attempt.record_permit(permit));
             signing_tasks.push(async move {
                 Ok(app

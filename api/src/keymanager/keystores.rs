@@ -188,7 +188,7 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
 async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
     let parse = move || {
         parse_keystore(&text, &password)
-            .map_err(|reason| (Keystore::named_in(text.as_bytes()), reason))
+            .map_err(|reason| (Keystore::declared_public_key(text.as_bytes()), reason))
     };
 
     let (keystore, password) = match run_blocking(parse).await {

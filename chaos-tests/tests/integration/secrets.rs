@@ -557,7 +557,7 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
 fn hardened(bench: &Bench) {
     // Hardens this process like a node, to learn what hardening achieves on this system.
     let own = consigner_keys::harden_process();
-    assert!(own.complete(), "{own}");
+    assert!(own.is_complete(), "{own}");
 
     if equals_can_look_into(std::process::id()) {
         need::missing(

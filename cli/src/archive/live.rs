@@ -54,7 +54,10 @@ impl Comparison {
 impl LiveCluster {
     /// Captures the cluster's cursor and watermarks. Call this before reading the archive.
     pub(super) async fn capture(client: ClusterClient) -> Result<Self> {
-        let mark = match archive::mark(&client).await.context(UNREACHABLE)? {
+        let mark = match archive::furthest_cursor(&client)
+            .await
+            .context(UNREACHABLE)?
+        {
             Some(mark) => Some(ArchiveCursor {
                 index: mark.index,
                 rows: mark.rows,
@@ -66,7 +69,7 @@ impl LiveCluster {
         let watermarks_before = fetch_watermarks(&client).await?;
         Ok(Self {
             #[cfg(feature = "postgres")]
-            cluster_id: archive::look(&client)
+            cluster_id: archive::view_of_node(&client)
                 .await
                 .context(UNREACHABLE)?
                 .cluster_id,

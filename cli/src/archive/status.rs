@@ -40,7 +40,7 @@ struct NodeStatus {
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     let client = args.access.admin_client()?;
-    let replies = archive::looks(&client).await;
+    let replies = archive::views_of_all_nodes(&client).await;
     let exit = exit_code(&replies);
 
     let to_json = |reply: &NodeReply| match &reply.view {

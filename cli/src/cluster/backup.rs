@@ -120,7 +120,7 @@ async fn write_backup(
 ) -> Result<(BackupSummary, State)> {
     let passphrase = read_passphrase(passphrase_file)?;
     // Only a warning: a nightly backup must not fail over this.
-    if !passphrase.is_as_typed() {
+    if !passphrase.uses_single_line() {
         output::stderr_line(&format!(
             "warning: {} is not a single line of at least 16 characters, so its raw bytes are \
              used as the passphrase. Keep this exact file to decrypt the backup",

@@ -224,7 +224,7 @@ async fn check_archives(client: &ClusterClient, status: &ClusterStatus) -> [Find
     let mut locations = BTreeMap::new();
 
     for (node, url) in api_urls(client, status) {
-        let view = consigner_api::client::archive::look(&client.only(&url))
+        let view = consigner_api::client::archive::view_of_node(&client.only(&url))
             .await
             .ok();
         if let Some(view) = &view {

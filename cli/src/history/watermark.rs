@@ -317,7 +317,8 @@ async fn change_high_watermark(
 ) -> CommandResult {
     let client = access.admin_client()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
-    let mut change: HighWatermarkChanged = records::set_high(&client, new_limit, true).await?;
+    let mut change: HighWatermarkChanged =
+        records::set_high_watermark(&client, new_limit, true).await?;
 
     if !confirm.dry_run {
         let before = format_high_watermark(change.before.as_ref());
@@ -333,7 +334,7 @@ async fn change_high_watermark(
             ),
         };
         require_confirmation(confirm.yes, &question)?;
-        change = records::set_high(&client, new_limit, false).await?;
+        change = records::set_high_watermark(&client, new_limit, false).await?;
     }
 
     if !access.print_if_json(&change) {

@@ -322,7 +322,7 @@ async fn adopt_high_watermark(
         );
     }
 
-    records::set_high(client, Some(&wanted), false).await?;
+    records::set_high_watermark(client, Some(&wanted), false).await?;
     Ok(wanted)
 }
 

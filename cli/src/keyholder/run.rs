@@ -51,7 +51,7 @@ mod linux {
     use crate::exit::{CommandResult, Exit, usage};
     use consigner_base::error::Context as _;
     use consigner_keyholder::nsm::Nsm;
-    use consigner_keyholder::{Parts, Settings, Watermarks, socket};
+    use consigner_keyholder::{Resources, Settings, Watermarks, socket};
     use consigner_keys::MasterKey;
     use consigner_keys::memory::scrubbed;
     use std::path::Path;
@@ -89,7 +89,7 @@ mod linux {
             })?,
         };
 
-        consigner_keyholder::serve(Parts {
+        consigner_keyholder::serve(Resources {
             socket,
             settings,
             master_key,

@@ -54,7 +54,7 @@ enum KeysCommand {
 /// Call this before the first secret or mnemonic is in memory.
 pub(crate) fn harden_or_warn() {
     let hardening = consigner_keys::harden_process();
-    if !hardening.complete() {
+    if !hardening.is_complete() {
         output::stderr_line(&format!("warning: {hardening}"));
     }
 }

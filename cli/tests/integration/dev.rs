@@ -33,7 +33,10 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     );
 
     let chain = mainnet();
-    let signer = deployment(dir.path()).signer(2).unwrap().following(true);
+    let signer = deployment(dir.path())
+        .signer(2)
+        .unwrap()
+        .following_redirects(true);
     let keys = public_keys(&signer).await.unwrap();
     assert_eq!(keys.len(), 3);
 
@@ -77,7 +80,10 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     // The second start finds the same cluster, adds keys, and still knows what was signed.
     let mut dev = start_dev(dir.path(), &["--validators", "5"]);
     dev.until_ready();
-    let signer = deployment(dir.path()).signer(2).unwrap().following(true);
+    let signer = deployment(dir.path())
+        .signer(2)
+        .unwrap()
+        .following_redirects(true);
     assert_eq!(public_keys(&signer).await.unwrap().len(), 5);
     assert!(matches!(
         patiently(&signer, &conflict).await,

@@ -79,7 +79,7 @@ impl Aws {
         .await;
 
         let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
-        let (stream, identity) = connection::begin(stream.unwrap(), &node_key, None)
+        let (stream, identity) = connection::secure_and_attest(stream.unwrap(), &node_key, None)
             .await
             .unwrap();
 
@@ -98,7 +98,7 @@ impl Aws {
         let sealer: Arc<dyn Sealer> = Arc::new(sealer);
 
         let keyholder = Keyholder::new();
-        let keyring = Arc::new(Keyring::behind(Arc::clone(&keyholder)));
+        let keyring = Arc::new(Keyring::with_keyholder(Arc::clone(&keyholder)));
         let loader = KeyLoader::new(
             keyring,
             Sealers::new(Arc::clone(&sealer), Vec::new()),
@@ -108,7 +108,10 @@ impl Aws {
         let connected = Arc::clone(&loader);
         tokio::spawn(async move { connected.use_keyholder(stream, identity).await });
         tokio::spawn(Arc::clone(&loader).run());
-        until("the connection", async || keyholder.trouble().is_none()).await;
+        until("the connection", async || {
+            keyholder.unavailable_reason().is_none()
+        })
+        .await;
 
         Node {
             loader,
@@ -272,7 +275,7 @@ async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
 
     let other = aws.node([2; 48], KEY, "eu-central-1").await;
     other.load(&data_key, &sealed).await;
-    let denied = other.loader.not_ready().unwrap();
+    let denied = other.loader.not_ready_reason().unwrap();
     assert!(
         denied.contains("PCR0, PCR3 and PCR8")
             && denied.contains("AccessDeniedException: said by KMS"),
@@ -329,8 +332,8 @@ async fn a_data_key_that_the_host_may_know_opens_keys_and_seals_none() {
 
     assert_eq!(node.import(own).await, foreign);
     assert!(
-        node.loader.refuses_to_seal(own).await.is_some()
-            && node.loader.refuses_to_seal(good).await.is_none()
+        node.loader.seal_refusal(own).await.is_some()
+            && node.loader.seal_refusal(good).await.is_none()
     );
 
     let moved = node.sealed(Request::Reseal(good, old)).await.unwrap();

@@ -257,6 +257,10 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
     let stream = tokio::net::UnixStream::connect(lab.file(node, "k.sock"))
         .await
         .unwrap();
-    assert!(connection::begin(stream, &stranger, None).await.is_err());
+    assert!(
+        connection::secure_and_attest(stream, &stranger, None)
+            .await
+            .is_err()
+    );
     lab.until_refused(node, "foreign_node").await;
 }

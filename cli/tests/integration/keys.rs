@@ -77,7 +77,7 @@ fn only(deployment: &Deployment, node: usize) -> ClusterClient {
     deployment
         .signer(1)
         .unwrap()
-        .following(true)
+        .following_redirects(true)
         .only(&deployment.nodes[node - 1].api_url)
 }
 
@@ -553,7 +553,10 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
     );
     assert_eq!(deposits[0]["withdrawal_credentials"], credentials);
 
-    let signer = deployment(work.path()).signer(1).unwrap().following(true);
+    let signer = deployment(work.path())
+        .signer(1)
+        .unwrap()
+        .following_redirects(true);
     let served: Vec<String> = public_keys(&signer)
         .await
         .unwrap()
@@ -961,7 +964,7 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
     let others = deployment
         .signer(1)
         .unwrap()
-        .following(true)
+        .following_redirects(true)
         .only(&deployment.nodes[0].api_url);
     assert!(
         matches!(patiently(&others, &duty).await, Signed::Signature(_)),

@@ -140,7 +140,7 @@ async fn a_policy_is_shown_applied_and_explained() {
             .deployment
             .signer(1)
             .unwrap()
-            .following(true)
+            .following_redirects(true)
             .only(&node.api_url);
 
         let allowed = sign(&client, &attestation(&chain, mine, step as u64, 1))

@@ -56,7 +56,7 @@ async fn archive(
         .unwrap();
 
     let mut writer = db(postgres, WRITER).connect().await.unwrap();
-    let archived = writer.enter(identity).await.unwrap();
+    let archived = writer.register_cluster(identity).await.unwrap();
     let duty = AgreedDuty::Attestation {
         source_epoch: target_epoch - 1,
         target_epoch,

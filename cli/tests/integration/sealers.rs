@@ -233,7 +233,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
 
     let (chain, dir) = (mainnet(), work.path());
     let nodes = || -> Vec<ClusterClient> {
-        let signer = deployment(dir).signer(4).unwrap().following(true);
+        let signer = deployment(dir).signer(4).unwrap().following_redirects(true);
         signer
             .endpoints()
             .iter()

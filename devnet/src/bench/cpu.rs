@@ -1,6 +1,6 @@
 //! CPU time of servers, from `/proc`, and of one plain signature.
 
-use crate::processes::{children, numbered, stat};
+use crate::processes::{children, numbered_entries, stat};
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::development::ReferenceSigner;
 use consigner_rules::Root;
@@ -42,14 +42,14 @@ pub struct Meter {
     /// An upper bound on the CPU time that the process used before the first reading.
     before: Duration,
     counted: Duration,
-    /// The CPU time used by [`FLUSHERS`] since the last call of [`Meter::flushing`].
+    /// The CPU time used by [`FLUSHERS`] since the last call of [`Meter::take_flush_time`].
     flushing: Duration,
 }
 
 impl Meter {
     /// Starts to count. `with_children`: for a server that forks, like Postgres.
     pub fn start(pid: u32, with_children: bool) -> Result<Self> {
-        let (lower_bound, threads) = read(pid, with_children)?;
+        let (lower_bound, threads) = read_cpu_times(pid, with_children)?;
         // Each field of `stat` is rounded down, so add one tick per field to get an upper bound.
         let before = lower_bound + ticks(TIME_FIELDS.len() as u64);
         Ok(Self {
@@ -64,7 +64,7 @@ impl Meter {
 
     /// CPU time since the previous call, without that of flushing. Fails if the process is gone.
     pub fn lap(&mut self) -> Result<Duration> {
-        let (lower_bound, threads) = read(self.pid, self.with_children)?;
+        let (lower_bound, threads) = read_cpu_times(self.pid, self.with_children)?;
 
         let mut observed = Duration::ZERO;
         let mut flushing = Duration::ZERO;
@@ -90,7 +90,7 @@ impl Meter {
     }
 
     /// CPU time for flushing the state store, since the previous call.
-    pub fn flushing(&mut self) -> Result<Duration> {
+    pub fn take_flush_time(&mut self) -> Result<Duration> {
         self.lap()?;
         Ok(std::mem::take(&mut self.flushing))
     }
@@ -103,10 +103,10 @@ impl Meter {
 }
 
 /// A lower bound of all CPU time so far, and that of each living thread.
-fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Duration>)> {
+fn read_cpu_times(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Duration>)> {
     let fields = stat(pid).with_context(|| format!("process {pid} ended during the benchmark"))?;
     let mut lower_bound = ticks(fields.get(TIME_FIELDS).unwrap_or_default().iter().sum());
-    let mut by_thread = threads(pid);
+    let mut by_thread = thread_cpu_times(pid);
     if with_children {
         for (tid, used) in children(pid).flat_map(thread_cpu_times) {
             lower_bound += used;
@@ -118,12 +118,12 @@ fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Durati
 
 /// Waits until the servers have finished the work that follows a burst, such as applying entries on
 /// followers. Returns each server's CPU time since its previous lap.
-pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
-    let mut used = laps(meters)?;
+pub async fn cpu_times_once_idle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
+    let mut used = lap_all(meters)?;
     for _ in 0..SETTLE_STEPS_MAX {
         let started = Instant::now();
         tokio::time::sleep(SETTLE_STEP).await;
-        let step_usage = laps(meters)?;
+        let step_usage = lap_all(meters)?;
         used.iter_mut()
             .zip(&step_usage)
             .for_each(|(sum, extra)| *sum += *extra);
@@ -136,13 +136,13 @@ pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
 }
 
 /// [`Meter::lap`] of each.
-pub fn laps(meters: &mut [Meter]) -> Result<Vec<Duration>> {
+pub fn lap_all(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     meters.iter_mut().map(Meter::lap).collect()
 }
 
 /// All CPU time that these meters have counted since their start, that of flushing included.
-pub fn total(meters: &mut [Meter]) -> Result<Duration> {
-    laps(meters)?;
+pub fn total_cpu_time(meters: &mut [Meter]) -> Result<Duration> {
+    lap_all(meters)?;
     Ok(meters.iter().map(|meter| meter.counted).sum())
 }
 
@@ -193,7 +193,7 @@ impl CoreTime {
 
 /// The CPU time in microseconds of several plain BLS signatures, each over a different root. Time
 /// that the thread spends descheduled is not counted.
-pub fn plain_signatures(slot: u64) -> Vec<f64> {
+pub fn time_plain_signatures(slot: u64) -> Vec<f64> {
     let reference = ReferenceSigner::new();
     let mut times_us = Vec::new();
     for number in 0..BASELINES_PER_SLOT {
@@ -211,13 +211,13 @@ fn thread_cpu_time() -> Duration {
 }
 
 /// Time on a CPU, user and system, by thread id. Skips threads that exit meanwhile.
-fn threads(pid: u32) -> BTreeMap<u32, Duration> {
+fn thread_cpu_times(pid: u32) -> BTreeMap<u32, Duration> {
     let time_of_thread = |tid: u32| {
         let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/schedstat")).ok()?;
         let nanoseconds: u64 = text.split_ascii_whitespace().next()?.parse().ok()?;
         Some((tid, Duration::from_nanos(nanoseconds)))
     };
-    numbered(&format!("/proc/{pid}/task"))
+    numbered_entries(&format!("/proc/{pid}/task"))
         .filter_map(time_of_thread)
         .collect()
 }

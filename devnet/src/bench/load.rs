@@ -138,9 +138,9 @@ impl Load {
             .await;
 
         for Timed { took, answer, .. } in answers {
-            burst.count(took, answer.and_then(|answer| signature(&answer)));
+            burst.count(took, answer.and_then(|answer| parse_signature(&answer)));
         }
-        burst.check_first(chain, duties);
+        burst.verify_first_signature(chain, duties);
         burst
     }
 
@@ -167,7 +167,7 @@ impl Load {
         let (answers, mut burst) = self.send(requests).await;
 
         for (Timed { took, answer, .. }, keys) in answers.into_iter().zip(keys.chunks(size)) {
-            let results = answer.and_then(|answer| signatures(answer, keys));
+            let results = answer.and_then(|answer| parse_batch_signatures(answer, keys));
             for result in results.unwrap_or_else(|error| vec![Err(error); keys.len()]) {
                 burst.count(took, result);
             }
@@ -180,7 +180,7 @@ impl Load {
                 body: body.clone(),
             })
             .collect();
-        burst.check_first(chain, &duties);
+        burst.verify_first_signature(chain, &duties);
         burst
     }
 
@@ -200,7 +200,7 @@ impl Load {
             post(load.http.clone(), url, body.clone())
         };
 
-        let (answers, elapsed) = concurrently(self.in_flight(), count, post).await;
+        let (answers, elapsed) = run_concurrently(self.in_flight(), count, post).await;
         (
             answers,
             Burst {
@@ -226,7 +226,7 @@ async fn post(http: HttpsClient, url: String, body: Bytes) -> Reply {
     })
 }
 
-fn signature(answer: &Answer) -> Result<Signature, String> {
+fn parse_signature(answer: &Answer) -> Result<Signature, String> {
     match Signed::read(answer) {
         Ok(Signed::Signature(signature)) => Ok(signature),
         Ok(other) => Err(other.to_string()),
@@ -249,7 +249,7 @@ struct KeyError {
     message: String,
 }
 
-fn signatures(
+fn parse_batch_signatures(
     answer: Answer,
     keys: &[PublicKey],
 ) -> Result<Vec<Result<Signature, String>>, String> {
@@ -276,7 +276,7 @@ impl Burst {
     }
 
     /// Verifies one signature per burst, since timing wrong signatures would be meaningless.
-    fn check_first(&mut self, chain: &Chain, duties: &[Duty]) {
+    fn verify_first_signature(&mut self, chain: &Chain, duties: &[Duty]) {
         let first = duties
             .iter()
             .zip(&self.signatures)
@@ -303,7 +303,7 @@ pub struct Timed<T> {
 
 /// Calls `run(worker, job)` for each job, with each worker taking the next job as soon as it is
 /// free. Returns the answers in the order of the jobs, and the time until the last.
-pub async fn concurrently<F>(
+pub async fn run_concurrently<F>(
     workers: usize,
     jobs: usize,
     run: impl Fn(usize, usize) -> F + Send + Sync + 'static,

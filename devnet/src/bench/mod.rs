@@ -23,7 +23,7 @@ use crate::deployment::Deployment;
 use crate::faults;
 use consigner_base::error::Result;
 use report::Kills;
-use slot::{Cluster, Measured, Shape};
+use slot::{Cluster, Measurements, Shape};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -65,9 +65,9 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
 
     let before = scrape::all(&deployment).await;
     cluster.warm_up(options.slots).await;
-    cluster.flushes().await?;
+    cluster.take_flush_times().await?;
 
-    let mut measured = Measured::default();
+    let mut measured = Measurements::default();
     let mut plain_us = Vec::new();
     for number in 0..options.slots {
         let shape = Shape {
@@ -75,9 +75,9 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
             batch: options.batch,
         };
         cluster.run_slot(shape, &mut measured).await?;
-        plain_us.extend(cpu::plain_signatures(number));
+        plain_us.extend(cpu::time_plain_signatures(number));
     }
-    measured.add_flushes(&cluster.flushes().await?, 1);
+    measured.add_flushes(&cluster.take_flush_times().await?, 1);
 
     tokio::time::sleep(METRICS_LAG).await;
     let after = scrape::all(&deployment).await;

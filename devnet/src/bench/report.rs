@@ -3,7 +3,7 @@
 use super::BenchOptions;
 use super::load::Tally;
 use super::scrape::Counters;
-use super::slot::{DUTIES, Measured};
+use super::slot::{DUTIES, Measurements};
 use crate::output::table;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ pub fn median(values: &[f64]) -> f64 {
 }
 
 /// Divides, returning 0 if `count` is 0.
-fn per(total: f64, count: u64) -> f64 {
+fn divide_or_zero(total: f64, count: u64) -> f64 {
     if count == 0 {
         0.0
     } else {
@@ -135,7 +135,7 @@ fn per(total: f64, count: u64) -> f64 {
 pub(super) fn build_report(
     options: &BenchOptions,
     validators: usize,
-    measured: &Measured,
+    measured: &Measurements,
     plain_us: &[f64],
     counters: Option<Counters>,
     kills: Option<Kills>,
@@ -152,9 +152,9 @@ pub(super) fn build_report(
     let node_cpu_us_per_signature: BTreeMap<u64, f64> = measured
         .cpu
         .iter()
-        .map(|(id, used)| (*id, per(used.as_secs_f64() * 1e6, signatures)))
+        .map(|(id, used)| (*id, divide_or_zero(used.as_secs_f64() * 1e6, signatures)))
         .collect();
-    let cpu_us_per_attestation = per(
+    let cpu_us_per_attestation = divide_or_zero(
         measured.attestation_cpu.as_secs_f64() * 1e6,
         count("attestation"),
     );
@@ -168,7 +168,7 @@ pub(super) fn build_report(
         connections_per_node: options.connections,
         signatures,
         errors: duties.values().map(|duty| duty.errors).sum(),
-        signatures_per_second: rate(
+        signatures_per_second: rate_per_second(
             signatures,
             measured.tallies.values().map(|tally| tally.elapsed).sum(),
         ),
@@ -177,10 +177,10 @@ pub(super) fn build_report(
         cpu_us_per_attestation,
         keyholder_cpu_us_per_signature: measured
             .keyholder_cpu
-            .map(|used| per(used.as_secs_f64() * 1e6, signatures)),
+            .map(|used| divide_or_zero(used.as_secs_f64() * 1e6, signatures)),
         keyholder_cpu_us_per_attestation: measured
             .keyholder_attestation_cpu
-            .map(|used| per(used.as_secs_f64() * 1e6, count("attestation"))),
+            .map(|used| divide_or_zero(used.as_secs_f64() * 1e6, count("attestation"))),
         plain_bls_us,
         attestation_ratio: if plain_bls_us > 0.0 {
             cpu_us_per_attestation / plain_bls_us
@@ -188,7 +188,7 @@ pub(super) fn build_report(
             0.0
         },
         leader_fsyncs_per_slashable_signature: counters
-            .map(|counters| per(counters.leader_fsyncs, slashable)),
+            .map(|counters| divide_or_zero(counters.leader_fsyncs, slashable)),
         append_rpcs_per_entry: counters
             .filter(|counters| counters.leader_entries > 0.0)
             .map(|counters| counters.append_rpcs / counters.leader_entries),
@@ -197,7 +197,7 @@ pub(super) fn build_report(
     }
 }
 
-fn rate(count: u64, elapsed: Duration) -> f64 {
+fn rate_per_second(count: u64, elapsed: Duration) -> f64 {
     let seconds = elapsed.as_secs_f64();
     if seconds > 0.0 {
         count as f64 / seconds
@@ -212,7 +212,7 @@ impl Duty {
             count: tally.signed,
             errors: tally.errors,
             first_error: tally.first_error.clone(),
-            per_second: rate(tally.signed, tally.elapsed),
+            per_second: rate_per_second(tally.signed, tally.elapsed),
             p50_us: tally.latency.value_at_quantile(0.5),
             p99_us: tally.latency.value_at_quantile(0.99),
             max_us: tally.latency.max(),

@@ -1,6 +1,6 @@
 //! Simulates the signing load of mainnet slots.
 
-use super::cpu::{Meter, laps, settle, total};
+use super::cpu::{Meter, cpu_times_once_idle, lap_all, total_cpu_time};
 use super::load::{Burst, Load, Tally};
 use crate::deployment::Deployment;
 use crate::dev::Layout;
@@ -50,7 +50,7 @@ pub struct Shape {
 
 /// The raw measurements.
 #[derive(Debug, Default)]
-pub struct Measured {
+pub struct Measurements {
     /// By duty.
     pub tallies: BTreeMap<&'static str, Tally>,
     /// The CPU time of each node over all slots, including its keyholder's.
@@ -65,7 +65,7 @@ pub struct Measured {
     pub slot_p99_us: Vec<f64>,
 }
 
-impl Measured {
+impl Measurements {
     /// Adds a slot's attestations, and what they cost each server.
     pub fn add_attestations(&mut self, tally: &Tally, cpu: &[Duration]) {
         self.add("attestation", tally);
@@ -76,7 +76,7 @@ impl Measured {
         }
     }
 
-    /// Adds `1 / parts` of the CPU time from [`Cluster::flushes`]. It is attributed to
+    /// Adds `1 / parts` of the CPU time from [`Cluster::take_flush_times`]. It is attributed to
     /// attestations, because they are nearly all that nodes store.
     pub fn add_flushes(&mut self, flushes: &BTreeMap<u64, Duration>, parts: u32) {
         for (id, used) in flushes {
@@ -92,7 +92,7 @@ impl Measured {
 
 /// The positions of the validators whose turn it is in a slot, if each has one turn every
 /// `period_slots` slots.
-pub fn share(
+pub fn positions_on_duty(
     validators: usize,
     slot_number: u64,
     period_slots: u64,
@@ -189,12 +189,12 @@ impl Cluster {
     }
 
     /// Runs the next slot.
-    pub async fn run_slot(&mut self, shape: Shape, measured: &mut Measured) -> Result<()> {
+    pub async fn run_slot(&mut self, shape: Shape, measured: &mut Measurements) -> Result<()> {
         let slot_number = self.slots_run;
         self.slots_run += 1;
         let slot = self.slot(slot_number);
         // Reset the meters, so that heartbeats between slots are not counted.
-        laps(&mut self.meters)?;
+        lap_all(&mut self.meters)?;
 
         let proposer = [self.keys[usize::try_from(slot_number).unwrap_or(0) % self.keys.len()]];
         let randao = self
@@ -219,7 +219,7 @@ impl Cluster {
         };
         let cpu = self.record_cpu_once_idle(measured).await?;
         measured.add_attestations(&attestations.tally, &cpu);
-        self.add_keyholders(&cpu, &mut measured.keyholder_attestation_cpu);
+        self.add_keyholder_cpu(&cpu, &mut measured.keyholder_attestation_cpu);
 
         let committee = self.keys_on_duty(slot_number, SYNC_SHARE);
         let sync_messages = self
@@ -228,7 +228,8 @@ impl Cluster {
         measured.add("sync_message", &sync_messages.tally);
 
         let aggregators = &attesters[..attesters.len().min(AGGREGATORS)];
-        self.aggregate(slot, aggregators, shape, measured).await;
+        self.run_aggregation(slot, aggregators, shape, measured)
+            .await;
 
         self.record_cpu_once_idle(measured).await?;
         Ok(())
@@ -236,17 +237,17 @@ impl Cluster {
 
     /// Waits for the next flush, and returns the CPU time of each node's flushes since the previous
     /// call.
-    pub async fn flushes(&mut self) -> Result<BTreeMap<u64, Duration>> {
+    pub async fn take_flush_times(&mut self) -> Result<BTreeMap<u64, Duration>> {
         tokio::time::sleep(FLUSH_WAIT).await;
         let nodes = self.node_ids.iter().zip(&mut self.meters).take(self.nodes);
         nodes
-            .map(|(id, meter)| Ok((*id, meter.flushing()?)))
+            .map(|(id, meter)| Ok((*id, meter.take_flush_time()?)))
             .collect()
     }
 
     /// All CPU time of its nodes and keyholders so far.
     pub fn cpu_time(&mut self) -> Result<Duration> {
-        total(&mut self.meters)
+        total_cpu_time(&mut self.meters)
     }
 
     /// Kills the leader `kills` times, and returns the gap until the next signature after each.
@@ -280,12 +281,12 @@ impl Cluster {
         Ok(gaps)
     }
 
-    async fn aggregate(
+    async fn run_aggregation(
         &self,
         slot: Slot,
         aggregators: &[PublicKey],
         shape: Shape,
-        measured: &mut Measured,
+        measured: &mut Measurements,
     ) {
         let proofs = self
             .sign_same_message(aggregators, &self.chain.selection_proof(slot), shape)
@@ -314,25 +315,25 @@ impl Cluster {
         }
     }
 
-    async fn record_cpu_once_idle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {
-        let used = settle(&mut self.meters).await?;
+    async fn record_cpu_once_idle(&mut self, measured: &mut Measurements) -> Result<Vec<Duration>> {
+        let used = cpu_times_once_idle(&mut self.meters).await?;
         self.node_ids
             .iter()
             .zip(&used)
             .for_each(|(id, used)| *measured.cpu.entry(*id).or_default() += *used);
-        self.add_keyholders(&used, &mut measured.keyholder_cpu);
+        self.add_keyholder_cpu(&used, &mut measured.keyholder_cpu);
         Ok(used)
     }
 
     /// Adds the keyholders' part of what the meters have counted.
-    fn add_keyholders(&self, used: &[Duration], sum: &mut Option<Duration>) {
+    fn add_keyholder_cpu(&self, used: &[Duration], sum: &mut Option<Duration>) {
         used[self.nodes..]
             .iter()
             .for_each(|used| *sum.get_or_insert_default() += *used);
     }
 
     fn keys_on_duty(&self, number: u64, period_slots: u64) -> Vec<PublicKey> {
-        share(self.keys.len(), number, period_slots)
+        positions_on_duty(self.keys.len(), number, period_slots)
             .map(|position| self.keys[position])
             .collect()
     }

@@ -92,6 +92,6 @@ fn flushing_is_counted_whenever_it_happens() {
         .unwrap();
 
     // The time of a running thread lags by a tick.
-    assert!(meter.flushing().unwrap() >= Duration::from_millis(30));
-    assert_eq!(meter.flushing().unwrap(), Duration::ZERO);
+    assert!(meter.take_flush_time().unwrap() >= Duration::from_millis(30));
+    assert_eq!(meter.take_flush_time().unwrap(), Duration::ZERO);
 }

@@ -2,7 +2,7 @@
 
 use super::layout::{Layout, Plan, node_name};
 use super::supervisor::Supervisor;
-use crate::faults::{POLL, not_ready, until_up};
+use crate::faults::{POLL, unready_reasons, wait_until_up};
 use crate::output::{self, say};
 use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_api::wire::InitMember;
@@ -31,7 +31,7 @@ pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
 
     let mut last_report = Instant::now();
     loop {
-        let unready_nodes = not_ready(&admin).await;
+        let unready_nodes = unready_reasons(&admin).await;
         if unready_nodes.is_empty() {
             break;
         }
@@ -55,7 +55,7 @@ pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
 /// Initialises the cluster through node 1, once all nodes respond.
 async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<()> {
     for endpoint in admin.endpoints() {
-        until_up(admin, endpoint).await;
+        wait_until_up(admin, endpoint).await;
     }
 
     let members: Vec<InitMember> = (1..=plan.nodes)

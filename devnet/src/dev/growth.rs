@@ -5,7 +5,7 @@
 
 use super::layout::{Layout, Plan};
 use super::supervisor::Supervisor;
-use crate::faults::until_up;
+use crate::faults::wait_until_up;
 use crate::output::say;
 use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_api::wire::{
@@ -55,7 +55,7 @@ pub(super) async fn join_missing(
 }
 
 async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<()> {
-    until_up(admin, &plan.api_url(id)).await;
+    wait_until_up(admin, &plan.api_url(id)).await;
 
     // Ask only the nodes that are already members; the others have no cluster state yet.
     let mut deployment = layout.deployment(plan);
@@ -79,7 +79,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
                 };
                 members.post(path::MEMBERS_PROMOTE, &promote).await
             }
-            Ok(_) => add(layout, plan, &members, id).await?,
+            Ok(_) => add_member(layout, plan, &members, id).await?,
             Err(error) => Err(error),
         };
 
@@ -100,7 +100,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
 
 /// Gives the node a join token and adds it. The inner error comes from the cluster, and may be
 /// transient.
-async fn add(
+async fn add_member(
     layout: &Layout,
     plan: &Plan,
     members: &ClusterClient,

@@ -156,12 +156,12 @@ struct Prepared {
 }
 
 fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
-    let overlay = overlay(options.config_overlay.as_deref())?;
+    let overlay = read_overlay(options.config_overlay.as_deref())?;
     let layout = Layout::open(&options.dir)?;
     let lock = lock_directory(&layout)?;
 
     let plan = match layout.read_plan()? {
-        Some(stored) => resume(stored, options, &layout).map_err(usage_error)?,
+        Some(stored) => resume_plan(stored, options, &layout).map_err(usage_error)?,
         None => new_plan(options)?,
     };
 
@@ -233,7 +233,7 @@ fn lock_directory(layout: &Layout) -> Result<File, Error> {
 }
 
 /// Returns the stored plan. The options may add nodes to it, but any other difference is an error.
-fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan, Error> {
+fn resume_plan(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan, Error> {
     if let Some(nodes) = options
         .nodes
         .filter(|nodes| plan.initialised && *nodes > plan.nodes)
@@ -311,7 +311,7 @@ fn check_size(plan: &Plan) -> Result<(), Error> {
     Ok(())
 }
 
-fn overlay(file: Option<&Path>) -> Result<Tree, DevError> {
+fn read_overlay(file: Option<&Path>) -> Result<Tree, DevError> {
     let Some(file) = file else {
         return Ok(Tree::map());
     };

@@ -9,7 +9,7 @@ use consigner_node::config::tree::Tree;
 use std::path::Path;
 
 /// Header comment of the generated file.
-const HEAD: &str =
+const HEADER: &str =
     "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
 /// Creates the node's folder, and adds its `config.yaml` to the batch.
@@ -25,20 +25,20 @@ pub fn add(
     // log.
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
-    link(&dir)?;
+    create_config_link(&dir)?;
 
-    let mut tree = tree(plan, options, id);
+    let mut tree = config_tree(plan, options, id);
     tree.merge(overlay.clone());
     let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
 
     let file = format!("{}/{CONFIG_FILE}", node_name(id));
-    batch.replace(&file, format!("{HEAD}{text}"), PUBLIC);
+    batch.replace(&file, format!("{HEADER}{text}"), PUBLIC);
     Ok(())
 }
 
 /// Creates `config` as a link to `config.yaml`, because scripts may look for that name beside
 /// `data`, `log` and `pid`.
-fn link(dir: &Path) -> std::io::Result<()> {
+fn create_config_link(dir: &Path) -> std::io::Result<()> {
     match std::os::unix::fs::symlink(CONFIG_FILE, dir.join("config")) {
         Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
@@ -46,7 +46,7 @@ fn link(dir: &Path) -> std::io::Result<()> {
 }
 
 /// Paths are relative to the file, so that the whole directory can be moved.
-fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
+fn config_tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     let name = node_name(id);
     let cert = |stem: &str| format!("../certs/{stem}.pem");
     let mut tree = Tree::map();

@@ -76,7 +76,7 @@ impl Supervisor {
     /// Stops one node permanently and removes it from `cluster.json`.
     pub fn remove(&self, id: u64) {
         self.shared
-            .update(|nodes| nodes.retain(|node| node.id != id));
+            .update_nodes(|nodes| nodes.retain(|node| node.id != id));
         if let Some(stop) = self.stop_tokens.get(&id) {
             stop.cancel();
         }
@@ -121,7 +121,7 @@ async fn supervise(
         };
 
         say(&format!("node {id} runs again, pid {}", process.pid));
-        shared.update(|nodes| {
+        shared.update_nodes(|nodes| {
             nodes
                 .iter_mut()
                 .filter(|node| node.id == id)
@@ -161,7 +161,7 @@ async fn stop_node(id: u64, mut process: NodeProcess) {
 
 impl Shared {
     /// Changes the list of nodes and rewrites `cluster.json`.
-    fn update(&self, change: impl FnOnce(&mut Vec<NodeEntry>)) {
+    fn update_nodes(&self, change: impl FnOnce(&mut Vec<NodeEntry>)) {
         let mut deployment = self.deployment.lock();
         change(&mut deployment.nodes);
         // Under the lock, so that the file never goes back to an older list.

@@ -23,8 +23,8 @@ pub async fn run(dir: &Path, chain: Chain, follower_requests: &str) -> Result<()
         .context("the tour cannot begin")?;
 
     let mut scorecard = Scorecard::default();
-    tour.walk(&mut scorecard).await;
-    scorecard.end()
+    tour.run_steps(&mut scorecard).await;
+    scorecard.finish()
 }
 
 /// Counts passed and failed steps.
@@ -36,27 +36,27 @@ struct Scorecard {
 
 impl Scorecard {
     /// Prints one step and records its result.
-    fn step(&mut self, promise: &str, outcome: Result<String, Error>) {
+    fn record_step(&mut self, promise: &str, outcome: Result<String, Error>) {
         match outcome {
             Ok(outcome) => {
                 self.passed += 1;
-                tell(&format!("held    {promise}: {outcome}"));
+                print_tour_line(&format!("held    {promise}: {outcome}"));
             }
             Err(outcome) => {
                 self.failed.push(promise.to_owned());
-                tell(&format!("FAILED  {promise}: {outcome}"));
+                print_tour_line(&format!("FAILED  {promise}: {outcome}"));
             }
         }
     }
 
     /// Prints a step that does not apply to this cluster.
     fn skip(&self, promise: &str, reason: &str) {
-        tell(&format!("skipped {promise}: {reason}"));
+        print_tour_line(&format!("skipped {promise}: {reason}"));
     }
 
-    fn end(&self) -> Result<(), Error> {
+    fn finish(&self) -> Result<(), Error> {
         if !self.failed.is_empty() {
-            tell(&format!(
+            print_tour_line(&format!(
                 "{} held, {} FAILED: {}",
                 self.passed,
                 self.failed.len(),
@@ -65,12 +65,12 @@ impl Scorecard {
             bail!("the tour failed");
         }
 
-        tell(&format!("all {} promises held", self.passed));
+        print_tour_line(&format!("all {} promises held", self.passed));
         Ok(())
     }
 }
 
-fn tell(text: &str) {
+fn print_tour_line(text: &str) {
     output::line(&format!("tour: {text}"));
 }
 

@@ -1,6 +1,6 @@
 //! The steps of the tour, in order.
 
-use super::{Scorecard, tell};
+use super::{Scorecard, print_tour_line};
 use crate::deployment::Deployment;
 use crate::faults::{self, Kill};
 use crate::signing::{Chain, Duty, Signed, Vote, sign, sign_as};
@@ -42,24 +42,24 @@ pub(super) struct Tour {
 type StepResult = Result<String>;
 
 impl Tour {
-    pub(super) async fn walk(self, scorecard: &mut Scorecard) {
-        tell(&format!(
+    pub(super) async fn run_steps(self, scorecard: &mut Scorecard) {
+        print_tour_line(&format!(
             "validator {}, from epoch {}",
             self.key, self.first_epoch
         ));
 
-        self.followers(scorecard).await;
-        scorecard.step(
+        self.run_follower_steps(scorecard).await;
+        scorecard.record_step(
             "a repeated vote gets the same signature on every node",
-            self.repeat().await,
+            self.check_repeated_vote().await,
         );
-        scorecard.step(
+        scorecard.record_step(
             "a double vote is refused by every node",
-            self.double_vote().await,
+            self.check_double_vote().await,
         );
-        scorecard.step(
+        scorecard.record_step(
             "a surrounding vote is refused by every node",
-            self.surround().await,
+            self.check_surround_vote().await,
         );
 
         let second_block = "a second block for a slot is refused by every node";
@@ -67,7 +67,7 @@ impl Tour {
             .chain
             .signs_headers(self.chain.first_slot(self.first_epoch))
         {
-            scorecard.step(second_block, self.double_block().await);
+            scorecard.record_step(second_block, self.check_double_block().await);
         } else {
             scorecard.skip(
                 second_block,
@@ -76,34 +76,42 @@ impl Tour {
         }
 
         if self.has_keyholders {
-            scorecard.step(
+            scorecard.record_step(
                 "signing resumes after the keyholders are killed",
                 self.kill_keyholders().await,
             );
         }
 
-        match self.kill().await {
+        match self.kill_leader().await {
             Ok(kill) => {
-                scorecard.step("signing resumes after the leader is killed", judge(&kill));
-                let survivors = self.double_vote_except(Some(kill.leader)).await;
-                scorecard.step("what was refused stays refused by the survivors", survivors);
-                scorecard.step("the killed node comes back", self.back(&kill).await);
-                scorecard.step(
+                scorecard.record_step(
+                    "signing resumes after the leader is killed",
+                    check_failover_time(&kill),
+                );
+                let survivors = self.check_double_vote_except(Some(kill.leader)).await;
+                scorecard.record_step("what was refused stays refused by the survivors", survivors);
+                scorecard.record_step(
+                    "the killed node comes back",
+                    self.wait_for_restart(&kill).await,
+                );
+                scorecard.record_step(
                     "what was refused stays refused by every node",
-                    self.double_vote().await,
+                    self.check_double_vote().await,
                 );
             }
-            Err(error) => scorecard.step("signing resumes after the leader is killed", Err(error)),
+            Err(error) => {
+                scorecard.record_step("signing resumes after the leader is killed", Err(error))
+            }
         }
 
-        scorecard.step(
+        scorecard.record_step(
             "all nodes hold equal state at equal index",
-            self.digests().await,
+            self.check_digests().await,
         );
     }
 
     /// Signs through a follower, once by redirect and once by forwarding.
-    async fn followers(&self, scorecard: &mut Scorecard) {
+    async fn run_follower_steps(&self, scorecard: &mut Scorecard) {
         let redirect = "a follower redirects a client that follows";
         let forward = "a follower forwards for any other client";
         if self.nodes == 1 {
@@ -115,23 +123,28 @@ impl Tour {
         if self.follower_requests == "forward" {
             scorecard.skip(redirect, "--follower-requests forward");
         } else {
-            scorecard.step(redirect, self.redirected().await);
+            scorecard.record_step(redirect, self.check_redirect().await);
         }
 
         if self.follower_requests == "redirect" {
             scorecard.skip(forward, "--follower-requests redirect");
         } else {
-            scorecard.step(forward, self.forwarded().await);
+            scorecard.record_step(forward, self.check_forwarding().await);
         }
     }
 
-    async fn redirected(&self) -> StepResult {
+    async fn check_redirect(&self) -> StepResult {
         let duty = self.duty(self.chain.attestation(&self.vote(0, 1)));
         let (leader_url, follower) =
             within_one_term(|| self.term(), || self.expect_redirect(&duty)).await?;
 
-        let followed = sign_as(&follower.following(true), &duty, Some(FOLLOWING_AGENT)).await;
-        self.verified(&duty, followed?)?;
+        let followed = sign_as(
+            &follower.following_redirects(true),
+            &duty,
+            Some(FOLLOWING_AGENT),
+        )
+        .await;
+        self.verify_signature(&duty, followed?)?;
         Ok(format!(
             "307 to {leader_url}, signed there, signature verified"
         ))
@@ -151,11 +164,11 @@ impl Tour {
         Ok((leader_url, follower))
     }
 
-    async fn forwarded(&self) -> StepResult {
+    async fn check_forwarding(&self) -> StepResult {
         let (_, follower) = self.leader_and_follower().await?;
         let duty = self.duty(self.chain.attestation(&self.vote(1, 1)));
         let signed = sign_as(&follower, &duty, Some(UNKNOWN_AGENT)).await?;
-        self.verified(&duty, signed)?;
+        self.verify_signature(&duty, signed)?;
 
         Ok(format!(
             "{} answered 200 itself, signature verified",
@@ -163,12 +176,12 @@ impl Tour {
         ))
     }
 
-    async fn repeat(&self) -> StepResult {
+    async fn check_repeated_vote(&self) -> StepResult {
         let duty = self.duty(self.chain.attestation(&self.vote(2, 1)));
         let mut first: Option<Signature> = None;
 
         for node in self.each_node() {
-            let signature = self.verified(&duty, sign(&node, &duty).await?)?;
+            let signature = self.verify_signature(&duty, sign(&node, &duty).await?)?;
             if *first.get_or_insert(signature) != signature {
                 bail!(
                     "{} returned a different signature",
@@ -180,16 +193,16 @@ impl Tour {
         Ok(format!("{} nodes, one signature", self.nodes))
     }
 
-    async fn double_vote(&self) -> StepResult {
-        self.double_vote_except(None).await
+    async fn check_double_vote(&self) -> StepResult {
+        self.check_double_vote_except(None).await
     }
 
-    async fn double_vote_except(&self, dead_node: Option<u64>) -> StepResult {
-        self.refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead_node)
+    async fn check_double_vote_except(&self, dead_node: Option<u64>) -> StepResult {
+        self.check_refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead_node)
             .await
     }
 
-    async fn surround(&self) -> StepResult {
+    async fn check_surround_vote(&self) -> StepResult {
         let vote = self.vote(2, 1);
         // An earlier source and a later target, so it surrounds the newest vote.
         let surrounding = Vote {
@@ -197,22 +210,22 @@ impl Tour {
             target: vote.target + 1,
             ..vote
         };
-        self.refused_everywhere(self.chain.attestation(&surrounding), None)
+        self.check_refused_everywhere(self.chain.attestation(&surrounding), None)
             .await
     }
 
-    async fn double_block(&self) -> StepResult {
+    async fn check_double_block(&self) -> StepResult {
         let slot = self.chain.first_slot(self.first_epoch);
         let duty = self.duty(self.chain.block(slot, 1));
-        let signer = self.signer.clone().following(true);
-        self.verified(&duty, sign(&signer, &duty).await?)?;
+        let signer = self.signer.clone().following_redirects(true);
+        self.verify_signature(&duty, sign(&signer, &duty).await?)?;
 
-        self.refused_everywhere(self.chain.block(slot, 2), None)
+        self.check_refused_everywhere(self.chain.block(slot, 2), None)
             .await
     }
 
     /// Checks that every live node refuses the request.
-    async fn refused_everywhere(&self, body: Bytes, dead_node: Option<u64>) -> StepResult {
+    async fn check_refused_everywhere(&self, body: Bytes, dead_node: Option<u64>) -> StepResult {
         let deployment = Deployment::read(&self.dir)?;
         let duty = self.duty(body);
         let mut last_reason = String::new();
@@ -222,7 +235,7 @@ impl Tour {
             .iter()
             .filter(|entry| Some(entry.id) != dead_node || self.nodes == 1)
         {
-            let node = self.signer.only(&entry.api_url).following(true);
+            let node = self.signer.only(&entry.api_url).following_redirects(true);
             match sign(&node, &duty).await? {
                 Signed::Refused(reason) => last_reason = reason,
                 other @ (Signed::Signature(_) | Signed::Redirect(_) | Signed::Other(..)) => {
@@ -239,11 +252,11 @@ impl Tour {
         Ok(format!(
             "SIGKILL; every node is ready {} ms later; {}",
             elapsed.as_millis(),
-            self.repeat().await?
+            self.check_repeated_vote().await?
         ))
     }
 
-    async fn kill(&self) -> Result<Kill> {
+    async fn kill_leader(&self) -> Result<Kill> {
         let mut step = 3;
         let next_duty = || {
             step += 1;
@@ -252,7 +265,7 @@ impl Tour {
         faults::kill_leader(&self.dir, next_duty).await
     }
 
-    async fn back(&self, kill: &Kill) -> StepResult {
+    async fn wait_for_restart(&self, kill: &Kill) -> StepResult {
         let elapsed = faults::until_back(&self.dir, kill.leader, kill.pid).await?;
         Ok(format!(
             "node {} runs again and every node is ready, {:.1} s later",
@@ -261,7 +274,7 @@ impl Tour {
         ))
     }
 
-    async fn digests(&self) -> StepResult {
+    async fn check_digests(&self) -> StepResult {
         let (index, digest) = faults::equal_digests(&self.admin).await?;
         Ok(format!(
             "index {index}, digest {digest} on {} nodes",
@@ -298,7 +311,7 @@ impl Tour {
         self.signer
             .endpoints()
             .iter()
-            .map(|url| self.signer.only(url).following(true))
+            .map(|url| self.signer.only(url).following_redirects(true))
     }
 
     fn duty(&self, body: Bytes) -> Duty {
@@ -319,7 +332,7 @@ impl Tour {
         }
     }
 
-    fn verified(&self, duty: &Duty, signed: Signed) -> Result<Signature> {
+    fn verify_signature(&self, duty: &Duty, signed: Signed) -> Result<Signature> {
         let Signed::Signature(signature) = signed else {
             bail!("expected a signature, got {signed}")
         };
@@ -352,7 +365,7 @@ where
     )
 }
 
-fn judge(kill: &Kill) -> StepResult {
+fn check_failover_time(kill: &Kill) -> StepResult {
     let description = format!(
         "node {} (pid {}) got SIGKILL; next signature after {} ms",
         kill.leader,

@@ -1,13 +1,13 @@
 //! The keyholder as its node sees it, and as a node that has turned against it does.
 
 use crate::attestation::{AttestationError, Expected};
-use crate::connection::{ConnectError, begin};
-use crate::identity::Distrust;
+use crate::connection::{ConnectError, secure_and_attest};
+use crate::identity::UntrustedKeyholder;
 use crate::nsm::Nsm;
 use crate::server::serve_unconfined;
 use crate::testing::nsm::{Serving, TestNsm, TestRoot};
 use crate::tls::TlsKey;
-use crate::{Parts, Settings, Watermarks, socket};
+use crate::{Resources, Settings, Watermarks, socket};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keyholder::{
     Answer, DataKeySecret, KeyholderError, OnRefusal, Parcel, Refusal, Request, SignRequest,
@@ -38,7 +38,7 @@ impl Running {
         let device = dir.path().join("nsm");
         let serving = nsm.map(|nsm| nsm.serve(&device).unwrap());
 
-        let parts = Parts {
+        let parts = Resources {
             socket: socket::listen(&dir.path().join("socket")).unwrap(),
             settings,
             master_key: None,
@@ -63,7 +63,7 @@ impl Running {
         key: &TlsKey,
         expected: Option<&Expected>,
     ) -> Result<Arc<Keyholder>, ConnectError> {
-        let (stream, identity) = begin(
+        let (stream, identity) = secure_and_attest(
             UnixStream::connect(self.path()).await.unwrap(),
             key,
             expected,
@@ -337,7 +337,7 @@ async fn strangers_and_broken_frames_are_refused_and_told_to_the_node() {
         let sender = sender.clone();
         Box::new(move |refusal, times| sender.send((*refusal, times)).unwrap())
     };
-    keyholder.report_to(tell());
+    keyholder.set_refusal_callback(tell());
     let key = hold(&keyholder).await.public_key;
 
     let stranger = running.connect_as(&new_key(), None).await.err().unwrap();
@@ -363,7 +363,7 @@ async fn strangers_and_broken_frames_are_refused_and_told_to_the_node() {
         ([0, 0, 0, 1, 1], Refusal::MalformedFrame),
     ] {
         let connect = async || {
-            begin(
+            secure_and_attest(
                 UnixStream::connect(running.path()).await.unwrap(),
                 &running.node_key,
                 None,
@@ -378,7 +378,7 @@ async fn strangers_and_broken_frames_are_refused_and_told_to_the_node() {
 
         let (stream, identity) = connect().await.unwrap();
         let keyholder = Keyholder::new();
-        keyholder.report_to(tell());
+        keyholder.set_refusal_callback(tell());
         tokio::select! {
             why = keyholder.connect(stream, identity) => panic!("{why}"),
             report = reports.recv() => assert_eq!(report, Some((refusal, 1))),
@@ -402,7 +402,10 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
         .err()
         .unwrap();
     assert!(
-        matches!(error, ConnectError::Distrusted(Distrust::NotAttested)),
+        matches!(
+            error,
+            ConnectError::Distrusted(UntrustedKeyholder::NotAttested)
+        ),
         "{error}"
     );
 
@@ -428,14 +431,16 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
             .await
             .unwrap();
         let stream = UnixStream::connect(enclave.path()).await.unwrap();
-        let (mut to_enclave, _) = begin(stream, &enclave.node_key, None).await.unwrap();
+        let (mut to_enclave, _) = secure_and_attest(stream, &enclave.node_key, None)
+            .await
+            .unwrap();
         tokio::io::copy_bidirectional(&mut from_node, &mut to_enclave).await
     };
 
     tokio::select! {
         ended = relay => panic!("{ended:?}"),
-        begun = begin(node_end, &enclave.node_key, Some(&expected)) => {
-            assert!(matches!(begun, Err(ConnectError::Distrusted(Distrust::OtherKeys))));
+        begun = secure_and_attest(node_end, &enclave.node_key, Some(&expected)) => {
+            assert!(matches!(begun, Err(ConnectError::Distrusted(UntrustedKeyholder::OtherKeys))));
         }
     }
 }

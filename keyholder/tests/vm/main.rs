@@ -79,7 +79,7 @@ async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
     };
     let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
     let stream = UnixStream::connect(machine.bridge()).await.unwrap();
-    let (stream, identity) = connection::begin(stream, &node_key, Some(&expected))
+    let (stream, identity) = connection::secure_and_attest(stream, &node_key, Some(&expected))
         .await
         .unwrap();
 

@@ -70,7 +70,7 @@ impl BackupPassphrase {
         let has_valid_length =
             |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
         let typed = file
-            .typed()
+            .single_line()
             .ok()
             .map(str::as_bytes)
             .filter(|typed| has_valid_length(typed));
@@ -90,7 +90,7 @@ impl BackupPassphrase {
     /// Whether new backups are encrypted with the file's single line of text, rather than its raw
     /// bytes.
     #[must_use]
-    pub const fn is_as_typed(&self) -> bool {
+    pub const fn uses_single_line(&self) -> bool {
         self.is_single_line
     }
 }

@@ -86,7 +86,7 @@ impl Keyholder {
     }
 
     /// Sets the callback for refusals. Only the first call has an effect.
-    pub fn report_to(&self, on_refusal: OnRefusal) {
+    pub fn set_refusal_callback(&self, on_refusal: OnRefusal) {
         self.on_refusal.get_or_init(|| on_refusal);
     }
 
@@ -129,7 +129,7 @@ impl Keyholder {
         }
     }
 
-    /// Drops the connection, which fails all pending requests. [`Self::trouble`] then reports
+    /// Drops the connection, which fails all pending requests. [`Self::unavailable_reason`] then reports
     /// `reason`.
     pub fn disconnect(&self, reason: String) {
         *self.connection.lock() = Err(reason);
@@ -138,14 +138,14 @@ impl Keyholder {
 
     /// Why the keyholder cannot be used, if it cannot.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
+    pub fn unavailable_reason(&self) -> Option<String> {
         self.unavailable_reason_after(SILENT_INTERVALS)
     }
 
     /// Why clients should use another node, if they should. An unresponsive keyholder is reported
-    /// here sooner than by [`Self::trouble`].
+    /// here sooner than by [`Self::unavailable_reason`].
     #[must_use]
-    pub fn not_ready(&self) -> Option<String> {
+    pub fn not_ready_reason(&self) -> Option<String> {
         self.unavailable_reason_after(SLOW_INTERVALS)
     }
 
@@ -161,12 +161,12 @@ impl Keyholder {
             .map(|reason| format!("no keyholder: {reason}"))
     }
 
-    /// Returns once [`Self::not_ready`] has a reason.
+    /// Returns once [`Self::not_ready_reason`] has a reason.
     pub(crate) async fn until_not_ready(&self) {
         // A disconnection also signals this channel. The channel cannot close, because `self` holds
         // the sender.
         let mut missed_intervals = self.missed_intervals.subscribe();
-        while self.not_ready().is_none() && missed_intervals.changed().await.is_ok() {}
+        while self.not_ready_reason().is_none() && missed_intervals.changed().await.is_ok() {}
     }
 
     /// Waits until the keyholder is silent (`true`) or responsive (`false`).

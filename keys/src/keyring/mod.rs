@@ -108,7 +108,7 @@ impl Keyring {
 
     /// A keyring whose secrets are in a keyholder.
     #[must_use]
-    pub fn behind(keyholder: Arc<Keyholder>) -> Self {
+    pub fn with_keyholder(keyholder: Arc<Keyholder>) -> Self {
         Self {
             keys: Arc::new(KeyStore::new()),
             signer: Signer::Keyholder(keyholder),

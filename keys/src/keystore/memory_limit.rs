@@ -64,7 +64,7 @@ impl MemoryLimit {
     }
 
     /// Whether `needed` bytes fit, with `spare` bytes left over.
-    pub fn admits(self, needed: u64, spare: u64) -> Result<(), InsufficientMemory> {
+    pub fn check_fits(self, needed: u64, spare: u64) -> Result<(), InsufficientMemory> {
         if needed.saturating_add(spare) <= self.free_bytes() {
             Ok(())
         } else {
@@ -300,10 +300,10 @@ mod tests {
             in_use: 40 * MIB,
             source: "memory.max".into(),
         };
-        assert_eq!(memory_limit(328).admits(256 * MIB, SPARE_BYTES), Ok(()));
+        assert_eq!(memory_limit(328).check_fits(256 * MIB, SPARE_BYTES), Ok(()));
         assert_eq!(
             memory_limit(327)
-                .admits(256 * MIB, SPARE_BYTES)
+                .check_fits(256 * MIB, SPARE_BYTES)
                 .unwrap_err()
                 .to_string(),
             "decrypting needs 256 MiB of memory, but the limit is 327 MiB (memory.max) and 40 MiB are in use: raise the \

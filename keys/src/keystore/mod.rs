@@ -201,7 +201,7 @@ impl Keystore {
 
     /// The public key stated in a keystore's JSON, even if the rest of the keystore is unusable.
     #[must_use]
-    pub fn named_in(json: &[u8]) -> Option<PublicKey> {
+    pub fn declared_public_key(json: &[u8]) -> Option<PublicKey> {
         let document = document::read(json, KEYSTORE_BYTES_MAX).ok()?;
         read_public_key(&Field::root(&document).ok()?).ok()?
     }

@@ -174,7 +174,7 @@ impl DecryptPool {
                 // on top of current use.
                 let running = *running_changes.borrow_and_update();
                 let fits = match (self.memory_limit)() {
-                    Some(memory_limit) => memory_limit.admits(bytes, running + SPARE_BYTES),
+                    Some(memory_limit) => memory_limit.check_fits(bytes, running + SPARE_BYTES),
                     None => Ok(()),
                 };
 

@@ -51,7 +51,7 @@ impl KeyLoader {
     }
 
     /// Logs when the keyholder stops or resumes responding, and wakes the tasks that depend on
-    /// [`Self::keyholder_trouble`].
+    /// [`Self::keyholder_unavailable_reason`].
     async fn watch_responsiveness(&self, keyholder: &Keyholder) -> Infallible {
         loop {
             keyholder.until_silent_is(true).await;
@@ -75,7 +75,7 @@ impl KeyLoader {
     }
 
     /// Forwards to this node's keyholder the secrets that another enclave has encrypted for it.
-    pub async fn take_over(
+    pub async fn import_hand_over(
         &self,
         HandOver {
             master_keys,
@@ -107,7 +107,7 @@ impl KeyLoader {
 
     /// Why the keyholder would refuse to seal keys under this unwrapped data key. `None` if it
     /// reports no objection or there is no keyholder.
-    pub async fn refuses_to_seal(&self, data_key: [u8; 16]) -> Option<Refusal> {
+    pub async fn seal_refusal(&self, data_key: [u8; 16]) -> Option<Refusal> {
         let may_seal = self.ask_keyholder(Request::MaySeal(data_key)).await;
         (may_seal == Ok(Answer::Whether(false))).then_some(Refusal::ForeignMasterKey)
     }
@@ -162,8 +162,8 @@ impl KeyLoader {
 
     /// Why the keyholder cannot be used; `None` if it works or none is configured.
     #[must_use]
-    pub fn keyholder_trouble(&self) -> Option<String> {
-        self.keyring.keyholder()?.trouble()
+    pub fn keyholder_unavailable_reason(&self) -> Option<String> {
+        self.keyring.keyholder()?.unavailable_reason()
     }
 
     /// Keeps a key's sealed record, so that it can be sent again after the keyholder restarts.

@@ -104,7 +104,7 @@ impl KeyLoaderStatus {
     /// Why this node does not hold every key of the cluster, naming the data key, its sealer and
     /// the reason.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
+    pub fn unavailable_reason(&self) -> Option<String> {
         let blocked = self
             .data_keys
             .iter()
@@ -232,7 +232,7 @@ impl KeyLoader {
     /// It does not wait for keys whose data key failed to open; [`Self::status`] reports those.
     pub async fn settled(&self) {
         let mut changed = self.changed.subscribe();
-        while self.keyholder_trouble().is_none() && !self.index().is_settled() {
+        while self.keyholder_unavailable_reason().is_none() && !self.index().is_settled() {
             if changed.changed().await.is_err() {
                 return;
             }
@@ -356,7 +356,7 @@ impl KeyLoader {
         };
 
         let mut status = self.index().status(is_current);
-        if let Some(reason) = self.keyholder_trouble() {
+        if let Some(reason) = self.keyholder_unavailable_reason() {
             for data_key in &mut status.data_keys {
                 data_key.error = Some(reason.clone());
             }
@@ -373,7 +373,7 @@ impl KeyLoader {
     /// decrypted. A minority of undecrypted keys is tolerated, because the same keys may fail on
     /// every node.
     #[must_use]
-    pub fn not_ready(&self) -> Option<String> {
+    pub fn not_ready_reason(&self) -> Option<String> {
         let status = self.status();
         let too_few_keys_loaded = status.is_opening
             || status.closed_keys() > self.keyring.len()
@@ -382,8 +382,8 @@ impl KeyLoader {
         let keyholder_reason = self
             .keyring
             .keyholder()
-            .and_then(|keyholder| keyholder.not_ready());
-        keyholder_reason.or_else(|| status.trouble().filter(|_| too_few_keys_loaded))
+            .and_then(|keyholder| keyholder.not_ready_reason());
+        keyholder_reason.or_else(|| status.unavailable_reason().filter(|_| too_few_keys_loaded))
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {

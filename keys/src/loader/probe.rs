@@ -30,7 +30,7 @@ impl KeyLoader {
     /// memory. [`Self::status`] reports the result. Data keys that were never unwrapped are left to
     /// [`Self::run`].
     pub async fn probe_sealer(&self, sealer: &Arc<dyn Sealer>) {
-        if self.keyholder_trouble().is_some() {
+        if self.keyholder_unavailable_reason().is_some() {
             return;
         }
 

@@ -173,16 +173,19 @@ async fn keys_open_with_their_data_key_and_one_call_serves_all() {
     node.replace(vec![data_key], keys.clone());
     assert_eq!(node.status().waiting_keys, 600);
     assert!(
-        node.status().trouble().unwrap().contains("600 keys wait"),
+        node.status()
+            .unavailable_reason()
+            .unwrap()
+            .contains("600 keys wait"),
         "{:?}",
-        node.status().trouble()
+        node.status().unavailable_reason()
     );
-    assert!(node.not_ready().is_some());
+    assert!(node.not_ready_reason().is_some());
 
     tokio::spawn(node.clone().run());
     settled(&node).await;
     assert_eq!((node.keyring().len(), node.status().waiting_keys), (600, 0));
-    assert_eq!(node.status().trouble(), None);
+    assert_eq!(node.status().unavailable_reason(), None);
     assert_eq!(lab.sealer.asked.load(Ordering::SeqCst), 1);
 }
 
@@ -209,7 +212,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     // hours.
     settled(&node).await;
 
-    let trouble = node.status().trouble().unwrap();
+    let trouble = node.status().unavailable_reason().unwrap();
     assert!(
         trouble.contains(&hex::encode(second.id)) && trouble.contains("local"),
         "{trouble}"
@@ -217,7 +220,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     assert!(trouble.contains("test:Decrypt"), "{trouble}");
     assert_eq!(node.keyring().len(), 1, "what is open stays");
     assert_eq!(
-        (node.not_ready(), node.status().closed_keys()),
+        (node.not_ready_reason(), node.status().closed_keys()),
         (None, 1),
         "it serves the other key"
     );
@@ -356,11 +359,11 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     );
     assert!(
         status
-            .trouble()
+            .unavailable_reason()
             .unwrap()
             .contains("keys.sealer.vault-transit"),
         "{:?}",
-        status.trouble()
+        status.unavailable_reason()
     );
 
     assert!(matches!(
@@ -398,7 +401,7 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
     assert!(after_a_probe(node).await.unwrap().contains("test:Decrypt"));
     let data_key = &node.status().data_keys[0];
     assert!(data_key.open && data_key.error.is_some(), "{data_key:?}");
-    assert_eq!((node.not_ready(), node.keyring().len()), (None, 1));
+    assert_eq!((node.not_ready_reason(), node.keyring().len()), (None, 1));
     lab.sealer.down.send_replace(false);
 
     let aside = lab.folder.path().join("aside");

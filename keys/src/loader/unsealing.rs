@@ -33,7 +33,7 @@ impl KeyLoader {
         loop {
             changed.mark_unchanged();
             // `in_flight` needs no limit, because the state has only a handful of data keys.
-            let is_keyholder_usable = self.keyholder_trouble().is_none();
+            let is_keyholder_usable = self.keyholder_unavailable_reason().is_none();
             if is_keyholder_usable {
                 in_flight.extend(
                     self.index()

@@ -254,7 +254,7 @@ impl MasterFile {
 
         let file = self.path.display();
         if let Some(memory_limit) = MemoryLimit::now()
-            && let Err(error) = memory_limit.admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES)
+            && let Err(error) = memory_limit.check_fits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES)
         {
             tracing::warn!(%file, why = %error, "not enough memory to try other variants of the passphrase");
             return;

@@ -50,7 +50,7 @@ impl Passphrase {
 
         let is_plain = file.text().is_err()
             || file
-                .typed()
+                .single_line()
                 .is_ok_and(|typed| typed.as_bytes() == raw_bytes);
         Ok(Self {
             variants: file.passphrase_variants(None, raw_bytes),

@@ -162,7 +162,8 @@ impl Scan {
             }
             Err(error) => {
                 let content = files::read(&file.path, bytes_max as u64).ok();
-                let key_from_name = key_from_name.or_else(|| Keystore::named_in(&content?.bytes));
+                let key_from_name =
+                    key_from_name.or_else(|| Keystore::declared_public_key(&content?.bytes));
                 return Some(Candidate::failed(origin, key_from_name, error));
             }
         };

@@ -204,8 +204,8 @@ impl LeftoverSearch {
 
         let text = text::ascii_of(&head);
         if looks_like_keystore(&text) {
-            let is_copy =
-                Keystore::named_in(&head).is_some_and(|key| self.known_keys.contains(&key));
+            let is_copy = Keystore::declared_public_key(&head)
+                .is_some_and(|key| self.known_keys.contains(&key));
             (!is_copy).then_some(LeftoverKind::Keystore)
         } else if looks_like_history(&text) {
             Some(LeftoverKind::History)

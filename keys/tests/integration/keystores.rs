@@ -120,7 +120,7 @@ fn a_keystore_may_be_saved_again_by_an_editor_or_a_script() {
 
     for bytes in [utf16(&marked), marked.into_bytes()] {
         assert_eq!(Keystore::parse(&bytes).unwrap(), plain);
-        assert_eq!(Keystore::named_in(&bytes), plain.public_key());
+        assert_eq!(Keystore::declared_public_key(&bytes), plain.public_key());
     }
 }
 

@@ -64,7 +64,7 @@ pub type Tunnel = TokioIo<Upgraded>;
 
 /// The server side of [`super::PeerChannel::tunnel`]: the stream that follows a CONNECT request
 /// once it is answered with 200. Fails if the connection ends first.
-pub async fn tunnel_behind(request: Request<Incoming>) -> io::Result<Tunnel> {
+pub async fn upgrade_to_tunnel(request: Request<Incoming>) -> io::Result<Tunnel> {
     hyper::upgrade::on(request)
         .await
         .map(TokioIo::new)

@@ -8,7 +8,7 @@ mod connect;
 mod error;
 mod link;
 
-pub use connect::{Detour, Tunnel, tunnel_behind};
+pub use connect::{Detour, Tunnel, upgrade_to_tunnel};
 pub use error::ChannelError;
 
 use std::error::Error;
@@ -176,14 +176,14 @@ impl PeerChannel {
         max_response_bytes: usize,
     ) -> Result<(StatusCode, Bytes), ChannelError> {
         let (response, _server) = self
-            .call_whole(path, headers, body, deadline, max_response_bytes)
+            .call_with_metadata(path, headers, body, deadline, max_response_bytes)
             .await?;
         Ok((response.status(), response.into_body()))
     }
 
     /// Like [`PeerChannel::call`], but also returns the response headers and the server's
     /// certificate. The certificate is `None` if its names are malformed or ambiguous.
-    pub async fn call_whole(
+    pub async fn call_with_metadata(
         &self,
         path: &str,
         headers: &[(HeaderName, HeaderValue)],
@@ -202,7 +202,7 @@ impl PeerChannel {
         .await
     }
 
-    /// As [`PeerChannel::call_whole`], with any method.
+    /// As [`PeerChannel::call_with_metadata`], with any method.
     pub async fn send(
         &self,
         method: Method,

@@ -1,7 +1,7 @@
 //! Starts the exporter, and gives the admin API access to it and to the database.
 
 use super::batch::{BatchSize, read_outbox};
-use super::exporter::{BackfillRequest, Exporter, check_leads};
+use super::exporter::{BackfillRequest, Exporter, check_is_leader};
 use super::status::SharedStatus;
 use crate::config::PostgresConfig;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
@@ -27,17 +27,17 @@ const REQUESTS_MAX: usize = 1;
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause before an exporter that panicked starts again.
-const PANIC_PAUSE: Duration = Duration::from_secs(60);
+const RESTART_PAUSE: Duration = Duration::from_secs(60);
 
 /// Rows fetched per query by `history export`; this many take a few megabytes.
-const READ_ROWS: usize = 10_000;
+const ROWS_PER_QUERY: usize = 10_000;
 
 /// Maximum number of rows returned for one duty. A client that keeps retrying adds a refusal row
 /// each time.
 const DUTY_ROWS_MAX: usize = 10_000;
 
 /// The application name that reading connections show in `pg_stat_activity`.
-const READER: &str = "consigner history export";
+const READER_APPLICATION_NAME: &str = "consigner history export";
 
 /// The archive of a node that exports to Postgres.
 pub struct DatabaseArchive {
@@ -73,7 +73,7 @@ pub fn start(
     };
 
     let reader = ArchiveDb {
-        application: READER,
+        application: READER_APPLICATION_NAME,
         ..config.database.clone()
     };
     let archive = DatabaseArchive {
@@ -102,10 +102,10 @@ async fn supervise(exporter: Exporter) {
         if let Err(panic) = export_task.await {
             let reason = format!("the exporter panicked, which is a bug in Consigner: {panic}");
             tracing::error!(reason, "the exporter crashed and will restart");
-            status.failed(&ErrorKind::Other.error(reason), now_ms());
+            status.record_failure(&ErrorKind::Other.error(reason), now_ms());
         }
 
-        tokio::time::sleep(PANIC_PAUSE).await;
+        tokio::time::sleep(RESTART_PAUSE).await;
     }
 }
 
@@ -127,7 +127,7 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
                 let entries = outbox_rows.clamp(1, entries_after_cursor.max(1));
                 (entries, seconds_waited(now_ms(), oldest.proposed_at_ms))
             });
-            status.lag(cursor, entries, seconds);
+            status.record_lag(cursor, entries, seconds);
         }
     }
 }
@@ -147,7 +147,9 @@ impl DatabaseArchive {
     }
 
     /// Connects, and fails unless the database holds everything up to this cluster's cursor.
-    async fn connect_complete(&self) -> Result<(Archive, ArchivedCluster), ArchiveAccessError> {
+    async fn connect_and_check_complete(
+        &self,
+    ) -> Result<(Archive, ArchivedCluster), ArchiveAccessError> {
         let cluster_id = self
             .cluster
             .read(|state| state.identity().map(|identity| identity.cluster_id));
@@ -199,7 +201,7 @@ fn check_head_covers_cursor(
 }
 
 /// Appends `rows` to `entries`, grouping rows that have the same log index into one entry.
-fn add_entries(entries: &mut Vec<Recorded>, rows: Vec<ArchiveRow>) {
+fn append_grouped_by_index(entries: &mut Vec<Recorded>, rows: Vec<ArchiveRow>) {
     for ArchiveRow {
         index,
         proposed_at_ms,
@@ -230,19 +232,19 @@ impl ArchiveAccess for DatabaseArchive {
         rows_max: usize,
     ) -> ArchiveCall<'_, Vec<Recorded>> {
         Box::pin(async move {
-            let (mut archive, archived) = self.connect_complete().await?;
+            let (mut archive, archived) = self.connect_and_check_complete().await?;
 
             let mut entries = Vec::new();
             let mut rows_read = 0;
             while rows_read < rows_max && after < upto {
                 let page = archive
-                    .rows_after(&archived, after, upto, READ_ROWS)
+                    .rows_after(&archived, after, upto, ROWS_PER_QUERY)
                     .await
                     .map_err(archive_unavailable)?;
                 let Some(last) = page.last() else { break };
                 after = last.index;
                 rows_read += page.len();
-                add_entries(&mut entries, page);
+                append_grouped_by_index(&mut entries, page);
             }
 
             Ok(entries)
@@ -264,14 +266,14 @@ impl ArchiveAccess for DatabaseArchive {
                 ..RowFilter::default()
             };
 
-            let (mut archive, _) = self.connect_complete().await?;
+            let (mut archive, _) = self.connect_and_check_complete().await?;
             let mut entries = Vec::new();
             for cluster in archive.clusters().await.map_err(archive_unavailable)? {
                 let rows = archive
                     .show(&cluster, &filter)
                     .await
                     .map_err(archive_unavailable)?;
-                add_entries(&mut entries, rows);
+                append_grouped_by_index(&mut entries, rows);
             }
             Ok(entries)
         })
@@ -279,7 +281,7 @@ impl ArchiveAccess for DatabaseArchive {
 
     fn complete_after(&self) -> ArchiveCall<'_, u64> {
         Box::pin(async {
-            let (mut archive, archived) = self.connect_complete().await?;
+            let (mut archive, archived) = self.connect_and_check_complete().await?;
             let gaps = archive.gaps(&archived).await.map_err(archive_unavailable)?;
             Ok(gaps.iter().map(|gap| gap.upto).max().unwrap_or(0))
         })
@@ -300,7 +302,7 @@ impl ArchiveAccess for DatabaseArchive {
 
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport> {
         Box::pin(async move {
-            check_leads(&self.cluster)?;
+            check_is_leader(&self.cluster)?;
 
             let (answer, reply) = oneshot::channel();
             let sent = self

@@ -8,7 +8,7 @@
 
 use super::batch::read_outbox;
 use super::compare::Comparison;
-use super::recovery_plan::{RecoveryPlan, batches};
+use super::recovery_plan::{RecoveryPlan, split_into_batches};
 use super::writer::Writer;
 use consigner_api::wire::{BackfillReport, CursorView, RecoveredRange};
 use consigner_raft::{Cluster, PeerAnswers};
@@ -58,7 +58,7 @@ pub(super) async fn backfill(
             upto: head.index,
         };
         while !comparison.is_done() {
-            comparison.step(writer, &head).await?;
+            comparison.compare_next_batch(writer, &head).await?;
         }
 
         if head.index < cursor.index {
@@ -67,15 +67,15 @@ pub(super) async fn backfill(
                 cursor = cursor.index,
                 "the archive's database lost records that it had confirmed; writing them again"
             );
-            position = recover(writer, head, plan, &cursor, &mut report).await?;
+            position = execute_plan(writer, head, plan, &cursor, &mut report).await?;
         }
     }
     // This node's outbox may lack rows that are not archived yet. Record those as a gap only if
     // every member answered; `--accept-gap` does not override that.
-    if let Some(upto) = hole_end(cluster, position.index).await? {
-        let plan = RecoveryPlan::make(cluster, position, upto).await;
+    if let Some(upto) = end_of_outbox_hole(cluster, position.index).await? {
+        let plan = RecoveryPlan::survey_members(cluster, position, upto).await;
         if !plan.is_uncertain() {
-            position = recover(writer, position, plan, &cursor, &mut report).await?;
+            position = execute_plan(writer, position, plan, &cursor, &mut report).await?;
         }
     }
 
@@ -95,7 +95,7 @@ pub(super) async fn backfill(
     if head.index < cursor.index {
         writer
             .status
-            .backfilled(head.index, cursor.index, report.rows);
+            .record_backfill(head.index, cursor.index, report.rows);
     }
 
     report.after = (position.index > 0).then(|| CursorView::from(&position));
@@ -113,12 +113,13 @@ async fn plan_recovery(
 ) -> Result<RecoveryPlan, ArchiveError> {
     let is_ahead = head.index > cursor.index;
     let from = if is_ahead { cursor } else { head };
-    let plan = RecoveryPlan::make(writer.cluster, *from, head.index.max(cursor.index)).await;
+    let plan =
+        RecoveryPlan::survey_members(writer.cluster, *from, head.index.max(cursor.index)).await;
 
     match check_plan(head, cursor, &plan, gaps, accept_gap) {
         Err(error) if error.kind == ErrorKind::Conflict => {
             let candidate_chain = if is_ahead { head } else { &plan.reached };
-            if is_own_chain(writer, candidate_chain).await {
+            if outbox_hashes_to(writer, candidate_chain).await {
                 Ok(plan)
             } else {
                 Err(error)
@@ -172,7 +173,7 @@ fn check_plan(
 /// A gap changes the cluster's cursor, but not the chain that runs through a node's outbox
 /// segments. That chain therefore distinguishes a genuine backup from before the gap from a forged
 /// one.
-async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
+async fn outbox_hashes_to(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
     let Ok(mut local_cursor) = read_outbox(writer.cluster, Cluster::recorded_base).await else {
         return false;
     };
@@ -188,7 +189,7 @@ async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
 }
 
 /// Carries out a plan that begins at `position`, and returns the database's new head.
-async fn recover(
+async fn execute_plan(
     writer: &mut Writer<'_>,
     mut position: ArchiveCursor,
     mut plan: RecoveryPlan,
@@ -281,7 +282,7 @@ fn add_recovered(report: &mut BackfillReport, range: RecoveredRange) {
 
 /// The end of the hole in this node's outbox that begins right after log index `after`, if there is
 /// one.
-async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveError> {
+async fn end_of_outbox_hole(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveError> {
     let range = read_outbox(cluster, move |cluster| cluster.recorded_range(after)).await?;
     Ok(range
         .map(|(next_stored, _)| next_stored.min(cluster.applied_index()))

@@ -9,7 +9,7 @@ use consigner_storage::archive::{ArchiveError, ErrorKind};
 use std::time::Duration;
 
 /// Entries read from the outbox at a time. Each entry has at most 256 KiB.
-const ENTRIES_AT_ONCE: usize = 32;
+const ENTRIES_PER_READ: usize = 32;
 
 /// Maximum size of a batch. Bounds memory even when single changes are large: a policy has up to
 /// 256 KiB.
@@ -62,7 +62,7 @@ impl Batch {
         upto: u64,
         rows_max: usize,
     ) -> Result<Option<Self>, RecordedError> {
-        let Some(complete_end) = complete_upto(cluster, from.index)? else {
+        let Some(complete_end) = end_of_contiguous_rows(cluster, from.index)? else {
             return Ok(None);
         };
         let upto = complete_end.min(upto);
@@ -70,7 +70,7 @@ impl Batch {
         let mut batch = Self::new(from);
         let mut reached_end = false;
         while !reached_end && !batch.is_full(rows_max) {
-            let entries = cluster.recorded_after(batch.after.index, ENTRIES_AT_ONCE)?;
+            let entries = cluster.recorded_after(batch.after.index, ENTRIES_PER_READ)?;
             reached_end = entries.is_empty();
             for entry in entries {
                 reached_end = entry.index > upto;
@@ -84,8 +84,8 @@ impl Batch {
 
         // Check for holes again: reading may have discovered damaged rows, and the batch must not
         // skip over them.
-        let complete_end = complete_upto(cluster, from.index)?;
-        let is_contiguous = batch.close(complete_end, upto, reached_end);
+        let complete_end = end_of_contiguous_rows(cluster, from.index)?;
+        let is_contiguous = batch.try_finish(complete_end, upto, reached_end);
         Ok(is_contiguous.then_some(batch))
     }
 
@@ -100,7 +100,7 @@ impl Batch {
     /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, extends the
     /// batch over the trailing entries that have no rows.
     #[must_use]
-    fn close(&mut self, complete_upto: Option<u64>, upto: u64, reached_end: bool) -> bool {
+    fn try_finish(&mut self, complete_upto: Option<u64>, upto: u64, reached_end: bool) -> bool {
         let Some(end_index) = complete_upto.map(|end| end.min(upto)) else {
             return false;
         };
@@ -119,7 +119,7 @@ impl Batch {
 
 /// The log index up to which this node's outbox has every row after `after`. Returns `None` if the
 /// very next entry lies in a hole.
-fn complete_upto(cluster: &Cluster, after: u64) -> Result<Option<u64>, RecordedError> {
+fn end_of_contiguous_rows(cluster: &Cluster, after: u64) -> Result<Option<u64>, RecordedError> {
     Ok(cluster
         .recorded_range(after)?
         .filter(|(range_start, _)| *range_start == after)
@@ -158,12 +158,12 @@ impl BatchSize {
     }
 
     /// Shrinks after a batch of this many rows missed its deadline.
-    pub(super) fn missed(&mut self, batch_rows: usize) {
+    pub(super) fn shrink_after_timeout(&mut self, batch_rows: usize) {
         self.rows = (batch_rows.min(self.rows) / 4).max(1);
     }
 
     /// Grows if twice as many rows would easily have met the deadline.
-    pub(super) fn took(&mut self, rows: usize, elapsed: Duration, deadline: Duration) {
+    pub(super) fn grow_if_fast(&mut self, rows: usize, elapsed: Duration, deadline: Duration) {
         if elapsed < deadline / 4 {
             self.rows = self.rows.max(rows.saturating_mul(2)).min(self.configured);
         }
@@ -196,7 +196,7 @@ mod tests {
     fn closed(entries: &[u64], reach: Option<u64>, upto: u64, is_read: bool) -> Option<u64> {
         let mut batch = batch(entries);
         batch
-            .close(reach, upto, is_read)
+            .try_finish(reach, upto, is_read)
             .then_some(batch.after.index)
     }
 
@@ -206,16 +206,16 @@ mod tests {
         let deadline = Duration::from_secs(30);
         let mut size = BatchSize::new(5_000);
 
-        size.missed(400);
+        size.shrink_after_timeout(400);
         assert_eq!(size.rows(), 100);
-        size.took(100, second * 20, deadline);
-        size.took(3, second, deadline);
+        size.grow_if_fast(100, second * 20, deadline);
+        size.grow_if_fast(3, second, deadline);
         assert_eq!(size.rows(), 100, "neither shows that more would fit");
-        size.took(100, second, deadline);
+        size.grow_if_fast(100, second, deadline);
         assert_eq!(size.rows(), 200);
-        size.took(4_000, second, deadline);
+        size.grow_if_fast(4_000, second, deadline);
         assert_eq!(size.rows(), 5_000);
-        size.missed(2);
+        size.shrink_after_timeout(2);
         assert_eq!(size.rows(), 1);
     }
 

@@ -22,7 +22,7 @@ impl Comparison {
 
     /// Compares one batch with a database whose chain ends at `head`. After a conflict, the next
     /// call moves on to the next batch; after any other error, it retries the same batch.
-    pub(super) async fn step(
+    pub(super) async fn compare_next_batch(
         &mut self,
         writer: &mut Writer<'_>,
         head: &ArchiveCursor,

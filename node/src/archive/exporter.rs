@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 /// How often a sleeping exporter checks whether this node leads.
-const LEADER_POLL: Duration = Duration::from_millis(250);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The pause after a failure. It starts short because a restarted database is back within seconds,
 /// and is capped so that an operator's fix takes effect within a minute.
@@ -33,7 +33,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// After each batch, the comparison pauses for this multiple of the time that the batch took. That
 /// keeps the load on signing and on the database low.
-const COMPARISON_REST: u32 = 9;
+const COMPARISON_PAUSE_FACTOR: u32 = 9;
 
 /// An operator's `archive backfill`.
 pub(super) struct BackfillRequest {
@@ -62,10 +62,10 @@ impl Exporter {
                 let _caller_left = request.answer.send(result);
             }
 
-            if !leads(&self.cluster) {
+            if !is_leader(&self.cluster) {
                 failures = 0;
-                self.status.following();
-                sleep(&self.cluster, &self.requests, LEADER_POLL).await;
+                self.status.set_following();
+                sleep_or_wake_early(&self.cluster, &self.requests, LEADER_POLL_INTERVAL).await;
             } else if let Err(error) = self.export(&mut failures, &mut comparison).await {
                 failures += 1;
                 // These are normal when leadership has just moved, and the next backfill usually
@@ -75,9 +75,9 @@ impl Exporter {
                     ErrorKind::Behind | ErrorKind::Hole | ErrorKind::Cluster
                 );
                 if failures > 1 || !is_routine {
-                    self.status.failed(&error, now_ms());
+                    self.status.record_failure(&error, now_ms());
                     let pause = jitter(BACKOFF.pause_after(failures));
-                    sleep(&self.cluster, &self.requests, pause).await;
+                    sleep_or_wake_early(&self.cluster, &self.requests, pause).await;
                 }
             }
         }
@@ -110,7 +110,7 @@ impl Exporter {
         let mut next_step_at = connected_at;
         let mut is_first_batch = true;
 
-        while leads(&self.cluster) && self.requests.is_empty() {
+        while is_leader(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
             let batch = writer.read(cursor, u64::MAX).await?;
             if batch.after == cursor {
@@ -125,7 +125,7 @@ impl Exporter {
             }
 
             if std::mem::take(&mut is_first_batch) {
-                self.status.exporting();
+                self.status.set_exporting();
                 *failures = 0;
             }
 
@@ -142,17 +142,22 @@ impl Exporter {
 
             let now = Instant::now();
             if !current_comparison.is_done() && now >= next_step_at {
-                match current_comparison.step(&mut writer, &cursor).await {
-                    Err(error) if error.kind == ErrorKind::Conflict => self.status.altered(error),
+                match current_comparison
+                    .compare_next_batch(&mut writer, &cursor)
+                    .await
+                {
+                    Err(error) if error.kind == ErrorKind::Conflict => {
+                        self.status.record_altered_row(error)
+                    }
                     // The rows were purged from the outbox in the meantime, so there is nothing to
                     // compare.
                     Err(error) if error.kind == ErrorKind::Hole => {}
                     compared => compared?,
                 }
-                next_step_at = Instant::now() + now.elapsed() * COMPARISON_REST;
+                next_step_at = Instant::now() + now.elapsed() * COMPARISON_PAUSE_FACTOR;
             }
 
-            sleep(&self.cluster, &self.requests, self.flush_interval).await;
+            sleep_or_wake_early(&self.cluster, &self.requests, self.flush_interval).await;
         }
 
         Ok(())
@@ -162,7 +167,7 @@ impl Exporter {
         &mut self,
         accept_gap: bool,
     ) -> Result<BackfillReport, ArchiveAccessError> {
-        check_leads(&self.cluster)?;
+        check_is_leader(&self.cluster)?;
         let writer = Writer::connect(
             &self.database,
             &self.cluster,
@@ -181,20 +186,24 @@ impl Exporter {
 
 /// Sleeps for `duration`, but wakes early when this node gains or loses the leadership, or a
 /// backfill request arrives.
-async fn sleep(cluster: &Cluster, requests: &mpsc::Receiver<BackfillRequest>, duration: Duration) {
+async fn sleep_or_wake_early(
+    cluster: &Cluster,
+    requests: &mpsc::Receiver<BackfillRequest>,
+    duration: Duration,
+) {
     let deadline = Instant::now() + duration;
-    let was_leader = leads(cluster);
-    while Instant::now() < deadline && requests.is_empty() && leads(cluster) == was_leader {
-        let next_poll = Instant::now() + until_next_multiple(LEADER_POLL);
+    let was_leader = is_leader(cluster);
+    while Instant::now() < deadline && requests.is_empty() && is_leader(cluster) == was_leader {
+        let next_poll = Instant::now() + until_next_multiple(LEADER_POLL_INTERVAL);
         tokio::time::sleep_until(deadline.min(next_poll)).await;
     }
 }
 
-fn leads(cluster: &Cluster) -> bool {
+fn is_leader(cluster: &Cluster) -> bool {
     matches!(cluster.leadership(), Leadership::This)
 }
 
-pub(super) fn check_leads(cluster: &Cluster) -> Result<(), ArchiveAccessError> {
+pub(super) fn check_is_leader(cluster: &Cluster) -> Result<(), ArchiveAccessError> {
     let leader = match cluster.leadership() {
         Leadership::This => return Ok(()),
         Leadership::Other { id, member } if member.api_url.is_empty() => format!("node {id}"),

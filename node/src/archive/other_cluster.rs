@@ -10,7 +10,7 @@ use std::time::Duration;
 /// running cluster records a vote of every validator in each epoch.
 pub const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
 
-pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {
+pub(super) fn superseded_error(newer: &ClusterId) -> ArchiveError {
     ErrorKind::Superseded.error(format!(
         "cluster {newer} was restored from this one, or adopted in its place, and writes to the \
          archive: stop one of the two at once. Two clusters that sign with the same keys get the \

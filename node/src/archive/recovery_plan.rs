@@ -23,13 +23,13 @@ pub(super) struct RecoveryPlan {
 
 impl RecoveryPlan {
     /// Asks all members, this node included, for the rows after `from` up to log index `upto`.
-    pub(super) async fn make(cluster: &Cluster, from: ArchiveCursor, upto: u64) -> Self {
+    pub(super) async fn survey_members(cluster: &Cluster, from: ArchiveCursor, upto: u64) -> Self {
         let mut plan = Self::new(from);
         while plan.reached.index < upto {
             let page = cluster
                 .fetch_rows(plan.reached.index, upto, &mut plan.answers)
                 .await;
-            plan.add(page, upto);
+            plan.add_page(page, upto);
         }
 
         plan.unheard = plan.answers.unheard();
@@ -46,7 +46,7 @@ impl RecoveryPlan {
         }
     }
 
-    fn add(&mut self, page: Option<PeerRows>, upto: u64) {
+    fn add_page(&mut self, page: Option<PeerRows>, upto: u64) {
         let page_start = page.as_ref().map_or(upto, |page| page.after);
         if page_start > self.reached.index {
             self.lost.push((self.reached.index, page_start));
@@ -54,7 +54,7 @@ impl RecoveryPlan {
         }
 
         if let Some(page) = page {
-            self.reached = batches(self.reached, &page, usize::MAX)
+            self.reached = split_into_batches(self.reached, &page, usize::MAX)
                 .last()
                 .map_or(self.reached, |batch| batch.after);
             self.sources.extend(page.nodes);
@@ -68,7 +68,11 @@ impl RecoveryPlan {
 }
 
 /// Splits a page into batches of about `rows_max` rows; the last one ends where the page ends.
-pub(super) fn batches(from: ArchiveCursor, page: &PeerRows, rows_max: usize) -> Vec<Batch> {
+pub(super) fn split_into_batches(
+    from: ArchiveCursor,
+    page: &PeerRows,
+    rows_max: usize,
+) -> Vec<Batch> {
     let mut finished = Vec::new();
     let mut batch = Batch::new(from);
     for entry in page.entries.iter().cloned() {
@@ -127,8 +131,8 @@ mod tests {
         let mut plan = RecoveryPlan::new(begin());
         pages
             .iter()
-            .for_each(|page| plan.add(Some(page.clone()), 60));
-        plan.add(None, 60);
+            .for_each(|page| plan.add_page(Some(page.clone()), 60));
+        plan.add_page(None, 60);
 
         assert_eq!(plan.sources, [2, 3].into());
         assert_eq!(plan.lost, [(0, 10), (30, 40), (50, 60)]);
@@ -136,7 +140,7 @@ mod tests {
         let mut chain = begin();
         chain.skip(10);
         for (page, end) in pages.iter().zip([40, 40, 60]) {
-            for batch in batches(chain, page, 2) {
+            for batch in split_into_batches(chain, page, 2) {
                 assert_eq!(
                     (batch.before, batch.rows.len() <= 2),
                     (chain, true),

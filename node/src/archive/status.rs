@@ -19,10 +19,10 @@ const STATE: &str = "consigner_archive_state";
 const BACKFILLED: &str = "consigner_archive_backfilled_rows_total";
 const GAPS: &str = "consigner_archive_gaps_total";
 
-const FOLLOWS: &str = "another node is the leader and runs the export";
+const FOLLOWER_REASON: &str = "another node is the leader and runs the export";
 
 /// Registers the help texts.
-fn describe() {
+fn describe_metrics() {
     describe_gauge!(LAG_ENTRIES, "Log entries waiting to be archived");
     describe_gauge!(
         LAG_SECONDS,
@@ -81,9 +81,9 @@ pub(super) struct SharedStatus(Mutex<ExporterStatus>);
 
 impl SharedStatus {
     pub(super) fn new(database: String, insecure: bool) -> Self {
-        describe();
+        describe_metrics();
         Self(Mutex::new(ExporterStatus {
-            reason: Some(FOLLOWS.to_owned()),
+            reason: Some(FOLLOWER_REASON.to_owned()),
             database,
             insecure,
             ..Default::default()
@@ -94,34 +94,34 @@ impl SharedStatus {
         self.0.lock()
     }
 
-    pub(super) fn following(&self) {
+    pub(super) fn set_following(&self) {
         let mut status = self.lock();
         // Only the leader reads these from the database.
         status.head = None;
         status.gaps.clear();
-        enter(
+        set_state(
             &mut status,
             ExporterState::Following,
-            Some(FOLLOWS.to_owned()),
+            Some(FOLLOWER_REASON.to_owned()),
         );
     }
 
-    pub(super) fn exporting(&self) {
+    pub(super) fn set_exporting(&self) {
         let mut status = self.lock();
         if let Some(trouble) = &status.trouble {
             tracing::info!(class = trouble.class, "the archive accepts records again");
         }
 
-        enter(&mut status, ExporterState::Exporting, None);
+        set_state(&mut status, ExporterState::Exporting, None);
     }
 
-    pub(super) fn failed(&self, error: &ArchiveError, now_ms: u64) {
+    pub(super) fn record_failure(&self, error: &ArchiveError, now_ms: u64) {
         let class = error.class();
         let reason = error.message.clone();
         let mut status = self.lock();
 
         if error.kind == ErrorKind::NotReady {
-            return enter(&mut status, ExporterState::Waiting, Some(reason));
+            return set_state(&mut status, ExporterState::Waiting, Some(reason));
         }
 
         counter!(ERRORS, "class" => class).increment(1);
@@ -150,7 +150,7 @@ impl SharedStatus {
             Some(previous) => (previous.since_ms, previous.times + 1),
             None => (now_ms, 1),
         };
-        enter(&mut status, ExporterState::Paused, Some(reason.clone()));
+        set_state(&mut status, ExporterState::Paused, Some(reason.clone()));
         status.trouble = Some(ExportFailure {
             class: class.to_owned(),
             reason,
@@ -164,14 +164,14 @@ impl SharedStatus {
         clippy::cast_precision_loss,
         reason = "a batch has at most 60,000 rows"
     )]
-    pub(super) fn wrote(&self, rows: usize, elapsed: Duration, head: &ArchiveCursor) {
+    pub(super) fn record_write(&self, rows: usize, elapsed: Duration, head: &ArchiveCursor) {
         counter!(ROWS).increment(rows as u64);
         histogram!(BATCH_ROWS).record(rows as f64);
         histogram!(WRITE_SECONDS).record(elapsed.as_secs_f64());
         self.lock().head = Some(CursorView::from(head));
     }
 
-    pub(super) fn wrote_gap(&self, after: u64, head: &ArchiveCursor) {
+    pub(super) fn record_gap(&self, after: u64, head: &ArchiveCursor) {
         counter!(GAPS).increment(1);
         let upto = head.index;
         tracing::error!(
@@ -187,7 +187,7 @@ impl SharedStatus {
 
     /// Records that a database which had been rolled back from `cursor` to `head` is up to date
     /// again. The incident stays visible as the last failure.
-    pub(super) fn backfilled(&self, head: u64, cursor: u64, rows: u64) {
+    pub(super) fn record_backfill(&self, head: u64, cursor: u64, rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason = format!(
             "the database had been rolled back from log index {cursor} to {head}; {rows} rows \
@@ -196,29 +196,29 @@ impl SharedStatus {
         tracing::info!(reason, "the archive accepts records again");
 
         let mut status = self.lock();
-        enter(&mut status, ExporterState::Exporting, None);
-        status.last_trouble = Some(failure("behind", reason));
+        set_state(&mut status, ExporterState::Exporting, None);
+        status.last_trouble = Some(new_failure("behind", reason));
     }
 
     /// Records that rows were missing from the middle of the archive and were written again. This
     /// counts as a conflict, because no failover or restore removes such rows.
-    pub(super) fn refilled(&self, (after, upto): (u64, u64), rows: u64) {
+    pub(super) fn record_refill(&self, (after, upto): (u64, u64), rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason = format!(
             "{rows} rows for log indexes ({after}, {upto}] had been deleted, and were written \
              again"
         );
-        self.lock().last_trouble = Some(conflict(reason));
+        self.lock().last_trouble = Some(report_conflict(reason));
     }
 
     /// Records that an archived row differs from this node's copy. The export continues, and this
     /// remains the current failure until the exporter reconnects.
-    pub(super) fn altered(&self, error: ArchiveError) {
-        self.lock().trouble = Some(conflict(error.message));
+    pub(super) fn record_altered_row(&self, error: ArchiveError) {
+        self.lock().trouble = Some(report_conflict(error.message));
     }
 
     #[expect(clippy::cast_precision_loss, reason = "gauges are floating point")]
-    pub(super) fn lag(&self, cursor: u64, entries: u64, seconds: u64) {
+    pub(super) fn record_lag(&self, cursor: u64, entries: u64, seconds: u64) {
         gauge!(CURSOR_INDEX).set(cursor as f64);
         gauge!(LAG_ENTRIES).set(entries as f64);
         gauge!(LAG_SECONDS).set(seconds as f64);
@@ -230,16 +230,16 @@ impl SharedStatus {
 }
 
 /// Counts and logs a conflict that does not stop the export.
-fn conflict(reason: String) -> ExportFailure {
+fn report_conflict(reason: String) -> ExportFailure {
     counter!(ERRORS, "class" => "conflict").increment(1);
     tracing::error!(
         reason,
         "rows of the archive were changed after they were written"
     );
-    failure("conflict", reason)
+    new_failure("conflict", reason)
 }
 
-fn failure(class: &str, reason: String) -> ExportFailure {
+fn new_failure(class: &str, reason: String) -> ExportFailure {
     let now_ms = now_ms();
     ExportFailure {
         class: class.to_owned(),
@@ -251,7 +251,7 @@ fn failure(class: &str, reason: String) -> ExportFailure {
 }
 
 /// Changes the state; the current failure, if any, becomes the last one.
-fn enter(status: &mut ExporterStatus, state: ExporterState, reason: Option<String>) {
+fn set_state(status: &mut ExporterStatus, state: ExporterState, reason: Option<String>) {
     status.last_trouble = status.trouble.take().or_else(|| status.last_trouble.take());
     status.reason = reason;
     status.state = state;
@@ -272,8 +272,8 @@ mod tests {
         let shared = SharedStatus::new("db:5432/archive".to_owned(), false);
         assert_eq!(shared.lock().clone().state, ExporterState::Following);
 
-        shared.failed(&ErrorKind::Tls.error("expired"), 10);
-        shared.failed(&ErrorKind::Tls.error("expired still"), 20);
+        shared.record_failure(&ErrorKind::Tls.error("expired"), 10);
+        shared.record_failure(&ErrorKind::Tls.error("expired still"), 20);
         let status = shared.lock().clone();
         let trouble = status.trouble.unwrap();
         assert_eq!(
@@ -285,10 +285,10 @@ mod tests {
             (ExporterState::Paused, Some("expired still"))
         );
 
-        shared.failed(&ErrorKind::Auth.error("password"), 30);
+        shared.record_failure(&ErrorKind::Auth.error("password"), 30);
         assert_eq!(shared.lock().clone().last_trouble.unwrap().class, "tls");
 
-        shared.exporting();
+        shared.set_exporting();
         let status = shared.lock().clone();
         assert_eq!(
             (status.state, status.trouble, status.reason),
@@ -300,7 +300,7 @@ mod tests {
             "it stays to be seen"
         );
 
-        shared.failed(&ErrorKind::NotReady.error("older rules"), 40);
+        shared.record_failure(&ErrorKind::NotReady.error("older rules"), 40);
         let status = shared.lock().clone();
         assert_eq!(
             (status.state, status.trouble),

@@ -2,7 +2,7 @@
 //! cursor after them.
 
 use super::batch::{Batch, BatchSize};
-use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded};
+use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded_error};
 use super::status::SharedStatus;
 use consigner_base::error::one_line;
 use consigner_raft::{AdvanceError, Cluster, ProposeError};
@@ -43,7 +43,7 @@ impl<'a> Writer<'a> {
             .barrier(BARRIER_DEADLINE)
             .await
             .map_err(|error| ErrorKind::Cluster.error(error.to_string()))?;
-        check_rules(cluster).await?;
+        check_rules_version(cluster).await?;
 
         let mut archive = database.connect_to_primary().await?;
         archive.ensure_schema().await?;
@@ -67,7 +67,7 @@ impl<'a> Writer<'a> {
             .successor(&self.archived, SUCCESSOR_SILENT)
             .await?;
         match successor {
-            Some(successor) => Err(superseded(&successor)),
+            Some(successor) => Err(superseded_error(&successor)),
             None => Ok(()),
         }
     }
@@ -90,11 +90,12 @@ impl<'a> Writer<'a> {
             .archive
             .write(&self.archived, before, rows, after, self.cluster.node_id())
             .await;
-        written.inspect_err(|error| self.shrink_if_late(error, batch))?;
+        written.inspect_err(|error| self.shrink_batches_on_timeout(error, batch))?;
 
         self.batch_size
-            .took(rows.len(), started.elapsed(), self.deadline);
-        self.status.wrote(rows.len(), started.elapsed(), after);
+            .grow_if_fast(rows.len(), started.elapsed(), self.deadline);
+        self.status
+            .record_write(rows.len(), started.elapsed(), after);
         Ok(())
     }
 
@@ -110,17 +111,17 @@ impl<'a> Writer<'a> {
             .archive
             .refill(&self.archived, head, range, &batch.rows)
             .await;
-        let rows = refilled.inspect_err(|error| self.shrink_if_late(error, batch))?;
+        let rows = refilled.inspect_err(|error| self.shrink_batches_on_timeout(error, batch))?;
 
         if rows > 0 {
-            self.status.refilled(range, rows);
+            self.status.record_refill(range, rows);
         }
         Ok(())
     }
 
-    fn shrink_if_late(&mut self, error: &ArchiveError, batch: &Batch) {
+    fn shrink_batches_on_timeout(&mut self, error: &ArchiveError, batch: &Batch) {
         if error.kind == ErrorKind::Deadline {
-            self.batch_size.missed(batch.rows.len());
+            self.batch_size.shrink_after_timeout(batch.rows.len());
         }
     }
 
@@ -144,7 +145,7 @@ impl<'a> Writer<'a> {
             )
             .await?;
 
-        self.status.wrote_gap(before.index, after);
+        self.status.record_gap(before.index, after);
         Ok(baseline.len() as u64)
     }
 
@@ -180,7 +181,7 @@ async fn enter_archive(
     cluster: &Cluster,
     identity: &ClusterIdentity,
 ) -> Result<ArchivedCluster, ArchiveError> {
-    let mut error = match archive.enter(identity).await {
+    let mut error = match archive.register_cluster(identity).await {
         Err(error) if error.kind == ErrorKind::Foreign => error,
         entered => return entered,
     };
@@ -199,7 +200,7 @@ async fn enter_archive(
 
 /// Checks that the cluster's rules version allows `AdvanceArchive`, which needs a newer version
 /// than a cluster starts with.
-async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
+async fn check_rules_version(cluster: &Cluster) -> Result<(), ArchiveError> {
     let cursor = ArchiveCursor::begin(&cluster.cluster_id());
     let required_version = Command::AdvanceArchive {
         after: 0,

@@ -78,12 +78,12 @@ impl Resolver<'_> {
         let api = ApiConfig {
             listener: self.api_listener(),
             advertise_url: self.get(&section.advertise_url),
-            follower_requests: self.value(&section.follower_requests),
+            follower_requests: self.get_or_default(&section.follower_requests),
             clients: self.get(&section.clients).unwrap_or_default(),
-            admins: self.value(&section.admins),
-            connections_max: self.up_to(&section.connections_max, CONNECTIONS_MAX),
-            idle_timeout: self.value(&section.idle_timeout),
-            drain_delay: self.value(&section.drain_delay),
+            admins: self.get_or_default(&section.admins),
+            connections_max: self.value_at_most(&section.connections_max, CONNECTIONS_MAX),
+            idle_timeout: self.get_or_default(&section.idle_timeout),
+            drain_delay: self.get_or_default(&section.drain_delay),
         };
 
         let message = format!("must be at most {DRAIN_DELAY_MAX:?}");
@@ -101,7 +101,7 @@ impl Resolver<'_> {
         let keymanager = KeyManagerConfig {
             listener: self.keymanager_listener(api),
             token_file: self.get(&section.token_file),
-            rate: self.rate(&section.rate),
+            rate: self.rate_limit(&section.rate),
         };
 
         let is_certificate_optional = self
@@ -118,7 +118,7 @@ impl Resolver<'_> {
             );
         }
 
-        self.value(&section.enabled).then_some(keymanager)
+        self.get_or_default(&section.enabled).then_some(keymanager)
     }
 
     pub(super) fn oauth(&mut self) -> Option<OAuth> {
@@ -128,11 +128,11 @@ impl Resolver<'_> {
         let jwks_file = self.get(&section.jwks_file);
         let jwks_url = self.get(&section.jwks_url);
         let ca = self.get(&section.ca);
-        let leeway = self.value(&section.leeway);
-        let refresh = self.value(&section.refresh);
+        let leeway = self.get_or_default(&section.leeway);
+        let refresh = self.get_or_default(&section.refresh);
 
         if !self.is_set(&section.issuer) {
-            self.unused(
+            self.report_ineffective(
                 &section.keys(),
                 &section.issuer,
                 "no token would be accepted",
@@ -149,7 +149,7 @@ impl Resolver<'_> {
             return None;
         }
 
-        self.excludes(
+        self.forbid_together(
             &section.jwks_url,
             &section.jwks_file,
             "choose one source for the issuer's keys",
@@ -165,7 +165,7 @@ impl Resolver<'_> {
                 KeySet::File(jwks_file)
             }
             (None, None) => {
-                self.needs(
+                self.require_set(
                     &section.jwks_url,
                     "oauth.issuer is set, so give the issuer's public keys here or in \
                      oauth.jwks-file",
@@ -194,9 +194,9 @@ impl Resolver<'_> {
     pub(super) fn limits(&mut self) -> Limits {
         let section = &TABLE.limits;
         let back_off = CredentialBackoff {
-            free: self.value(&section.failed_credentials.free),
-            first: self.value(&section.failed_credentials.pause),
-            longest: self.value(&section.failed_credentials.pause_max),
+            free: self.get_or_default(&section.failed_credentials.free),
+            first: self.get_or_default(&section.failed_credentials.pause),
+            longest: self.get_or_default(&section.failed_credentials.pause_max),
         };
 
         let message = "must be at least limits.failed-credentials.pause";
@@ -207,13 +207,13 @@ impl Resolver<'_> {
         );
 
         Limits {
-            sign_requests_max: self.value(&TABLE.api.sign_requests_max),
-            per_identity: self.rate(&section.identity),
+            sign_requests_max: self.get_or_default(&TABLE.api.sign_requests_max),
+            per_identity: self.rate_limit(&section.identity),
             per_listener: ListenerRates {
-                api: self.rate(&section.api),
-                keymanager: self.rate(&section.keymanager),
-                admin: self.rate(&section.admin),
-                token_listener: self.rate(&section.token_door),
+                api: self.rate_limit(&section.api),
+                keymanager: self.rate_limit(&section.keymanager),
+                admin: self.rate_limit(&section.admin),
+                token_listener: self.rate_limit(&section.token_door),
             },
             failed_credentials: (back_off.free > 0).then_some(back_off),
             ..Limits::default()
@@ -221,9 +221,9 @@ impl Resolver<'_> {
     }
 
     /// Reads a rate limit. Returns `None`, meaning unlimited, if `per-second` is 0.
-    fn rate(&mut self, section: &Rate) -> Option<RateLimit> {
-        let per_second = self.value(&section.per_second);
-        let burst = self.value(&section.burst);
+    fn rate_limit(&mut self, section: &Rate) -> Option<RateLimit> {
+        let per_second = self.get_or_default(&section.per_second);
+        let burst = self.get_or_default(&section.burst);
         (per_second > 0).then_some(RateLimit { per_second, burst })
     }
 
@@ -233,12 +233,12 @@ impl Resolver<'_> {
             dir: self
                 .get(&section.dir)
                 .unwrap_or_else(|| data_dir.join("audit")),
-            rotate_bytes: self.value(&section.rotate_size),
-            files_max: self.value(&section.files_max),
-            attestation_sample: self.value(&section.attestation_sample),
-            checkpoint_lines: self.value(&section.checkpoint_lines),
-            checkpoint_interval: self.value(&section.checkpoint_interval),
-            anchor_interval: self.value(&section.anchor_interval),
+            rotate_bytes: self.get_or_default(&section.rotate_size),
+            files_max: self.get_or_default(&section.files_max),
+            attestation_sample: self.get_or_default(&section.attestation_sample),
+            checkpoint_lines: self.get_or_default(&section.checkpoint_lines),
+            checkpoint_interval: self.get_or_default(&section.checkpoint_interval),
+            anchor_interval: self.get_or_default(&section.anchor_interval),
         };
 
         let message = format!("must be at least {} KiB", ROTATE_BYTES_MIN >> 10);
@@ -250,7 +250,7 @@ impl Resolver<'_> {
         let message = "must be 0 (all are kept) or at least 2: the previous file is always kept";
         self.require(audit.files_max != 1, &section.files_max, message);
 
-        self.value(&section.enabled).then_some(audit)
+        self.get_or_default(&section.enabled).then_some(audit)
     }
 }
 

@@ -61,7 +61,8 @@ impl Resolver<'_> {
         );
 
         let archive = ArchiveConfig {
-            outbox_share_percent: self.up_to(&section.outbox_share_percent, SHARE_PERCENT_MAX),
+            outbox_share_percent: self
+                .value_at_most(&section.outbox_share_percent, SHARE_PERCENT_MAX),
             retention,
             retention_bytes: self.get(&section.retention_bytes),
             keep_confirmed: self
@@ -84,7 +85,7 @@ impl Resolver<'_> {
             &section.retention_bytes,
         ];
         for key in retention_keys {
-            self.excludes(key, &section.postgres.url, &reason);
+            self.forbid_together(key, &section.postgres.url, &reason);
         }
 
         archive
@@ -115,10 +116,10 @@ impl Resolver<'_> {
     fn postgres(&mut self) -> Option<PostgresConfig> {
         let section = &TABLE.archive.postgres;
         if !self.is_set(&section.url) {
-            self.unused(&section.keys(), &section.url, "it has no effect");
+            self.report_ineffective(&section.keys(), &section.url, "it has no effect");
             return None;
         }
-        self.needs_feature(&section.url, "postgres", cfg!(feature = "postgres"));
+        self.require_feature(&section.url, "postgres", cfg!(feature = "postgres"));
 
         let server = self.postgres_server();
         let password = self.postgres_password();
@@ -127,9 +128,9 @@ impl Resolver<'_> {
             .get(&section.channel_binding)
             .unwrap_or(strictest_binding);
 
-        let batch_rows = self.up_to(&section.batch_rows, BATCH_ROWS_MAX);
-        let flush_interval = self.value(&section.flush_interval);
-        let deadline = self.value(&section.deadline);
+        let batch_rows = self.value_at_most(&section.batch_rows, BATCH_ROWS_MAX);
+        let flush_interval = self.get_or_default(&section.flush_interval);
+        let deadline = self.get_or_default(&section.deadline);
         let url = self.get(&section.url)?;
 
         let is_binding_possible = channel_binding == ChannelBinding::Prefer
@@ -166,9 +167,9 @@ impl Resolver<'_> {
 
     fn postgres_server(&mut self) -> ServerProof {
         let section = &TABLE.archive.postgres;
-        if self.value(&section.insecure_no_tls) {
+        if self.get_or_default(&section.insecure_no_tls) {
             for key in [&section.ca, &section.cert, &section.key] {
-                self.excludes(
+                self.forbid_together(
                     key,
                     &section.insecure_no_tls,
                     "without TLS no certificate is used",
@@ -179,7 +180,7 @@ impl Resolver<'_> {
 
         for (one, other) in [(&section.cert, &section.key), (&section.key, &section.cert)] {
             if self.is_set(one) {
-                self.needs(
+                self.require_set(
                     other,
                     &format!("{} is set, so this must be set too", one.path),
                 );
@@ -188,7 +189,7 @@ impl Resolver<'_> {
 
         let reason = "the CAs that may issue the server's certificate (optional only with \
              archive.postgres.insecure-no-tls: true, for a database on this machine)";
-        self.needs(&section.ca, reason);
+        self.require_set(&section.ca, reason);
 
         ServerProof::Tls {
             ca: self.get(&section.ca).unwrap_or_default(),
@@ -198,7 +199,7 @@ impl Resolver<'_> {
 
     fn postgres_password(&mut self) -> PasswordSource {
         let section = &TABLE.archive.postgres;
-        self.excludes(
+        self.forbid_together(
             &section.password_env,
             &section.password_file,
             "choose one source for the password",

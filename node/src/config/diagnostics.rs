@@ -53,7 +53,7 @@ impl<'s> Diagnostics<'s> {
 
     /// Adds `error` as a problem. It counts as transient if it was caused by a file that could not
     /// be read.
-    pub fn failed(&mut self, key: &str, error: &(dyn Error + 'static)) {
+    pub fn refuse_with_error(&mut self, key: &str, error: &(dyn Error + 'static)) {
         let message = one_line(error);
         let description = message
             .strip_prefix(&format!("{key}: "))

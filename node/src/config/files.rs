@@ -117,18 +117,23 @@ impl Config {
     /// Refuses files that `user` cannot read, and secrets that others can. A missing key source or
     /// database file is only a warning: the node starts and signs without them.
     pub fn check_file_access(&self, user: &User, diagnostics: &mut Diagnostics<'_>) {
-        for (files, is_needed) in [(self.needed_files(), true), (self.other_files(), false)] {
+        for (files, is_needed) in [
+            (self.required_files(), true),
+            (self.optional_files(), false),
+        ] {
             for (key, file, kind) in files.0 {
-                match check(file, kind, user) {
+                match check_file(file, kind, user) {
                     Ok(None) => {}
-                    Err(Fault::Unsafe(message)) if !is_empty(file) => {
+                    Err(FileProblem::Unsafe(message)) if !is_empty(file) => {
                         diagnostics.refuse(&key, message)
                     }
-                    Err(Fault::Unsafe(message)) => diagnostics.refuse_transient(&key, message),
-                    Err(Fault::Unreadable(message)) if is_needed => {
+                    Err(FileProblem::Unsafe(message)) => {
                         diagnostics.refuse_transient(&key, message)
                     }
-                    Err(Fault::Unreadable(message)) | Ok(Some(message)) => {
+                    Err(FileProblem::Unreadable(message)) if is_needed => {
+                        diagnostics.refuse_transient(&key, message)
+                    }
+                    Err(FileProblem::Unreadable(message)) | Ok(Some(message)) => {
                         diagnostics.warn(&key, message)
                     }
                 }
@@ -140,7 +145,7 @@ impl Config {
     /// may not have written it yet.
     #[must_use]
     pub fn has_empty_file(&self, section: &str) -> bool {
-        self.needed_files()
+        self.required_files()
             .0
             .iter()
             .any(|(key, file, _)| key.starts_with(section) && is_empty(file))
@@ -150,10 +155,10 @@ impl Config {
     #[must_use]
     pub fn secret_files(&self) -> Vec<SecretFile> {
         let all_files = self
-            .needed_files()
+            .required_files()
             .0
             .into_iter()
-            .chain(self.other_files().0);
+            .chain(self.optional_files().0);
         // A setting that is missing has an empty path; skip those.
         all_files
             .filter(|(_, path, kind)| {
@@ -168,7 +173,7 @@ impl Config {
     }
 
     /// The files without which the node does not start.
-    fn needed_files(&self) -> Files<'_> {
+    fn required_files(&self) -> Files<'_> {
         let mut files = Files::default();
         let api_files = self.api.listener.tls_files();
 
@@ -255,7 +260,7 @@ impl Config {
     }
 
     /// The files of the key sources and of the archive's database.
-    fn other_files(&self) -> Files<'_> {
+    fn optional_files(&self) -> Files<'_> {
         let mut files = Files::default();
         let source = &self.keys.source;
         files.add(
@@ -320,12 +325,12 @@ impl Config {
 }
 
 /// Why a file cannot be used.
-enum Fault {
+enum FileProblem {
     Unreadable(String),
     Unsafe(String),
 }
 
-impl From<PrivateFileError> for Fault {
+impl From<PrivateFileError> for FileProblem {
     fn from(error: PrivateFileError) -> Self {
         match error {
             PrivateFileError::Read { .. } => Self::Unreadable(one_line(&error)),
@@ -341,9 +346,9 @@ pub(super) fn is_empty(path: &Path) -> bool {
 }
 
 /// Checks one file. Returns a warning if it is used despite a flaw.
-fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> {
+fn check_file(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, FileProblem> {
     let unreadable =
-        |reason: String| Fault::Unreadable(format!("{} cannot be {reason}", path.display()));
+        |reason: String| FileProblem::Unreadable(format!("{} cannot be {reason}", path.display()));
     let required_access = if kind == Kind::Directory {
         user::LIST
     } else {
@@ -360,7 +365,7 @@ fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> 
         Kind::Directory => std::fs::read_dir(path)
             .map(|_| None)
             .map_err(|error| unreadable(format!("listed: {error}"))),
-        Kind::SealerSecret => check(path, SECRET, user),
+        Kind::SealerSecret => check_file(path, SECRET, user),
         Kind::Secret(loose) => {
             let (_file, warning) = open_secret_for(&user.reader, path, loose)?;
             Ok(warning.map(|warning| warning.to_string()))

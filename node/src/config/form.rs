@@ -108,7 +108,7 @@ impl Form {
     }
 
     /// The error message for a value that does not have this form.
-    pub(super) fn mismatch(self, text: &str) -> String {
+    pub(super) fn mismatch_message(self, text: &str) -> String {
         format!("\"{text}\" is invalid; expected {}", self.allowed())
     }
 

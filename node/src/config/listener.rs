@@ -134,9 +134,12 @@ impl Listener {
 impl Resolver<'_> {
     pub(super) fn api_listener(&mut self) -> Listener {
         let section = &TABLE.api.tls;
-        if !identity_files(section).iter().any(|file| self.is_set(file)) {
+        if !identity_settings(section)
+            .iter()
+            .any(|file| self.is_set(file))
+        {
             for file in [&section.cert, &section.key] {
-                self.needs(
+                self.require_set(
                     file,
                     "a path, or api.tls.pkcs12 with api.tls.pkcs12-password-file",
                 );
@@ -144,7 +147,7 @@ impl Resolver<'_> {
         }
 
         if !self.is_set(&section.known_clients) {
-            self.needs(&section.client_ca, "a path, or api.tls.known-clients");
+            self.require_set(&section.client_ca, "a path, or api.tls.known-clients");
         }
 
         let empty_paths = ServerTls {
@@ -152,7 +155,7 @@ impl Resolver<'_> {
             key: PathBuf::new(),
             client_ca: PathBuf::new(),
         };
-        let tls = self.tls(section, empty_paths.into());
+        let tls = self.override_tls(section, empty_paths.into());
         self.listener(ListenerName::Api, &TABLE.api.listen, &TABLE.api.access, tls)
     }
 
@@ -199,7 +202,7 @@ impl Resolver<'_> {
 
     /// The TLS of the API port, with the section's own `client-certificate`.
     fn operator_tls(&mut self, section: &OperatorTls, listen: &Key, api: &Listener) -> ListenerTls {
-        let client_auth = self.value(&section.client_certificate);
+        let client_auth = self.get_or_default(&section.client_certificate);
         if client_auth == ClientAuth::Optional {
             let message = format!("may be optional only with {listen}, never on the API port");
             self.require(self.is_set(listen), &section.client_certificate, message);
@@ -221,7 +224,7 @@ impl Resolver<'_> {
         tls_section: &Tls,
         base: ListenerTls,
     ) -> Option<Listener> {
-        let tls = self.tls(tls_section, base);
+        let tls = self.override_tls(tls_section, base);
         let listener = self.listener(section, listen, access, tls);
         if self.is_set(listen) {
             return Some(listener);
@@ -230,7 +233,7 @@ impl Resolver<'_> {
         // Report these settings if the listener is not configured. They would have no effect, and
         // an operator who set them would wrongly rely on them.
         let keys = [access.keys(), tls_section.keys()].concat();
-        self.unused(&keys, listen, "it has no effect without that listener");
+        self.report_ineffective(&keys, listen, "it has no effect without that listener");
 
         None
     }
@@ -243,7 +246,7 @@ impl Resolver<'_> {
             ca: self.get(&section.tls.ca).unwrap_or_default(),
         };
         let ClientTls { cert, key, ca } = files.clone();
-        let tls = self.tls_rules(
+        let tls = self.override_tls_rules(
             &section.tls.rules,
             &section.tls.min_version,
             ServerTls {
@@ -263,14 +266,14 @@ impl Resolver<'_> {
         } = tls.clone();
         let listener = Listener {
             section: ListenerName::Peer,
-            listen: self.address(&section.listen),
+            listen: self.listen_address(&section.listen),
             host_allowlist: HostAllowlist::default(),
-            ip_allowlist: self.value(&section.ip_allowlist),
+            ip_allowlist: self.get_or_default(&section.ip_allowlist),
             balancers: None,
             tls,
         };
         if listener.listen.ip().is_unspecified() {
-            self.needs(
+            self.require_set(
                 &section.advertise,
                 "peer.listen is a wildcard address, which other nodes cannot connect to",
             );
@@ -296,13 +299,13 @@ impl Resolver<'_> {
     pub(super) fn metrics(&mut self) -> Option<MetricsConfig> {
         let section = &TABLE.metrics;
         let metrics = MetricsConfig {
-            listen: self.address(&section.listen),
+            listen: self.listen_address(&section.listen),
             host_allowlist: self
                 .get(&section.allowlists.host_allowlist)
                 .unwrap_or_default(),
-            ip_allowlist: self.value(&section.allowlists.ip_allowlist),
+            ip_allowlist: self.get_or_default(&section.allowlists.ip_allowlist),
         };
-        self.value(&section.enabled).then_some(metrics)
+        self.get_or_default(&section.enabled).then_some(metrics)
     }
 
     fn listener(
@@ -314,20 +317,20 @@ impl Resolver<'_> {
     ) -> Listener {
         Listener {
             section,
-            listen: self.address(listen),
+            listen: self.listen_address(listen),
             host_allowlist: self
                 .get(&access.allowlists.host_allowlist)
                 .unwrap_or_default(),
-            ip_allowlist: self.value(&access.allowlists.ip_allowlist),
-            balancers: self.value(&access.balancers),
+            ip_allowlist: self.get_or_default(&access.allowlists.ip_allowlist),
+            balancers: self.get_or_default(&access.balancers),
             tls,
         }
     }
 
     /// Overrides `tls` with the section's settings. The server identity and the client trust are
     /// each replaced as a whole, never mixed with inherited files.
-    fn tls(&mut self, section: &Tls, mut tls: ListenerTls) -> ListenerTls {
-        tls.identity = self.identity(section).unwrap_or(tls.identity);
+    fn override_tls(&mut self, section: &Tls, mut tls: ListenerTls) -> ListenerTls {
+        tls.identity = self.server_identity(section).unwrap_or(tls.identity);
         tls.trust = match (
             self.get(&section.client_ca),
             self.get(&section.known_clients),
@@ -339,7 +342,7 @@ impl Resolver<'_> {
         };
         tls.admin_ca = self.get(&section.admin_ca).or(tls.admin_ca);
 
-        let tls = self.tls_rules(&section.rules, &section.min_version, tls);
+        let tls = self.override_tls_rules(&section.rules, &section.min_version, tls);
 
         // Problems with inherited values were already reported for the API.
         if self.is_set(&section.rules.crl) || self.is_set(&section.known_clients) {
@@ -355,8 +358,8 @@ impl Resolver<'_> {
         tls
     }
 
-    fn identity(&mut self, section: &Tls) -> Option<ServerIdentity> {
-        let files = identity_files(section);
+    fn server_identity(&mut self, section: &Tls) -> Option<ServerIdentity> {
+        let files = identity_settings(section);
         let [cert, key, pkcs12, password] = files.map(|file| -> &Key { file });
 
         match files.map(|file| self.get(file)) {
@@ -369,15 +372,15 @@ impl Resolver<'_> {
                 });
             }
             [None, None, Some(_), None] => {
-                self.needs(
+                self.require_set(
                     password,
                     &format!("{pkcs12} is set and needs a file with its password here"),
                 );
             }
-            [None, None, None, Some(_)] => self.needs(pkcs12, &format!("{password} is set")),
+            [None, None, None, Some(_)] => self.require_set(pkcs12, &format!("{password} is set")),
             [cert_file, _, None, None] => {
                 let missing = if cert_file.is_none() { cert } else { key };
-                self.needs(missing, &format!("{cert} and {key} must be set together"));
+                self.require_set(missing, &format!("{cert} and {key} must be set together"));
             }
             _ => self.report_problem(
                 pkcs12.path,
@@ -391,7 +394,7 @@ impl Resolver<'_> {
     }
 
     /// Overrides revocation lists, versions and suites with what the section sets.
-    fn tls_rules(
+    fn override_tls_rules(
         &mut self,
         section: &TlsRules,
         min_version: &Setting<TlsVersion>,
@@ -420,7 +423,7 @@ impl Resolver<'_> {
         for (index, (section, listen)) in addresses.iter().enumerate() {
             if let Some((other, _)) = addresses[..index]
                 .iter()
-                .find(|(_, other)| overlap(*listen, *other))
+                .find(|(_, other)| addresses_overlap(*listen, *other))
             {
                 let message = format!(
                     "{listen} is taken by {other}.listen: every listener needs an address of its own"
@@ -432,7 +435,7 @@ impl Resolver<'_> {
 }
 
 /// The settings that name a listener's certificate and its key.
-fn identity_files(section: &Tls) -> [&Setting<PathBuf>; 4] {
+fn identity_settings(section: &Tls) -> [&Setting<PathBuf>; 4] {
     [
         &section.cert,
         &section.key,
@@ -464,7 +467,7 @@ fn suite_mismatch(min: TlsVersion, suites: &CipherSuites) -> Option<String> {
 }
 
 /// Whether a second listener would find the port taken. Port 0 picks a free one.
-fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+fn addresses_overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let same_address = one.ip().to_canonical() == other.ip().to_canonical()
         || one.ip().is_unspecified()
         || other.ip().is_unspecified();

@@ -72,7 +72,7 @@ pub fn gather(
 ) -> Settings {
     let mut settings = Settings::default();
     let parsed = web3signer::reject_web3signer_file(file, Tree::read(file));
-    settings.take_read(file, parsed);
+    settings.add_parsed_file(file, parsed);
     settings.take_environment(environment);
     settings.take_flags(flags);
     settings
@@ -82,7 +82,7 @@ pub fn gather(
 #[must_use]
 pub fn settings_in(file: &Path, document: Tree) -> Settings {
     let mut settings = Settings::default();
-    settings.take_read(file, Ok(document));
+    settings.add_parsed_file(file, Ok(document));
     settings
 }
 

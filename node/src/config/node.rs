@@ -255,7 +255,7 @@ impl Resolver<'_> {
             name: self.get(&TABLE.node.name).unwrap_or_default(),
             data_dir: self.get(&TABLE.node.data_dir).unwrap_or_default(),
             pid_file: self.get(&TABLE.node.pid_file),
-            start_timeout: self.value(&TABLE.node.start_timeout),
+            start_timeout: self.get_or_default(&TABLE.node.start_timeout),
             join_token_file: self.get(&TABLE.cluster.join_token_file),
         };
         let cluster_id = self.get(&TABLE.cluster.id).unwrap_or(ClusterId([0; 16]));
@@ -267,8 +267,8 @@ impl Resolver<'_> {
             metrics: self.metrics(),
             keys: self.keys(),
             log: LogConfig {
-                level: self.value(&TABLE.log.level).to_owned(),
-                format: self.value(&TABLE.log.format),
+                level: self.get_or_default(&TABLE.log.level).to_owned(),
+                format: self.get_or_default(&TABLE.log.format),
             },
             traces: self.traces(),
             raft: self.timing(),
@@ -278,11 +278,11 @@ impl Resolver<'_> {
             keymanager: self.keymanager(&api.listener),
             admin: self.admin_listener(&api.listener),
             token_listener: self.token_listener(&api.listener),
-            preferred_leader: self.value(&TABLE.raft.preferred_leader),
-            rules_max: NonZeroU32::new(self.value(&TABLE.raft.rules_max)),
-            clock_protection: self.value(&TABLE.cluster.clock_protection),
+            preferred_leader: self.get_or_default(&TABLE.raft.preferred_leader),
+            rules_max: NonZeroU32::new(self.get_or_default(&TABLE.raft.rules_max)),
+            clock_protection: self.get_or_default(&TABLE.cluster.clock_protection),
             pause_after_outage: self.get(&TABLE.cluster.pause_after_outage),
-            snapshot_every: self.value(&TABLE.raft.snapshot_every),
+            snapshot_every: self.get_or_default(&TABLE.raft.snapshot_every),
             disk: self.disk(),
             archive: self.archive(),
             accept_digest: None,
@@ -295,7 +295,7 @@ impl Resolver<'_> {
 
     fn network(&mut self) -> NetworkConfig {
         NetworkConfig {
-            name_or_file: self.value(&TABLE.network),
+            name_or_file: self.get_or_default(&TABLE.network),
             genesis_validators_root: self.get(&TABLE.genesis_validators_root),
             genesis_time: self.get(&TABLE.genesis_time),
         }
@@ -305,7 +305,7 @@ impl Resolver<'_> {
         let sealer = self.sealer();
         let source = self.source();
         let import = ImportConfig {
-            interop_count: self.value(&TABLE.keys.import.interop_count),
+            interop_count: self.get_or_default(&TABLE.keys.import.interop_count),
             is_interop_set: self.is_set(&TABLE.keys.import.interop_count),
             raw_keys_file: self.get(&TABLE.keys.import.raw_keys_file),
             loose: source.loose_files(),
@@ -323,13 +323,13 @@ impl Resolver<'_> {
     fn timing(&mut self) -> Timing {
         let section = &TABLE.raft;
         let timing = Timing {
-            heartbeat: self.value(&section.heartbeat),
-            election_min: self.value(&section.election_min),
-            election_max: self.value(&section.election_max),
-            lease: self.value(&section.lease),
-            leader_wait: self.value(&section.leader_wait),
-            forward_try: self.value(&section.forward_try),
-            election: self.value(&section.election),
+            heartbeat: self.get_or_default(&section.heartbeat),
+            election_min: self.get_or_default(&section.election_min),
+            election_max: self.get_or_default(&section.election_max),
+            lease: self.get_or_default(&section.lease),
+            leader_wait: self.get_or_default(&section.leader_wait),
+            forward_try: self.get_or_default(&section.forward_try),
+            election: self.get_or_default(&section.election),
         };
 
         let Timing {
@@ -376,9 +376,9 @@ impl Resolver<'_> {
 
     fn disk(&mut self) -> DiskConfig {
         let disk = DiskConfig {
-            warn_percent: self.up_to(&TABLE.disk.warn_percent, DISK_PERCENT_MAX),
-            stop_percent: self.up_to(&TABLE.disk.stop_percent, DISK_PERCENT_MAX),
-            snapshot_bytes: self.value(&TABLE.raft.snapshot_bytes),
+            warn_percent: self.value_at_most(&TABLE.disk.warn_percent, DISK_PERCENT_MAX),
+            stop_percent: self.value_at_most(&TABLE.disk.stop_percent, DISK_PERCENT_MAX),
+            snapshot_bytes: self.get_or_default(&TABLE.raft.snapshot_bytes),
         };
 
         self.require(

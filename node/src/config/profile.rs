@@ -52,7 +52,7 @@ impl Profile {
         use_default: bool,
         env: Environment<'_>,
     ) -> Result<Self, Problem> {
-        self.endpoints = endpoints(&self.endpoints.join(","))
+        self.endpoints = parse_endpoints(&self.endpoints.join(","))
             .map_err(|message| Problem::new(Origin::Flag("--endpoint".to_owned()), "", message))?;
 
         // Ignore the environment if a profile is named, because the variables may belong to another
@@ -63,10 +63,10 @@ impl Profile {
 
         let requested_profile = named
             .map(Path::to_owned)
-            .or_else(|| variable(env, PROFILE).map(PathBuf::from));
+            .or_else(|| read_variable(env, PROFILE).map(PathBuf::from));
         let file = match requested_profile {
             Some(name_or_path) => Some(profile_file(name_or_path, env)),
-            None => directory(env)
+            None => profile_dir(env)
                 .map(|dir| dir.join(DEFAULT_FILE))
                 .filter(|file| use_default && file.exists()),
         };
@@ -77,7 +77,7 @@ impl Profile {
         // describes the same cluster, so that secrets are sent only to an attested enclave.
         if named.is_none() && self.missing().is_empty() {
             let is_same_cluster = |profile: &Self| {
-                variable(env, PROFILE).is_some()
+                read_variable(env, PROFILE).is_some()
                     || profile
                         .endpoints
                         .iter()
@@ -120,8 +120,9 @@ impl Profile {
     fn fill_from_environment(&mut self, env: Environment<'_>) -> Result<(), Problem> {
         let invalid =
             |name: &str, message| Problem::new(Origin::Variable(name.to_owned()), "", message);
-        if let Some(text) = variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
-            self.endpoints = endpoints(&text).map_err(|message| invalid(ENDPOINT, message))?;
+        if let Some(text) = read_variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
+            self.endpoints =
+                parse_endpoints(&text).map_err(|message| invalid(ENDPOINT, message))?;
         }
 
         for (name, file) in [
@@ -129,7 +130,7 @@ impl Profile {
             (CERT, &mut self.cert),
             (KEY, &mut self.key),
         ] {
-            if let Some(text) = variable(env, name).filter(|_| file.is_none()) {
+            if let Some(text) = read_variable(env, name).filter(|_| file.is_none()) {
                 *file = Some(parse_path(&text, env).map_err(|message| invalid(name, message))?);
             }
         }
@@ -183,22 +184,22 @@ impl Profile {
     ) -> Result<(), String> {
         let file = match key {
             "endpoint" => {
-                let text = joined(value)
+                let text = comma_joined(value)
                     .ok_or("must be a URL or a list of URLs, e.g. https://node1.example:9000")?;
-                self.endpoints = endpoints(&text)?;
+                self.endpoints = parse_endpoints(&text)?;
                 return Ok(());
             }
             "members" => {
-                self.members = members(value)?;
+                self.members = parse_members(value)?;
                 return Ok(());
             }
             "pcr0" => {
-                let text = joined(value).ok_or("must be a measurement or a list of them")?;
-                self.enclave.pcr0 = pcrs(&text)?;
+                let text = comma_joined(value).ok_or("must be a measurement or a list of them")?;
+                self.enclave.pcr0 = parse_pcrs(&text)?;
                 return Ok(());
             }
             "pcr8" => {
-                let text = joined(value).ok_or("must be a measurement")?;
+                let text = comma_joined(value).ok_or("must be a measurement")?;
                 self.enclave.pcr8 = Some(Measurements::parse_pcr(&text)?);
                 return Ok(());
             }
@@ -233,16 +234,16 @@ pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
         move |message| Problem::new(Origin::Variable(name.to_owned()), "", message)
     };
     Ok(Measurements {
-        pcr0: variable(env, PCR0)
-            .map(|text| pcrs(&text))
+        pcr0: read_variable(env, PCR0)
+            .map(|text| parse_pcrs(&text))
             .transpose()
             .map_err(invalid(PCR0))?
             .unwrap_or_default(),
-        pcr8: variable(env, PCR8)
+        pcr8: read_variable(env, PCR8)
             .map(|text| Measurements::parse_pcr(&text))
             .transpose()
             .map_err(invalid(PCR8))?,
-        root_ca: variable(env, ROOT_CA)
+        root_ca: read_variable(env, ROOT_CA)
             .map(|text| parse_path(&text, env))
             .transpose()
             .map_err(invalid(ROOT_CA))?,
@@ -251,25 +252,25 @@ pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
 
 /// Parses a comma-separated list of PCRs. An empty list is rejected, because it would silently
 /// accept a node without an enclave.
-fn pcrs(text: &str) -> Result<Vec<Pcr>, String> {
+fn parse_pcrs(text: &str) -> Result<Vec<Pcr>, String> {
     text.split(',').map(Measurements::parse_pcr).collect()
 }
 
 /// Reads a variable; an empty one counts as unset. Whitespace and quotes are trimmed, because the
 /// environment files of containers pass quotes and carriage returns through.
-fn variable(env: Environment<'_>, name: &str) -> Option<String> {
+fn read_variable(env: Environment<'_>, name: &str) -> Option<String> {
     let text = env(name)?.trim().trim_matches(['"', '\'']).to_owned();
     (!text.is_empty()).then_some(text)
 }
 
 /// Where the user's profiles are.
-fn directory(env: Environment<'_>) -> Option<PathBuf> {
-    let config_home = variable(env, "XDG_CONFIG_HOME")
+fn profile_dir(env: Environment<'_>) -> Option<PathBuf> {
+    let config_home = read_variable(env, "XDG_CONFIG_HOME")
         .map(PathBuf::from)
         .filter(|dir| dir.is_absolute());
     let config_home = match config_home {
         Some(dir) => dir,
-        None => Path::new(&variable(env, "HOME")?).join(".config"),
+        None => Path::new(&read_variable(env, "HOME")?).join(".config"),
     };
     Some(config_home.join("consigner"))
 }
@@ -280,14 +281,14 @@ fn profile_file(name_or_path: PathBuf, env: Environment<'_>) -> PathBuf {
     let bare_name = name_or_path
         .to_str()
         .filter(|bare_name| !bare_name.contains(['/', '.']));
-    match bare_name.zip(directory(env)) {
+    match bare_name.zip(profile_dir(env)) {
         Some((bare_name, dir)) => dir.join(format!("{bare_name}.yaml")),
-        None => from_home(&name_or_path, env),
+        None => expand_home(&name_or_path, env),
     }
 }
 
-fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
-    match (path.strip_prefix("~"), variable(env, "HOME")) {
+fn expand_home(path: &Path, env: Environment<'_>) -> PathBuf {
+    match (path.strip_prefix("~"), read_variable(env, "HOME")) {
         (Ok(rest), Some(home)) => Path::new(&home).join(rest),
         _ => path.to_owned(),
     }
@@ -302,17 +303,17 @@ fn parse_path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
                 .to_owned(),
         );
     }
-    Ok(from_home(Path::new(text), env))
+    Ok(expand_home(Path::new(text), env))
 }
 
-fn joined(value: &Value) -> Option<String> {
+fn comma_joined(value: &Value) -> Option<String> {
     match value {
         Value::Null => Some(String::new()),
         Value::Text(text) => Some(text.clone()),
         Value::List(items) => Some(
             items
                 .iter()
-                .map(|item| joined(&item.value))
+                .map(|item| comma_joined(&item.value))
                 .collect::<Option<Vec<_>>>()?
                 .join(","),
         ),
@@ -320,14 +321,14 @@ fn joined(value: &Value) -> Option<String> {
     }
 }
 
-fn members(value: &Value) -> Result<Vec<InitMember>, String> {
+fn parse_members(value: &Value) -> Result<Vec<InitMember>, String> {
     let Value::List(items) = value else {
         return Err("must be a list, each item ID,NAME,PEER-HOST:PORT[,API-URL]".to_owned());
     };
 
     let texts = items
         .iter()
-        .map(|item| joined(&item.value).unwrap_or_default());
+        .map(|item| comma_joined(&item.value).unwrap_or_default());
     texts
         .map(|text| member(&text).map_err(|error| format!("{text:?}: {error}")))
         .collect()
@@ -361,7 +362,7 @@ pub fn member(text: &str) -> Result<InitMember, String> {
     })
 }
 
-fn endpoints(text: &str) -> Result<Vec<String>, String> {
+fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
     text.split(|c: char| c == ',' || c.is_whitespace())
         .filter(|url| !url.is_empty())
         .map(parse_endpoint)
@@ -369,7 +370,7 @@ fn endpoints(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// Nodes speak only TLS, so `host:port` means `https://`.
-fn endpoint(text: &str) -> Result<String, String> {
+fn parse_endpoint(text: &str) -> Result<String, String> {
     if text.contains('@') {
         return Err(
             "an endpoint takes no user or password: the certificate identifies the caller"

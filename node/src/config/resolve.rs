@@ -30,25 +30,25 @@ impl Resolver<'_> {
     }
 
     /// The value of a setting; its default after reporting that it is invalid.
-    pub(super) fn value<T: Clone>(&mut self, setting: &Defaulted<T>) -> T {
+    pub(super) fn get_or_default<T: Clone>(&mut self, setting: &Defaulted<T>) -> T {
         self.get(setting)
             .unwrap_or_else(|| setting.default_value().clone())
     }
 
     /// A number of at most `max`, which must fit into a `T`.
-    pub(super) fn up_to<T: TryFrom<u64> + Default>(
+    pub(super) fn value_at_most<T: TryFrom<u64> + Default>(
         &mut self,
         setting: &Defaulted<u64>,
         max: u64,
     ) -> T {
-        let number = self.value(setting);
+        let number = self.get_or_default(setting);
         self.require(number <= max, setting, format!("must be at most {max}"));
         number.min(max).try_into().unwrap_or_default()
     }
 
     /// An address to listen on. A missing or invalid one gets port 0, so that it is not also
     /// reported as taken by another listener.
-    pub(super) fn address(&mut self, setting: &Setting<SocketAddr>) -> SocketAddr {
+    pub(super) fn listen_address(&mut self, setting: &Setting<SocketAddr>) -> SocketAddr {
         self.get(setting).unwrap_or((Ipv4Addr::LOCALHOST, 0).into())
     }
 
@@ -71,12 +71,12 @@ impl Resolver<'_> {
     }
 
     /// Reports a key that another setting makes necessary, unless it is set.
-    pub(super) fn needs(&mut self, key: &Key, reason: &str) {
+    pub(super) fn require_set(&mut self, key: &Key, reason: &str) {
         self.require(self.is_set(key), key, format!("missing; {reason}"));
     }
 
     /// Reports `key` if `other` is set too.
-    pub(super) fn excludes(&mut self, key: &Key, other: &Key, reason: &str) {
+    pub(super) fn forbid_together(&mut self, key: &Key, other: &Key, reason: &str) {
         let are_both_set = self.is_set(key) && self.is_set(other);
         self.require(
             !are_both_set,
@@ -88,7 +88,7 @@ impl Resolver<'_> {
     /// Reports those of `keys` that are set, because they have no effect without `enabling_key`. A value
     /// equal to the default is accepted, because copies of an earlier example file list all
     /// defaults.
-    pub(super) fn unused(&mut self, keys: &[&Key], enabling_key: &Key, effect: &str) {
+    pub(super) fn report_ineffective(&mut self, keys: &[&Key], enabling_key: &Key, effect: &str) {
         for key in keys {
             let is_overridden =
                 self.is_set(key) && key.default != Some(&self.settings.texts(key.path).join(","));
@@ -101,7 +101,7 @@ impl Resolver<'_> {
     }
 
     /// Reports a section that needs a Cargo feature which this build lacks.
-    pub(super) fn needs_feature(&mut self, key: &Key, feature: &str, is_built: bool) {
+    pub(super) fn require_feature(&mut self, key: &Key, feature: &str, is_built: bool) {
         let message = format!(
             "this program was built without `{feature}`; build it with --features {feature}"
         );

@@ -63,15 +63,15 @@ impl Resolver<'_> {
             {
                 let reason = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
                            (a new key file: openssl rand -hex 32)";
-                self.needs(&section.local.key_file, reason);
+                self.require_set(&section.local.key_file, reason);
             }
             Some(SealerKind::AwsKms) => {
                 let reason = "keys.sealer.use is aws-kms, which needs a key id, ARN or alias here";
-                self.needs(&section.aws_kms.key_id, reason);
+                self.require_set(&section.aws_kms.key_id, reason);
             }
             Some(SealerKind::VaultTransit) if !self.is_set(&section.vault_transit.key) => {
                 let reason = "keys.sealer.use is vault-transit, which needs the server's URL here";
-                self.needs(&section.vault_transit.address, reason);
+                self.require_set(&section.vault_transit.address, reason);
             }
             Some(SealerKind::Local | SealerKind::VaultTransit) | None => {}
         }
@@ -87,7 +87,7 @@ impl Resolver<'_> {
 
     fn local_sealer(&mut self) -> Option<LocalConfig> {
         let section = &TABLE.keys.sealer.local;
-        self.excludes(
+        self.forbid_together(
             &section.passphrase_file,
             &section.key_file,
             "a node can have only one local master key",
@@ -100,8 +100,8 @@ impl Resolver<'_> {
 
         Some(LocalConfig {
             secret: key_file.or(passphrase_file)?,
-            previous_key_files: self.value(&section.previous_key_files),
-            previous_passphrase_files: self.value(&section.previous_passphrase_files),
+            previous_key_files: self.get_or_default(&section.previous_key_files),
+            previous_passphrase_files: self.get_or_default(&section.previous_passphrase_files),
         })
     }
 
@@ -109,7 +109,7 @@ impl Resolver<'_> {
         let section = &TABLE.keys.sealer.aws_kms;
         let aws = self.aws_access(&section.aws);
         let key_id = self.get(&section.key_id)?;
-        self.needs_feature(&section.key_id, "aws", cfg!(feature = "aws"));
+        self.require_feature(&section.key_id, "aws", cfg!(feature = "aws"));
         Some(AwsKmsConfig { key_id, aws })
     }
 
@@ -125,15 +125,15 @@ impl Resolver<'_> {
     fn vault_transit(&mut self) -> Option<VaultTransitConfig> {
         let section = &TABLE.keys.sealer.vault_transit;
         if self.is_set(&section.address) {
-            self.needs(
+            self.require_set(
                 &section.key,
                 "the name of the transit key (vault write -f transit/keys/NAME)",
             );
         } else if self.is_set(&section.key) {
-            self.needs(&section.address, "keys.sealer.vault-transit.key is set");
+            self.require_set(&section.address, "keys.sealer.vault-transit.key is set");
         }
 
-        let mount = self.value(&section.mount);
+        let mount = self.get_or_default(&section.mount);
         let key = self.get(&section.key);
         Some(VaultTransitConfig {
             vault: self.vault_access(&section.address, &section.vault)?,
@@ -145,7 +145,7 @@ impl Resolver<'_> {
     pub(super) fn keyholder(&mut self) -> Option<KeyholderConfig> {
         let section = &TABLE.keys.keyholder;
         if !self.is_set(&section.address) {
-            self.unused(
+            self.report_ineffective(
                 &section.keys(),
                 &section.address,
                 "the keys stay in the node's process",
@@ -155,7 +155,7 @@ impl Resolver<'_> {
 
         let address = self.get(&section.address);
         let measurements = Measurements {
-            pcr0: self.value(&section.pcr0),
+            pcr0: self.get_or_default(&section.pcr0),
             pcr8: self.get(&section.pcr8),
             root_ca: self.get(&section.root_ca),
         };

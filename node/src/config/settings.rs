@@ -130,15 +130,15 @@ impl Settings {
     }
 
     /// Adds the settings of a parsed file, or records why it could not be read.
-    pub(super) fn take_read(&mut self, file: &Path, parsed: Result<Tree, Problem>) {
+    pub(super) fn add_parsed_file(&mut self, file: &Path, parsed: Result<Tree, Problem>) {
         file.clone_into(&mut self.file);
         match parsed {
-            Ok(tree) => self.take_tree(file, "", &tree),
+            Ok(tree) => self.add_tree(file, "", &tree),
             Err(problem) => self.unread = Some(problem),
         }
     }
 
-    fn take_tree(&mut self, file: &Path, path: &str, tree: &Tree) {
+    fn add_tree(&mut self, file: &Path, path: &str, tree: &Tree) {
         let Value::Map(entries) = &tree.value else {
             self.report_problem(
                 file,
@@ -156,18 +156,18 @@ impl Settings {
                 format!("{path}.{name}")
             };
             if let Some(key) = keys::find(&path) {
-                self.take_leaf(file, key, value);
+                self.add_leaf(file, key, value);
             } else if keys::is_section(&path) {
                 if value.value != Value::Null {
-                    self.take_tree(file, &path, value);
+                    self.add_tree(file, &path, value);
                 }
             } else {
-                self.report_problem(file, value.line, &path, unknown(&path));
+                self.report_problem(file, value.line, &path, unknown_setting_message(&path));
             }
         }
     }
 
-    fn take_leaf(&mut self, file: &Path, key: &'static Key, tree: &Tree) {
+    fn add_leaf(&mut self, file: &Path, key: &'static Key, tree: &Tree) {
         let origin = Origin::File {
             file: file.to_owned(),
             line: tree.line,
@@ -260,7 +260,7 @@ impl Settings {
     }
 }
 
-fn plain(item: &Tree) -> Option<String> {
+fn scalar_text(item: &Tree) -> Option<String> {
     match &item.value {
         Value::Text(text) => Some(text.clone()),
         Value::Null | Value::List(_) | Value::Map(_) => None,
@@ -273,12 +273,12 @@ fn expected_form_message(key: &Key) -> String {
 
 /// The message for an unknown key. It suggests the most similar key, searching first in the same
 /// section, where a typo is most likely, and then among all keys.
-fn unknown(path: &str) -> String {
-    let siblings = siblings(path);
+fn unknown_setting_message(path: &str) -> String {
+    let siblings = sibling_paths(path);
     let suggestion = nearest(path, siblings.iter().map(String::as_str))
         .map(str::to_owned)
         .or_else(|| nearest(path, KEYS.iter().map(|key| key.path)).map(str::to_owned))
-        .or_else(|| same_last_word(path));
+        .or_else(|| only_key_with_same_name(path));
 
     match suggestion {
         Some(suggestion) => format!("unknown setting; did you mean \"{suggestion}\"?"),
@@ -287,7 +287,7 @@ fn unknown(path: &str) -> String {
 }
 
 /// The known keys and sections beside `path`; those of the top level if its parent is unknown.
-fn siblings(path: &str) -> Vec<String> {
+fn sibling_paths(path: &str) -> Vec<String> {
     let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
     let prefix = if parent.is_empty() {
         String::new()
@@ -310,7 +310,7 @@ fn siblings(path: &str) -> Vec<String> {
     paths
 }
 
-fn same_last_word(path: &str) -> Option<String> {
+fn only_key_with_same_name(path: &str) -> Option<String> {
     let last = path.rsplit('.').next()?;
     let mut matching = KEYS
         .iter()

@@ -81,8 +81,8 @@ impl Resolver<'_> {
             azure_vault: self.azure_vault(),
             gcp_secrets: self.gcp_secrets(),
             vault_kv: self.vault_kv(),
-            poll_interval: self.value(&section.poll_interval),
-            allow_loose_permissions: self.value(&section.allow_loose_permissions),
+            poll_interval: self.get_or_default(&section.poll_interval),
+            allow_loose_permissions: self.get_or_default(&section.allow_loose_permissions),
             awaits_history: self.settings.has_slashing_database,
         }
     }
@@ -97,7 +97,7 @@ impl Resolver<'_> {
             .map(Passwords::File);
 
         if !self.is_set(&section.keystores_path) {
-            self.unused(
+            self.report_ineffective(
                 &[
                     &section.keystores_passwords_path,
                     &section.keystores_password_file,
@@ -107,7 +107,7 @@ impl Resolver<'_> {
             );
         }
 
-        self.excludes(
+        self.forbid_together(
             &section.keystores_password_file,
             &section.keystores_passwords_path,
             "choose one source for the passwords",
@@ -123,10 +123,10 @@ impl Resolver<'_> {
         let source = AwsSecretsSource {
             aws: self.aws_access(&section.aws),
             access_key: self.settings.logins.aws.clone(),
-            prefixes: self.value(&section.prefixes_filter),
-            tags: self.value(&section.tags),
+            prefixes: self.get_or_default(&section.prefixes_filter),
+            tags: self.get_or_default(&section.tags),
         };
-        self.enabled(&section.enabled, "aws", cfg!(feature = "aws"))
+        self.check_enabled(&section.enabled, "aws", cfg!(feature = "aws"))
             .then_some(source)
     }
 
@@ -140,19 +140,19 @@ impl Resolver<'_> {
             ca: None,
             name: self.get(&section.name).unwrap_or_default(),
             endpoint: self.get(&section.endpoint),
-            auth_mode: self.value(&section.auth_mode),
+            auth_mode: self.get_or_default(&section.auth_mode),
             tenant_id: self.get(&section.tenant_id),
             client_id: self.get(&section.client_id),
             client_secret: secret_file
                 .or_else(|| self.settings.logins.azure.clone().map(ClientSecret::Text)),
-            timeout: self.value(&section.timeout),
+            timeout: self.get_or_default(&section.timeout),
         };
-        let tags = self.value(&section.tags);
+        let tags = self.get_or_default(&section.tags);
 
-        if !self.enabled(&section.enabled, "azure", cfg!(feature = "azure")) {
+        if !self.check_enabled(&section.enabled, "azure", cfg!(feature = "azure")) {
             return None;
         }
-        self.needs(&section.name, "needed because this source is enabled");
+        self.require_set(&section.name, "needed because this source is enabled");
         Some(AzureVaultSource { vault, tags })
     }
 
@@ -164,26 +164,26 @@ impl Resolver<'_> {
         };
         let filter = self.get(&section.filter);
 
-        if !self.enabled(&section.enabled, "gcp", cfg!(feature = "gcp")) {
+        if !self.check_enabled(&section.enabled, "gcp", cfg!(feature = "gcp")) {
             return None;
         }
-        self.needs(&section.project_id, "needed because this source is enabled");
+        self.require_set(&section.project_id, "needed because this source is enabled");
         Some(GcpSecretsSource { project, filter })
     }
 
     /// Whether a source is enabled. Reports a problem if it is, but its Cargo feature is not built.
-    fn enabled(&mut self, setting: &Defaulted<bool>, feature: &str, is_built: bool) -> bool {
-        let enabled = self.value(setting);
+    fn check_enabled(&mut self, setting: &Defaulted<bool>, feature: &str, is_built: bool) -> bool {
+        let enabled = self.get_or_default(setting);
         if enabled {
-            self.needs_feature(setting, feature, is_built);
+            self.require_feature(setting, feature, is_built);
         }
         enabled
     }
 
     fn vault_kv(&mut self) -> Option<VaultKvSource> {
         let section = &TABLE.keys.source.vault_kv;
-        let mount = self.value(&section.mount);
-        let path = self.value(&section.path);
+        let mount = self.get_or_default(&section.mount);
+        let path = self.get_or_default(&section.path);
         Some(VaultKvSource {
             vault: self.vault_access(&section.address, &section.vault)?,
             mount,
@@ -193,8 +193,9 @@ impl Resolver<'_> {
 
     pub(super) fn decrypt(&mut self) -> DecryptConfig {
         let section = &TABLE.keys.decrypt;
-        let threads = NonZeroUsize::new(self.value(&section.threads)).unwrap_or(NonZeroUsize::MIN);
-        let memory_max = self.value(&section.memory_max);
+        let threads =
+            NonZeroUsize::new(self.get_or_default(&section.threads)).unwrap_or(NonZeroUsize::MIN);
+        let memory_max = self.get_or_default(&section.memory_max);
 
         let message = format!(
             "must be at least {} MiB, which is the memory needed to decrypt one scrypt keystore",

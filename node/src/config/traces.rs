@@ -29,12 +29,12 @@ impl Resolver<'_> {
     pub(super) fn traces(&mut self) -> Option<TracesConfig> {
         let section = &TABLE.traces;
         let endpoint = self.get(&section.endpoint);
-        let sample_ratio = self.value(&section.sample_ratio);
+        let sample_ratio = self.get_or_default(&section.sample_ratio);
         let ca = self.get(&section.ca);
         let headers_file = self.get(&section.headers_file);
 
         if !self.is_set(&section.endpoint) {
-            self.unused(&section.keys(), &section.endpoint, "nothing is traced");
+            self.report_ineffective(&section.keys(), &section.endpoint, "nothing is traced");
         }
 
         let traces = TracesConfig {

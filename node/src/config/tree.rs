@@ -66,24 +66,29 @@ impl Tree {
         Ok(if matches!(root.value, yaml::Value::Null) {
             Self::map()
         } else {
-            Self::of(root.at.line(), root)
+            Self::from_yaml_node(root.at.line(), root)
         })
     }
 
-    fn of(line: usize, node: Node) -> Self {
+    fn from_yaml_node(line: usize, node: Node) -> Self {
         let value = match node.value {
             yaml::Value::Null => Value::Null,
             yaml::Value::Text(text) => Value::Text(text),
             yaml::Value::List(items) => Value::List(
                 items
                     .into_iter()
-                    .map(|item| Self::of(item.at.line(), item))
+                    .map(|item| Self::from_yaml_node(item.at.line(), item))
                     .collect(),
             ),
             yaml::Value::Map(entries) => Value::Map(
                 entries
                     .into_iter()
-                    .map(|entry| (entry.name, Self::of(entry.at.line(), entry.node)))
+                    .map(|entry| {
+                        (
+                            entry.name,
+                            Self::from_yaml_node(entry.at.line(), entry.node),
+                        )
+                    })
                     .collect(),
             ),
         };

@@ -169,7 +169,7 @@ pub(super) fn collector(text: &str) -> Result<String, String> {
         );
     }
 
-    let invalid = || Form::Collector.mismatch(text);
+    let invalid = || Form::Collector.mismatch_message(text);
     let (scheme, rest) = text
         .split_once("://")
         .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))

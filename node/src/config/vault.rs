@@ -18,7 +18,7 @@ impl Resolver<'_> {
         let namespace = self.get(&section.namespace);
         let ca = self.get(&section.ca);
         let address = self.get(server)?;
-        self.needs_feature(server, "vault", cfg!(feature = "vault"));
+        self.require_feature(server, "vault", cfg!(feature = "vault"));
 
         Some(VaultConfig {
             address,
@@ -29,7 +29,7 @@ impl Resolver<'_> {
     }
 
     fn vault_auth(&mut self, section: &Vault) -> VaultAuth {
-        let method = self.value(&section.auth);
+        let method = self.get_or_default(&section.auth);
         let mount = self
             .get(&section.auth_mount)
             .unwrap_or_else(|| method.word().to_owned());
@@ -41,30 +41,30 @@ impl Resolver<'_> {
             },
             VaultMethod::AppRole => VaultAuth::AppRole {
                 mount,
-                role_id_file: self.login_file(&section.role_id_file, method),
-                secret_id_file: self.login_file(&section.secret_id_file, method),
+                role_id_file: self.required_auth_file(&section.role_id_file, method),
+                secret_id_file: self.required_auth_file(&section.secret_id_file, method),
             },
             VaultMethod::Certificate => VaultAuth::Certificate {
                 mount,
                 role,
-                cert: self.login_file(&section.cert, method),
-                key: self.login_file(&section.cert_key, method),
+                cert: self.required_auth_file(&section.cert, method),
+                key: self.required_auth_file(&section.cert_key, method),
             },
             VaultMethod::Kubernetes => {
-                self.needs(&section.role, "the kubernetes auth method needs a role");
+                self.require_set(&section.role, "the kubernetes auth method needs a role");
                 VaultAuth::Kubernetes {
                     mount,
                     role: role.unwrap_or_default(),
-                    jwt_file: self.value(&section.jwt_file),
+                    jwt_file: self.get_or_default(&section.jwt_file),
                 }
             }
         }
     }
 
     /// A file without which `method` cannot log in.
-    fn login_file(&mut self, setting: &Setting<PathBuf>, method: VaultMethod) -> PathBuf {
+    fn required_auth_file(&mut self, setting: &Setting<PathBuf>, method: VaultMethod) -> PathBuf {
         let reason = format!("the {} auth method needs a path here", method.word());
-        self.needs(setting, &reason);
+        self.require_set(setting, &reason);
         self.get(setting).unwrap_or_default()
     }
 }

@@ -29,18 +29,18 @@ impl ListenerRules {
 
         let rules_by_listener = lists.map(|(name, allowlist)| {
             let rules = AddressRules::new(allowlist.clone());
-            (name, (rules, groups(config, name)))
+            (name, (rules, request_groups(config, name)))
         });
         Arc::new(Self(rules_by_listener.collect()))
     }
 
-    pub(super) fn of(&self, listener: ListenerName) -> Option<Arc<AddressRules>> {
+    pub(super) fn for_listener(&self, listener: ListenerName) -> Option<Arc<AddressRules>> {
         self.0.get(&listener).map(|(rules, _)| rules.clone())
     }
 
     /// Applies the address lists of the policy in `state`, and closes open connections from
     /// addresses that are no longer allowed. Called while the state is locked.
-    pub(super) fn follow(&self, state: &State) {
+    pub(super) fn apply_policy(&self, state: &State) {
         for (rules, groups) in self.0.values().filter(|(_, groups)| !groups.is_empty()) {
             rules.set_policy(policy_addresses(state, groups));
         }
@@ -49,7 +49,7 @@ impl ListenerRules {
 
 /// The request groups that a listener serves. An address that is allowed for any of these groups
 /// may connect; each request is later checked against its own group.
-fn groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
+fn request_groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
     use AddressGroup::{Admin, KeyManager, Metrics, Sign};
     match listener {
         ListenerName::Api => {

@@ -6,7 +6,7 @@ use super::describe::describer;
 use super::parts::{OnFatal, Parts};
 use super::preflight::Secrets;
 use super::readiness::Readiness;
-use super::reload::{OnRequest, Reload};
+use super::reload::{ApiReloader, Reload};
 use super::token::TokenFile;
 use super::traces::Traces;
 use super::{join_token, key_feed, keyholder, network};
@@ -46,7 +46,7 @@ impl Parts {
         }
 
         let keyring = Arc::new(match &keyholder {
-            Some(configured) => Keyring::behind(configured.keyholder.clone()),
+            Some(configured) => Keyring::with_keyholder(configured.keyholder.clone()),
             None => Keyring::new(&KeyringOptions::default())
                 .context("signing threads cannot be started")?,
         });
@@ -170,7 +170,7 @@ pub(super) fn cluster_options(
             .keyring
             .keyholder()
             .map(|holder| keyholder::request_handler(holder.clone(), parts.audit.clone())),
-        on_policy: Arc::new(move |state| address_rules.follow(state)),
+        on_policy: Arc::new(move |state| address_rules.apply_policy(state)),
         describe: describer(
             parts.key_loader.clone(),
             parts.peer_tls.clone(),
@@ -225,9 +225,9 @@ pub(super) fn app(
         keyring: parts.keyring.clone(),
         key_loader: parts.key_loader.clone(),
         decrypt: parts.decrypt.clone(),
-        keymanager: keymanager(config, parts.token.as_ref()),
+        keymanager: keymanager_policy(config, parts.token.as_ref()),
         audit: parts.audit.clone(),
-        reload: Some(Arc::new(OnRequest(reload.clone()))),
+        reload: Some(Arc::new(ApiReloader(reload.clone()))),
         archive: key_floor.archive.clone(),
         key_floor,
         identity,
@@ -256,7 +256,7 @@ fn admin_ca_required(config: &Config) -> bool {
 
 /// The key manager API's settings for the API port; `None` if that API is disabled or has its own
 /// listener.
-fn keymanager(config: &Config, token: Option<&TokenFile>) -> Option<KeyManagerPolicy> {
+fn keymanager_policy(config: &Config, token: Option<&TokenFile>) -> Option<KeyManagerPolicy> {
     let keymanager = config
         .keymanager
         .as_ref()

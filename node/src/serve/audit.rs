@@ -37,7 +37,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause between retries while there is no leader.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Pause between attempts to open the log. It is long because an operator must first free or mount
 /// a disk.
@@ -91,9 +91,9 @@ impl NodeAudit {
     }
 
     /// Compares the chain with the cluster's anchors once, then keeps anchoring it until cancelled.
-    pub async fn anchor(self: Arc<Self>, cluster: Cluster, interval: Duration) {
-        while !self.clone().compare(&cluster).await {
-            sleep(RETRY).await;
+    pub async fn keep_anchored(self: Arc<Self>, cluster: Cluster, interval: Duration) {
+        while !self.clone().compare_with_anchors(&cluster).await {
+            sleep(RETRY_PAUSE).await;
         }
 
         let mut next_anchor_at = Instant::now();
@@ -104,14 +104,14 @@ impl NodeAudit {
             }
 
             let is_anchored = self.clone().anchor_now(&cluster, PROPOSE_TIMEOUT).await;
-            next_anchor_at = Instant::now() + if is_anchored { interval } else { RETRY };
+            next_anchor_at = Instant::now() + if is_anchored { interval } else { RETRY_PAUSE };
         }
     }
 
     /// Compares the log with the cluster's anchors, and starts a new segment if an anchored line is
     /// missing or differs. Returns `false` if the comparison must be retried.
-    async fn compare(self: Arc<Self>, cluster: &Cluster) -> bool {
-        if self.log.log().is_err()
+    async fn compare_with_anchors(self: Arc<Self>, cluster: &Cluster) -> bool {
+        if self.log.opened().is_err()
             || cluster.ready().is_err()
             || cluster.barrier(BARRIER_TIMEOUT).await.is_err()
         {
@@ -129,7 +129,7 @@ impl NodeAudit {
         let last_sequence = anchors.last().map_or(0, |anchor| anchor.sequence);
 
         let audit = self.clone();
-        match tokio::task::spawn_blocking(move || audit.first_missing(&anchors)).await {
+        match tokio::task::spawn_blocking(move || audit.first_anchor_mismatch(&anchors)).await {
             Ok(Ok(None)) => true,
             Ok(Ok(Some(reason))) => self.begin_segment(last_sequence, reason).await,
             Ok(Err(error)) => {
@@ -140,8 +140,8 @@ impl NodeAudit {
         }
     }
 
-    fn first_missing(&self, anchors: &[AuditAnchor]) -> Result<Option<String>, AuditError> {
-        let log = self.log.log().map_err(AuditError::Failing)?;
+    fn first_anchor_mismatch(&self, anchors: &[AuditAnchor]) -> Result<Option<String>, AuditError> {
+        let log = self.log.opened().map_err(AuditError::Failing)?;
 
         for AuditAnchor { sequence, hash, .. } in anchors {
             let problem = match log.find(*sequence)? {
@@ -163,7 +163,7 @@ impl NodeAudit {
     }
 
     async fn begin_segment(&self, after: u64, reason: String) -> bool {
-        let Ok(log) = self.log.log() else {
+        let Ok(log) = self.log.opened() else {
             return false;
         };
 
@@ -175,13 +175,13 @@ impl NodeAudit {
 
     /// Anchors the end of the chain, if it has moved. Returns `false` if it must be tried again.
     pub async fn anchor_now(self: Arc<Self>, cluster: &Cluster, deadline: Duration) -> bool {
-        timeout(deadline, self.anchor_end(cluster, deadline))
+        timeout(deadline, self.propose_anchor(cluster, deadline))
             .await
             .unwrap_or(false)
     }
 
-    async fn anchor_end(&self, cluster: &Cluster, deadline: Duration) -> bool {
-        let Ok(log) = self.log.log() else {
+    async fn propose_anchor(&self, cluster: &Cluster, deadline: Duration) -> bool {
+        let Ok(log) = self.log.opened() else {
             return false;
         };
 
@@ -240,7 +240,7 @@ impl NodeAudit {
         counter!(TORN).absolute(stats.torn);
         gauge!(FAILING).set(f64::from(u8::from(stats.failing)));
         gauge!(QUEUE).set(stats.queued as f64);
-        gauge!(SEQUENCE).set(self.log.log().map_or(0, |log| log.head().sequence) as f64);
+        gauge!(SEQUENCE).set(self.log.opened().map_or(0, |log| log.head().sequence) as f64);
         gauge!(ANCHORED).set(self.anchored.load(Ordering::Relaxed) as f64);
     }
 }
@@ -281,9 +281,9 @@ pub fn describe() {
 
 impl AuditSink for NodeAudit {
     fn note(&self, entry: AuditEntry) {
-        match self.log.log() {
+        match self.log.opened() {
             Ok(log) => log.append(entry),
-            Err(_not_open) => self.log.leave_out(),
+            Err(_not_open) => self.log.count_dropped_line(),
         }
     }
 
@@ -301,10 +301,10 @@ impl AuditSink for NodeAudit {
     }
 
     fn keep(&self, entry: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
-        let log = match self.log.log() {
+        let log = match self.log.opened() {
             Ok(log) => log,
             Err(reason) => {
-                self.log.leave_out();
+                self.log.count_dropped_line();
                 return Box::pin(future::ready(Err(reason)));
             }
         };

@@ -21,8 +21,11 @@ pub(super) fn describer(
     Arc::new(move || {
         let keys = describe_keys(&key_loader);
         Description {
-            not_ready: readiness.reason().map(str::to_owned).or(keys.not_ready),
-            certificate: first(&peer_tls, &listener_tls),
+            not_ready: readiness
+                .not_ready_reason()
+                .map(str::to_owned)
+                .or(keys.not_ready),
+            certificate: earliest_expiry(&peer_tls, &listener_tls),
             prefers_to_lead,
             ..keys
         }
@@ -31,7 +34,7 @@ pub(super) fn describer(
 
 /// The certificate or CA that expires first. Revocation lists are ignored: they always expire
 /// within days, so they would always come first.
-fn first(
+fn earliest_expiry(
     peer_tls: &ReloadableClientTls,
     listeners: &[(ListenerName, Arc<ReloadableTls>)],
 ) -> Option<CertificateEnd> {

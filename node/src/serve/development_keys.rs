@@ -26,11 +26,11 @@ const RAW_KEYS_BYTES_MAX: u64 = 256 << 20;
 const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How often followers check for the keys.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The pause between attempts. It starts short because an election is soon over, and grows because
 /// a sealer may stay down.
-const BACKOFF: Backoff = Backoff::new(POLL, Duration::from_secs(2));
+const BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(2));
 
 /// Name of the marker in the data directory.
 const MARKER: &str = "import.done";
@@ -49,7 +49,7 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
     }
 
     let mut backoff = BACKOFF;
-    while let Err(error) = import_missing(app, derive(config.clone()).await?).await {
+    while let Err(error) = import_missing(app, derive_candidates(config.clone()).await?).await {
         tracing::warn!(%error, "key import failed; will retry");
         tokio::time::sleep(backoff.next_pause()).await;
     }
@@ -77,7 +77,7 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
             break;
         }
 
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     keys.retain(|key| !is_imported(app, key));
@@ -113,7 +113,7 @@ fn is_imported(app: &App, key: &ImportCandidate) -> bool {
 }
 
 /// Derives the keys on a blocking thread, because each public key takes 100 us.
-async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
+async fn derive_candidates(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
     let candidates = tokio::task::spawn_blocking(move || {
         let mut secrets: Vec<SecretKey> = (0..config.interop_count).map(interop_secret).collect();
         if let Some(path) = &config.raw_keys_file {

@@ -95,7 +95,7 @@ pub(super) async fn open_listeners(
         .and_then(|keymanager| keymanager.listener.as_ref());
     let mut binder = Binder {
         parts,
-        limits: limits(config),
+        limits: listener_limits(config),
         counters: Vec::new(),
     };
 
@@ -106,11 +106,11 @@ pub(super) async fn open_listeners(
     let token_listener = binder.bind_optional(config.token_listener.as_ref()).await?;
 
     let key_loader = parts.key_loader.clone();
-    let ready_check = readiness.for_api(move || key_loader.not_ready());
+    let ready_check = readiness.for_api(move || key_loader.not_ready_reason());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
         let socket = binder
-            .socket(ListenerName::Metrics, settings.listen, None)
+            .bind_socket(ListenerName::Metrics, settings.listen, None)
             .await?;
         let scrape = telemetry::before_scrape(
             app.clone(),
@@ -203,15 +203,16 @@ pub(super) async fn open_listeners(
 }
 
 /// The limits of each configured listener.
-fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
+fn listener_limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
     let metrics = config.metrics.as_ref().map(|_| ListenerName::Metrics);
     let names = config
         .listeners()
         .into_iter()
         .map(|listener| listener.section)
         .chain(metrics);
-    let mut limits_by_listener: Vec<_> =
-        names.map(|name| (name, limits_of(config, name))).collect();
+    let mut limits_by_listener: Vec<_> = names
+        .map(|name| (name, configured_limits(config, name)))
+        .collect();
 
     ListenerLimits::fit_open_files(
         &mut limits_by_listener
@@ -223,20 +224,22 @@ fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
 }
 
 /// The limits of one listener, before they are reduced to fit the limit on open files.
-fn limits_of(config: &Config, name: ListenerName) -> ListenerLimits {
+fn configured_limits(config: &Config, name: ListenerName) -> ListenerLimits {
     match name {
         ListenerName::Api => ListenerLimits {
             idle_timeout: config.api.idle_timeout,
-            ..limited_to(config.api.connections_max)
+            ..with_connection_limit(config.api.connections_max)
         },
-        ListenerName::Token => limited_to(config.api.connections_max),
+        ListenerName::Token => with_connection_limit(config.api.connections_max),
         ListenerName::Peer => ListenerLimits::peer(),
-        ListenerName::KeyManager | ListenerName::Admin => limited_to(OPERATOR_CONNECTIONS_MAX),
-        ListenerName::Metrics => limited_to(METRICS_CONNECTIONS_MAX),
+        ListenerName::KeyManager | ListenerName::Admin => {
+            with_connection_limit(OPERATOR_CONNECTIONS_MAX)
+        }
+        ListenerName::Metrics => with_connection_limit(METRICS_CONNECTIONS_MAX),
     }
 }
 
-fn limited_to(connections_max: usize) -> ListenerLimits {
+fn with_connection_limit(connections_max: usize) -> ListenerLimits {
     ListenerLimits {
         connections_max,
         ..ListenerLimits::default()
@@ -272,12 +275,12 @@ impl Binder<'_> {
             .with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
 
         let socket = self
-            .socket(name, listener.listen, Some(tls.clone()))
+            .bind_socket(name, listener.listen, Some(tls.clone()))
             .await?;
         Ok(socket.with_balancers(listener.balancers.clone()))
     }
 
-    async fn socket(
+    async fn bind_socket(
         &mut self,
         name: ListenerName,
         addr: SocketAddr,
@@ -286,7 +289,7 @@ impl Binder<'_> {
         let rules = self
             .parts
             .address_rules
-            .of(name)
+            .for_listener(name)
             .with_context(|| format!("the {name} listener has no address rules"))?;
         let limits = self
             .limits

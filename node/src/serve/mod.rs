@@ -45,7 +45,7 @@ use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::progress::Phase;
 use futures::future::OptionFuture;
-use keyholder::Link;
+use keyholder::KeyholderLink;
 use listeners::{Listeners, RunningListener, open_listeners};
 use parts::Parts;
 use pid_file::PidFile;
@@ -64,19 +64,19 @@ pub use stop::{exit_process, until_stopped, watch_start};
 
 /// The time allowed for the last phase of a shutdown, after requests in flight have finished: a
 /// last leader transfer, stopping Raft and closing the storage.
-const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
+const CLUSTER_STOP_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// The time from the stop signal until the client listeners must be closed. It covers the leader
 /// transfer and the drain delay; what remains is for requests in flight. Together with
-/// [`LAST_ANCHOR`] and [`CLUSTER_STOP`] it stays within the shutdown deadline.
+/// [`FINAL_ANCHOR_TIMEOUT`] and [`CLUSTER_STOP_TIMEOUT`] it stays within the shutdown deadline.
 const LISTENERS_CLOSED_BY: Duration = Duration::from_secs(6);
 
 /// How long a stopping leader tries to transfer leadership while still serving; it usually takes
 /// about 20 ms.
-const STEP_ASIDE: Duration = Duration::from_secs(1);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a shutdown waits for the cluster to commit the audit log's final anchor.
-const LAST_ANCHOR: Duration = Duration::from_secs(1);
+const FINAL_ANCHOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running node.
 pub struct Node {
@@ -160,7 +160,7 @@ impl Node {
         probes.stop().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
         let opened = opened.and_then(|listeners| {
-            let link = link(&config, &mut parts)?;
+            let link = take_keyholder_link(&config, &mut parts)?;
             let pid_file = write_pid_file(&config)?;
             Ok((listeners, link, pid_file))
         });
@@ -170,13 +170,13 @@ impl Node {
             Err(error) => {
                 background.cancel();
                 // Close the storage cleanly for the next start.
-                cluster.shutdown(CLUSTER_STOP).await;
+                cluster.shutdown(CLUSTER_STOP_TIMEOUT).await;
                 return Err(error);
             }
         };
 
         let signing = CancellationToken::new();
-        start_parts(&parts, &background, &on_fatal);
+        start_key_and_oauth_tasks(&parts, &background, &on_fatal);
         if let Some(link) = link {
             spawn_essential(
                 "connects to the keyholder",
@@ -188,7 +188,7 @@ impl Node {
 
         let reporting = redirects::report_missing_keys(cluster.clone(), parts.key_loader.clone());
         spawn_essential("reports missing keys", reporting, &background, &on_fatal);
-        start_import(&config, app.clone(), &readiness, &background);
+        start_development_key_import(&config, app.clone(), &readiness, &background);
         let progress = starting::report_until_ready(app.clone(), readiness.clone(), started);
         tokio::spawn(background.clone().run_until_cancelled_owned(progress));
         start_availability_records(&app, &readiness, &background, &on_fatal);
@@ -215,7 +215,7 @@ impl Node {
         if let (Some(audit), Some(settings)) = (&parts.node_audit, &config.audit) {
             let anchoring = audit
                 .clone()
-                .anchor(cluster.clone(), settings.anchor_interval);
+                .keep_anchored(cluster.clone(), settings.anchor_interval);
             spawn_essential("anchors the audit log", anchoring, &background, &on_fatal);
         }
 
@@ -246,7 +246,7 @@ impl Node {
     /// Reloads the TLS files and the key manager's token, whether or not they changed. A file that
     /// cannot be used is logged, and its old content stays in effect.
     pub async fn reload_files(&self) {
-        self.reload.files().await;
+        self.reload.reload_tls_and_token().await;
     }
 
     /// Stops in this order: report not ready, transfer leadership, wait for balancers, refuse new
@@ -259,7 +259,7 @@ impl Node {
 
         // All listeners are still open: requests that arrive meanwhile wait for the new leader and
         // are signed here.
-        self.cluster.step_aside(STEP_ASIDE).await;
+        self.cluster.step_aside(LEADER_TRANSFER_TIMEOUT).await;
         // Keep serving while balancers see `/ready` fail and send clients elsewhere.
         tokio::time::sleep(self.drain_delay).await;
 
@@ -274,12 +274,15 @@ impl Node {
         self.keyring.stop();
         self.signing.cancel();
         if let Some(audit) = &self.audit {
-            let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
+            let _best_effort = audit
+                .clone()
+                .anchor_now(&self.cluster, FINAL_ANCHOR_TIMEOUT)
+                .await;
         }
 
         // Concurrently, so that a slow trace collector does not use up the shutdown deadline.
         tokio::join!(
-            self.cluster.stop_raft(CLUSTER_STOP),
+            self.cluster.stop_raft(CLUSTER_STOP_TIMEOUT),
             OptionFuture::from(self.traces.map(Traces::flush))
         );
 
@@ -300,9 +303,9 @@ impl Node {
     }
 }
 
-fn link(config: &Config, parts: &mut Parts) -> Result<Option<Link>> {
+fn take_keyholder_link(config: &Config, parts: &mut Parts) -> Result<Option<KeyholderLink>> {
     let link = |configured| {
-        Link::new(
+        KeyholderLink::new(
             configured,
             parts.key_loader.clone(),
             &config.node.data_dir,
@@ -312,7 +315,7 @@ fn link(config: &Config, parts: &mut Parts) -> Result<Option<Link>> {
     parts.keyholder.take().map(link).transpose()
 }
 
-fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal) {
+fn start_key_and_oauth_tasks(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal) {
     spawn_essential(
         "opens keys",
         parts.key_loader.clone().run(),
@@ -348,7 +351,7 @@ fn start_availability_records(
     let key_loader = app.key_loader.clone();
     let recording = consigner_api::record_availability(
         app.clone(),
-        readiness.for_api(move || key_loader.not_ready()),
+        readiness.for_api(move || key_loader.not_ready_reason()),
     );
     spawn_essential(
         "records the node's availability",
@@ -401,7 +404,7 @@ fn spawn_essential(
     });
 }
 
-fn start_import(
+fn start_development_key_import(
     config: &Config,
     app: Arc<App>,
     readiness: &Readiness,

@@ -64,22 +64,22 @@ pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
 /// recorded in the data directory. Returns `None` if a problem was added to `diagnostics`.
 pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Network, Root)> {
     let (network, root) = load(&config.network)
-        .inspect_err(|error| diagnostics.failed("network", error))
+        .inspect_err(|error| diagnostics.refuse_with_error("network", error))
         .ok()?;
 
-    for (key, warning) in warnings(&config.network, &network) {
+    for (key, warning) in mismatch_warnings(&config.network, &network) {
         diagnostics.warn(key, warning);
     }
 
     let comparison = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
     comparison
-        .inspect_err(|error| diagnostics.failed("network", error))
+        .inspect_err(|error| diagnostics.refuse_with_error("network", error))
         .ok()
         .map(|_| (network, root))
 }
 
 /// Warnings about settings that do not fit the loaded network, each with its key.
-fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
+fn mismatch_warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
     let name = network.name();
     let mut warnings = Vec::new();
 
@@ -88,7 +88,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         .filter(|_| borrows_public_schedule(config, network))
     {
         let matching_network =
-            public().find(|public| public.genesis_validators_root() == Some(root));
+            public_networks().find(|public| public.genesis_validators_root() == Some(root));
         let matching_network = matching_network.map_or_else(
             || "another chain".to_owned(),
             |public| public.name().to_owned(),
@@ -112,7 +112,8 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             .map(time::format);
         format!("{seconds} ({})", date.unwrap_or_default())
     };
-    let matching_network = public().find(|public| public.genesis_time() == Some(configured));
+    let matching_network =
+        public_networks().find(|public| public.genesis_time() == Some(configured));
 
     if configured != builtin {
         warnings.push((
@@ -141,7 +142,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
     warnings
 }
 
-fn public() -> impl Iterator<Item = Network> {
+fn public_networks() -> impl Iterator<Item = Network> {
     Network::NAMES
         .iter()
         .filter_map(|name| Network::by_name(name))
@@ -153,12 +154,12 @@ fn public() -> impl Iterator<Item = Network> {
 /// network is used. Such a root is assumed to be a leftover setting, not a private chain.
 fn public_genesis_time(network: &Network) -> Option<u64> {
     let root = network.genesis_validators_root()?;
-    if !public().any(|public| public.genesis_validators_root() == Some(root)) {
+    if !public_networks().any(|public| public.genesis_validators_root() == Some(root)) {
         return None;
     }
 
     let schedule = |network: &Network| (network.genesis_fork_version(), network.slot_duration_ms());
-    public()
+    public_networks()
         .find(|public| schedule(public) == schedule(network))?
         .genesis_time()
 }
@@ -176,11 +177,11 @@ fn borrows_public_schedule(config: &NetworkConfig, network: &Network) -> bool {
 fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
     // A public network without a built-in genesis time must not use another's: its floors would be
     // years off.
-    let is_public = public()
+    let is_public = public_networks()
         .any(|public| public.genesis_validators_root() == network.genesis_validators_root());
     let has_other_networks_time = is_public
         && public_genesis_time(network).is_none()
-        && public().any(|public| {
+        && public_networks().any(|public| {
             public.genesis_time().is_some() && public.genesis_time() == config.genesis_time
         });
     if has_other_networks_time {
@@ -305,7 +306,7 @@ mod tests {
             let (network, _) = load(&config).unwrap();
             (
                 network.genesis_time().unwrap(),
-                warnings(&config, &network)
+                mismatch_warnings(&config, &network)
                     .into_iter()
                     .map(|(_, message)| message)
                     .collect::<String>(),

@@ -21,7 +21,7 @@ pub(super) struct Parts {
     pub keyring: Arc<Keyring>,
     pub key_loader: Arc<KeyLoader>,
     /// Held here until the task that connects to the keyholder takes it.
-    pub keyholder: Option<keyholder::Configured>,
+    pub keyholder: Option<keyholder::ConfiguredKeyholder>,
     /// Shared by the key sources and the key manager API, so that its thread and memory limits
     /// apply to both together.
     pub decrypt: Arc<DecryptPool>,

@@ -57,7 +57,7 @@ impl Readiness {
     ) -> NodeReadiness {
         let readiness = self.clone();
         Arc::new(move || {
-            let process_reason = readiness.reason().map(str::to_owned);
+            let process_reason = readiness.not_ready_reason().map(str::to_owned);
             match process_reason.or_else(&keys_not_ready) {
                 Some(reason) => Err(reason),
                 None => Ok(()),
@@ -65,7 +65,7 @@ impl Readiness {
         })
     }
 
-    pub(super) fn reason(&self) -> Option<&'static str> {
+    pub(super) fn not_ready_reason(&self) -> Option<&'static str> {
         if self.is_stopping() {
             Some("the node is stopping")
         } else if self.0.importing.load(Ordering::Acquire) {
@@ -74,7 +74,7 @@ impl Readiness {
             .0
             .api_tls
             .as_ref()
-            .is_some_and(|tls| has_own_expired(&tls.expiries(), now_secs()))
+            .is_some_and(|tls| has_own_certificate_expired(&tls.expiries(), now_secs()))
         {
             Some("the certificate in api.tls has expired, so clients cannot connect: renew it")
         } else {
@@ -85,7 +85,7 @@ impl Readiness {
 
 /// Whether the node's own certificate, the first in the chain, has expired. The rest of the chain
 /// is ignored, because clients may not need it.
-fn has_own_expired(expiries: &[Expiry], now_secs: u64) -> bool {
+fn has_own_certificate_expired(expiries: &[Expiry], now_secs: u64) -> bool {
     let own_certificate = expiries
         .iter()
         .find(|expiry| expiry.what == ExpiryKind::Certificate);
@@ -109,8 +109,8 @@ mod tests {
             unix,
         });
 
-        assert!(!has_own_expired(&expiries, 100));
-        assert!(has_own_expired(&expiries, 101));
+        assert!(!has_own_certificate_expired(&expiries, 100));
+        assert!(has_own_certificate_expired(&expiries, 101));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoa
         let is_keyholder_down = key_loader
             .keyring()
             .keyholder()
-            .is_some_and(|keyholder| keyholder.not_ready().is_some());
+            .is_some_and(|keyholder| keyholder.not_ready_reason().is_some());
 
         lacks_keys = has_undecrypted_keys || is_keyholder_down;
         cluster.set_lacks_keys(lacks_keys);

@@ -50,7 +50,7 @@ impl Reload {
     }
 
     /// Reads certificates, keys, CAs, revocation lists and the token again, changed or not.
-    pub(super) async fn files(&self) {
+    pub(super) async fn reload_tls_and_token(&self) {
         self.last_reload().state = ReloadState::Running;
 
         let reloads = match self.tls.get() {
@@ -104,9 +104,9 @@ impl Reload {
 }
 
 /// For `POST /reload`: reports files and key sources as one reload.
-pub(super) struct OnRequest(pub(super) Arc<Reload>);
+pub(super) struct ApiReloader(pub(super) Arc<Reload>);
 
-impl Reloader for OnRequest {
+impl Reloader for ApiReloader {
     fn start(&self) -> Result<(), AlreadyRunning> {
         {
             let mut files = self.0.last_reload();
@@ -117,7 +117,7 @@ impl Reloader for OnRequest {
         }
 
         let reload = self.0.clone();
-        tokio::spawn(async move { reload.files().await });
+        tokio::spawn(async move { reload.reload_tls_and_token().await });
         match &self.0.sources {
             Some(sources) => sources.request_run(),
             None => Ok(()),

@@ -112,7 +112,7 @@ fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSeal
             "previous-passphrase-files"
         };
         memory_limit
-            .admits(PASSPHRASE_MEMORY_BYTES, 0)
+            .check_fits(PASSPHRASE_MEMORY_BYTES, 0)
             .map_err(KeyFileError::Memory)
             .map_err(error_for(key))?;
     }

@@ -26,10 +26,10 @@ const TICK: Duration = Duration::from_millis(100);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The pause before an unchanged line is repeated.
-const REPEAT_EVERY: Duration = Duration::from_secs(30);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long open probe connections may delay the opening of the real listeners.
-const PROBES_DRAIN: Duration = Duration::from_secs(1);
+const PROBES_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Monitors the progress of startup until it is dropped.
 pub struct Watchdog {
@@ -52,14 +52,14 @@ impl Watchdog {
             let mut throttle = Throttle::new(Instant::now());
             while startup_ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 let progress = Progress::now();
-                if stall.tick(progress) >= timeout {
+                if stall.record_tick(progress) >= timeout {
                     let advice = stall_advice(progress.phase, &data_dir);
                     return on_fatal(&format!(
                         "startup has made no progress for {timeout:?} while {progress}; {advice}. \
                          If the disk is only slow, raise node.start-timeout"
                     ));
                 }
-                if throttle.is_due(progress, Instant::now()) {
+                if throttle.record_if_due(progress, Instant::now()) {
                     tracing::info!("starting: {progress}");
                 }
             }
@@ -81,7 +81,7 @@ struct Stall {
 }
 
 impl Stall {
-    fn tick(&mut self, progress: Progress) -> Duration {
+    fn record_tick(&mut self, progress: Progress) -> Duration {
         self.length = if progress == self.progress {
             self.length + TICK
         } else {
@@ -133,9 +133,9 @@ impl<T: PartialEq> Throttle<T> {
         }
     }
 
-    fn is_due(&mut self, message: T, now: Instant) -> bool {
+    fn record_if_due(&mut self, message: T, now: Instant) -> bool {
         let pause = if self.last_logged.as_ref() == Some(&message) {
-            REPEAT_EVERY
+            REPEAT_INTERVAL
         } else {
             REPORT_INTERVAL
         };
@@ -207,7 +207,7 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
     }
 
     let limits = ListenerLimits {
-        drain_timeout: PROBES_DRAIN,
+        drain_timeout: PROBES_DRAIN_TIMEOUT,
         ..ListenerLimits::default()
     };
     let options = ListenerOptions {
@@ -232,12 +232,12 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
 /// Once the listeners are open, logs what the node is waiting for until it first becomes ready.
 pub(super) async fn report_until_ready(app: Arc<App>, readiness: Readiness, started: Instant) {
     let key_loader = app.key_loader.clone();
-    let node_ready = readiness.for_api(move || key_loader.not_ready());
+    let node_ready = readiness.for_api(move || key_loader.not_ready_reason());
 
     let mut throttle = Throttle::new(Instant::now());
     while let Err(reason) = consigner_api::check_ready(&app, &node_ready) {
         let keys = app.keyring.len();
-        if throttle.is_due((reason.clone(), keys), Instant::now()) {
+        if throttle.record_if_due((reason.clone(), keys), Instant::now()) {
             tracing::info!(
                 keys,
                 applied = app.cluster.status().applied_index,
@@ -316,11 +316,11 @@ mod tests {
         };
 
         let longest = (0..10_000)
-            .map(|tick| stall.tick(replayed(tick / 10)))
+            .map(|tick| stall.record_tick(replayed(tick / 10)))
             .max();
         assert_eq!(longest, Some(TICK * 10));
         assert_eq!(
-            stall.tick(Progress {
+            stall.record_tick(Progress {
                 phase: Phase::Listeners,
                 ..replayed(999)
             }),
@@ -333,7 +333,7 @@ mod tests {
         let started = Instant::now();
         let mut throttle = Throttle::new(started);
         let mut is_due = |second: &u64| {
-            throttle.is_due((*second).min(5), started + Duration::from_secs(*second))
+            throttle.record_if_due((*second).min(5), started + Duration::from_secs(*second))
         };
 
         assert_eq!(

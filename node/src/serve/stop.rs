@@ -29,7 +29,7 @@ pub async fn until_stopped(
     stop_with_stdin: bool,
 ) -> Result<()> {
     let hardening = consigner_keys::harden_process();
-    if hardening.complete() {
+    if hardening.is_complete() {
         tracing::info!("{hardening}");
     } else {
         tracing::warn!("{hardening}");
@@ -45,7 +45,7 @@ pub async fn until_stopped(
         tokio::select! {
             _ = terminate.recv() => "SIGTERM",
             _ = interrupt.recv() => "SIGINT",
-            () = stdin_end(stop_with_stdin) => "the supervisor is gone",
+            () = stdin_closed(stop_with_stdin) => "the supervisor is gone",
         }
     });
 
@@ -106,15 +106,15 @@ pub fn watch_start(config: &Config) -> Result<Watchdog> {
 fn exit_on_fatal() -> OnFatal {
     Arc::new(|reason: &str| {
         // The guard is dropped even if logging panics, so the process always exits.
-        let _exit = Exit;
+        let _exit = ExitOnDrop;
         tracing::error!(reason, "fatal error: the node is exiting");
     })
 }
 
 /// Ends the process with exit code 1 when it is dropped, after the last lines of the log.
-struct Exit;
+struct ExitOnDrop;
 
-impl Drop for Exit {
+impl Drop for ExitOnDrop {
     fn drop(&mut self) {
         exit_process(1);
     }
@@ -130,7 +130,7 @@ pub fn exit_process(code: u8) -> ! {
 }
 
 /// Completes when standard input is closed. Never completes if `watch` is false.
-async fn stdin_end(watch: bool) {
+async fn stdin_closed(watch: bool) {
     if !watch {
         return std::future::pending().await;
     }

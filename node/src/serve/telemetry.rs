@@ -94,7 +94,7 @@ fn record_keys(app: &App) {
     gauge!(SIGNING_QUEUE).set(app.keyring.queued() as f64);
     gauge!(MEMORY_LOCKED).set(f64::from(app.keyring.is_memory_locked()));
     if let Some(keyholder) = app.keyring.keyholder() {
-        gauge!(KEYHOLDER_UP).set(f64::from(keyholder.trouble().is_none()));
+        gauge!(KEYHOLDER_UP).set(f64::from(keyholder.unavailable_reason().is_none()));
     }
 
     let status = app.key_loader.status();

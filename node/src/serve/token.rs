@@ -31,7 +31,7 @@ pub(super) struct TokenFile {
 
 impl TokenFile {
     pub(super) fn open(path: &Path, reader: &FileUser) -> Result<Self, TokenFileError> {
-        let (_token, hash) = read(path, reader)?;
+        let (_token, hash) = read_and_hash(path, reader)?;
         Ok(Self {
             path: path.to_owned(),
             hash,
@@ -45,8 +45,8 @@ impl TokenFile {
 
     /// Reloads the token; after an error the old one stays.
     pub(super) fn read_again(&self) -> Result<(), Error> {
-        let (_token, new_hash) =
-            read(&self.path, &FileUser::this_process()).context("keymanager.token-file")?;
+        let (_token, new_hash) = read_and_hash(&self.path, &FileUser::this_process())
+            .context("keymanager.token-file")?;
         self.hash.replace(&new_hash);
         Ok(())
     }
@@ -54,11 +54,11 @@ impl TokenFile {
 
 /// Reads a token from a private file, with the same checks as a node.
 pub fn read_token(path: &Path) -> Result<Text, Error> {
-    let (token, _hash) = read(path, &FileUser::this_process())?;
+    let (token, _hash) = read_and_hash(path, &FileUser::this_process())?;
     Ok(token)
 }
 
-fn read(path: &Path, reader: &FileUser) -> Result<(Text, TokenHash), TokenFileError> {
+fn read_and_hash(path: &Path, reader: &FileUser) -> Result<(Text, TokenHash), TokenFileError> {
     let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
     let token = text::read_open(&file, FILE_BYTES_MAX)
         .map_err(|error| TokenFileError::Read(path.to_owned(), error))?;
@@ -136,7 +136,7 @@ mod tests {
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
 
         for path in [&pipe, dir.path()] as [&Path; 2] {
-            let error = read(path, &FileUser::this_process())
+            let error = read_and_hash(path, &FileUser::this_process())
                 .err()
                 .unwrap()
                 .to_string();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The timeout for moving the cursor, an election included. A proposal that commits late is noticed
 /// on the next try.
-const ADVANCE_DEADLINE: Duration = Duration::from_secs(10);
+const ADVANCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why the cursor did not move.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,7 @@ pub async fn advance_archive(
         mark: cursor,
     };
     let outcome = proposer
-        .propose(vec![command], ADVANCE_DEADLINE)
+        .propose(vec![command], ADVANCE_TIMEOUT)
         .await?
         .pop();
     match outcome {

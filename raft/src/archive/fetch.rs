@@ -6,11 +6,11 @@
 //! contradicts a row of this node is excluded. If other members contradict each other and this node
 //! has no copy to compare with, all of them are excluded.
 
-use super::serve::{ROWS_MAX, read};
-use super::{MemberRows, OutboxTaskError, on_disk};
+use super::serve::{ROWS_MAX, read_rows};
+use super::{MemberRows, OutboxTaskError, with_outbox_blocking};
 use crate::consensus::Consensus;
 use crate::disk::storage::OpenStorage;
-use crate::outbox::{Recorded, decoded};
+use crate::outbox::{Recorded, decode_row};
 use crate::peer::Peers;
 use crate::peer::wire::{self, AskRows, Row, Rows};
 use crate::types::Member;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for one request. A member reads and sends an answer in a fraction of this.
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Each member's latest answer. A member that gave no usable answer is not asked again.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl PeerAnswers {
             .collect()
     }
 
-    fn contradicts(&mut self, node: u64, index: u64) {
+    fn record_contradiction(&mut self, node: u64, index: u64) {
         metrics::counter!("consigner_outbox_conflicts_total").increment(1);
         tracing::error!(
             node,
@@ -106,7 +106,7 @@ impl RowFetcher {
                     None => return Some(page),
                     Some(index) => {
                         for node in page.nodes {
-                            answers.contradicts(node, index);
+                            answers.record_contradiction(node, index);
                         }
                     }
                 },
@@ -127,7 +127,7 @@ impl RowFetcher {
 
         let PeerRows { after, upto, .. } = *page;
         let rows = page.encoded.clone();
-        let compared = on_disk(&self.storage, move |outbox| {
+        let compared = with_outbox_blocking(&self.storage, move |outbox| {
             outbox.compare(after, upto, &rows)
         })
         .await;
@@ -177,14 +177,17 @@ impl RowFetcher {
     ) -> Result<Rows, String> {
         let Some(member) = member else {
             let applied = self.consensus.applied_index();
-            let rows = on_disk(&self.storage, move |outbox| read(outbox, request, applied)).await;
+            let rows = with_outbox_blocking(&self.storage, move |outbox| {
+                read_rows(outbox, request, applied)
+            })
+            .await;
             return rows.map_err(|error| one_line(&error));
         };
 
         let rows = self
             .peers
             .links
-            .call((id, &member), wire::RECORDED, &request, CALL_DEADLINE)
+            .call((id, &member), wire::OUTBOX_ROWS, &request, CALL_TIMEOUT)
             .await;
         rows.map_err(|error| one_line(&error))
     }
@@ -218,7 +221,7 @@ fn combine(
             continue;
         }
 
-        match check(&reply, request) {
+        match validate_reply(&reply, request) {
             Ok((complete_upto, entries)) => {
                 upto = upto.min(complete_upto);
                 copies.push((node, reply.rows, entries));
@@ -269,7 +272,7 @@ fn combine(
         );
     }
     for (node, index) in differing {
-        answers.contradicts(node, index);
+        answers.record_contradiction(node, index);
     }
 
     Outcome::Retry(request.after)
@@ -277,7 +280,7 @@ fn combine(
 
 /// Returns the log index up to which a reply is complete, and its decoded rows; or why it is of no
 /// use.
-fn check(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'static str> {
+fn validate_reply(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'static str> {
     let complete_upto = reply.upto.min(reply.applied).min(request.upto);
     if complete_upto <= request.after {
         return Err("it has not applied these entries yet");
@@ -290,7 +293,7 @@ fn check(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'stati
             return Err("its rows are not in log order");
         }
         entries.push(
-            decoded(row.index, &row.content)
+            decode_row(row.index, &row.content)
                 .map_err(|_| "one of its rows cannot be read by this version")?,
         );
     }
@@ -460,7 +463,7 @@ mod tests {
     #[test]
     fn an_answer_counts_only_up_to_what_was_applied() {
         let covered = |applied, upto, rows| {
-            check(
+            validate_reply(
                 &Rows {
                     applied,
                     ..has(upto, rows)
@@ -488,7 +491,9 @@ mod tests {
             &[(51, 1)],
         ] {
             assert!(
-                check(&has(60, rows), ASKED).unwrap_err().contains("order"),
+                validate_reply(&has(60, rows), ASKED)
+                    .unwrap_err()
+                    .contains("order"),
                 "{rows:?}"
             );
         }
@@ -501,7 +506,7 @@ mod tests {
             ..has(50, &[])
         };
         assert!(
-            check(&unreadable, ASKED)
+            validate_reply(&unreadable, ASKED)
                 .unwrap_err()
                 .contains("cannot be read")
         );

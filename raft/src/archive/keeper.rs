@@ -2,8 +2,8 @@
 //!
 //! The disk is only touched on a thread that may block, so applying entries never waits for it.
 
-use super::repair::{OutboxRepair, above};
-use super::{OutboxLevel, OutboxMode, OutboxStatus, OutboxTaskError, on_disk};
+use super::repair::{OutboxRepair, holes_above};
+use super::{OutboxLevel, OutboxMode, OutboxStatus, OutboxTaskError, with_outbox_blocking};
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
@@ -41,11 +41,11 @@ impl OutboxKeeper {
     /// Runs the housekeeping until the node stops.
     pub async fn keep_outbox(self) {
         let mut tick = Ticker::new(HOUSEKEEPING_INTERVAL);
-        let mut settled = Settled::new(Instant::now());
+        let mut settled = SettledCursor::new(Instant::now());
 
         loop {
             tick.tick().await;
-            let failure = match self.tidy(&mut settled).await {
+            let failure = match self.run_housekeeping(&mut settled).await {
                 Ok((status, failure)) => {
                     self.record_outbox_status(status);
                     failure.map(OutboxTaskError::Outbox)
@@ -65,14 +65,14 @@ impl OutboxKeeper {
     }
 
     /// Returns the outbox's status and the first error.
-    async fn tidy(
+    async fn run_housekeeping(
         &self,
-        settled: &mut Settled,
+        settled: &mut SettledCursor,
     ) -> Result<(OutboxStatus, Option<OutboxError>), OutboxTaskError> {
         let cursor = self.consensus.archive_cursor();
         let applied = self.consensus.applied_index();
         let options = &self.outbox.options;
-        let confirmed_cursor = purgeable(&options.mode, cursor, applied);
+        let confirmed_cursor = purge_limit(&options.mode, cursor, applied);
         let previous_status = self.outbox.status();
 
         // Keep copies of archived rows only while the disk has room, or while they take less than 1
@@ -80,7 +80,7 @@ impl OutboxKeeper {
         let has_room = self.disk.has_room_for_repair()
             || previous_status.kept_bytes < self.disk.status().free_bytes / 100;
         let keeps_confirmed = has_room && !options.keep_confirmed.is_zero();
-        let keep_policy = keeps_confirmed.then(|| Keep {
+        let keep_policy = keeps_confirmed.then(|| KeepPolicy {
             age: options.keep_confirmed,
             bytes: self
                 .outbox
@@ -92,7 +92,7 @@ impl OutboxKeeper {
             ),
         });
 
-        let plan = TidyPlan {
+        let plan = HousekeepingPlan {
             confirmed: confirmed_cursor,
             keep: keep_policy,
             // A segment is written before its rows are removed, so spilling waits while the disk is
@@ -109,7 +109,7 @@ impl OutboxKeeper {
             before: previous_status,
         };
 
-        on_disk(&self.storage, move |outbox| Ok(plan.run(outbox))).await
+        with_outbox_blocking(&self.storage, move |outbox| Ok(plan.run(outbox))).await
     }
 
     fn record_outbox_status(&self, measured: OutboxStatus) {
@@ -146,7 +146,7 @@ impl OutboxKeeper {
 
 /// How far rows may be purged: up to the cursor as applied here, never further. Without an external
 /// archive the rows are the archive, so an old cursor is ignored.
-fn purgeable(
+fn purge_limit(
     mode: &OutboxMode,
     cursor: Option<ArchiveCursor>,
     applied: u64,
@@ -158,13 +158,13 @@ fn purgeable(
 }
 
 /// Trails the cursor by at least [`SETTLE`].
-struct Settled {
+struct SettledCursor {
     index: u64,
     /// The cursor value that `index` will take next, and when it was observed.
     next: (u64, Instant),
 }
 
-impl Settled {
+impl SettledCursor {
     const fn new(now: Instant) -> Self {
         Self {
             index: 0,
@@ -183,7 +183,7 @@ impl Settled {
 
 /// Which confirmed rows to keep, in case the database loses them in a failover or a restore.
 #[derive(Clone, Copy)]
-struct Keep {
+struct KeepPolicy {
     age: Duration,
     /// Their size limit; `None` until the disk has been measured.
     bytes: Option<u64>,
@@ -192,9 +192,9 @@ struct Keep {
 }
 
 /// The work of one housekeeping pass.
-struct TidyPlan {
+struct HousekeepingPlan {
     confirmed: Option<ArchiveCursor>,
-    keep: Option<Keep>,
+    keep: Option<KeepPolicy>,
     spill: Option<SpillLimits>,
     spill_upto: u64,
     retention: Option<Retention>,
@@ -203,12 +203,12 @@ struct TidyPlan {
     before: OutboxStatus,
 }
 
-impl TidyPlan {
+impl HousekeepingPlan {
     /// Runs every step even if one fails: a failed spill must not prevent purging or measuring.
     fn run(self, outbox: &Outbox) -> (OutboxStatus, Option<OutboxError>) {
         let mut errors = FirstError(None);
         if let Some(cursor) = &self.confirmed {
-            errors.ok_or_record(self.release(outbox, cursor));
+            errors.ok_or_record(self.remove_confirmed_rows(outbox, cursor));
         }
 
         if let Some(limits) = self.spill {
@@ -246,7 +246,7 @@ impl TidyPlan {
             since: errors.ok_or_record(outbox.since()).unwrap_or(before.since),
             holes: errors
                 .ok_or_record(outbox.holes())
-                .map_or(before.holes, |holes| above(cursor, &holes)),
+                .map_or(before.holes, |holes| holes_above(cursor, &holes)),
             faults: outbox
                 .faults()
                 .iter()
@@ -261,7 +261,11 @@ impl TidyPlan {
 
     /// Removes the confirmed rows that are not kept any longer. They leave in whole segments,
     /// oldest first.
-    fn release(&self, outbox: &Outbox, cursor: &ArchiveCursor) -> Result<(), OutboxError> {
+    fn remove_confirmed_rows(
+        &self,
+        outbox: &Outbox,
+        cursor: &ArchiveCursor,
+    ) -> Result<(), OutboxError> {
         let Some(keep) = self.keep else {
             return outbox.purge(cursor).map(drop);
         };
@@ -388,16 +392,16 @@ mod tests {
     #[test]
     fn nothing_leaves_that_the_archive_did_not_confirm() {
         let archived = OutboxMode::Archived;
-        assert_eq!(purgeable(&archived, None, 100), None);
-        assert_eq!(purgeable(&archived, cursor(40), 100), cursor(40));
+        assert_eq!(purge_limit(&archived, None, 100), None);
+        assert_eq!(purge_limit(&archived, cursor(40), 100), cursor(40));
         assert_eq!(
-            purgeable(&archived, cursor(101), 100),
+            purge_limit(&archived, cursor(101), 100),
             None,
             "what is not applied here cannot have been archived"
         );
         let embedded = OutboxMode::Embedded(Retention::default());
         assert_eq!(
-            purgeable(&embedded, cursor(40), 100),
+            purge_limit(&embedded, cursor(40), 100),
             None,
             "the rows are the archive"
         );
@@ -406,7 +410,7 @@ mod tests {
     #[test]
     fn a_cursor_settles_only_after_it_has_stood_a_while() {
         let start = Instant::now();
-        let mut settled = Settled::new(start);
+        let mut settled = SettledCursor::new(start);
         assert_eq!(settled.advance(0, start + SETTLE), 0);
         assert_eq!(
             settled.advance(50, start + SETTLE * 2),
@@ -445,10 +449,10 @@ mod tests {
     }
 
     /// One turn, long after the last entry.
-    fn turn(outbox: &Outbox, confirmed: u64, keep: Option<Keep>) -> OutboxStatus {
+    fn turn(outbox: &Outbox, confirmed: u64, keep: Option<KeepPolicy>) -> OutboxStatus {
         let now_ms = 1_000 * HOUR_MS;
         let before = OutboxStatus::default();
-        let plan = TidyPlan {
+        let plan = HousekeepingPlan {
             confirmed: cursor(confirmed),
             keep,
             spill: None,
@@ -466,7 +470,7 @@ mod tests {
     fn confirmed_rows_stay_until_they_are_old_or_too_many() {
         let dir = tempfile::tempdir().unwrap();
         let (_, outbox) = forty_hours(dir.path());
-        let keep = Keep {
+        let keep = KeepPolicy {
             age: HOUR * 12,
             bytes: None,
             settled: 0,
@@ -484,7 +488,7 @@ mod tests {
             "kept rows do not wait"
         );
 
-        let keep = Keep {
+        let keep = KeepPolicy {
             settled: 40,
             ..keep
         };
@@ -495,7 +499,7 @@ mod tests {
         );
         assert_eq!(turn(&outbox, 25, Some(keep)).since, 10);
 
-        let none = Some(Keep {
+        let none = Some(KeepPolicy {
             bytes: Some(0),
             settled: 0,
             ..keep
@@ -531,7 +535,7 @@ mod tests {
         turn(&outbox, 30, None);
         turn(&outbox, 32, None);
         let outbox = reopen();
-        let keep = Some(Keep {
+        let keep = Some(KeepPolicy {
             age: HOUR,
             bytes: None,
             settled: 0,
@@ -548,7 +552,7 @@ mod tests {
         turn(
             &outbox,
             33,
-            keep.map(|keep| Keep {
+            keep.map(|keep| KeepPolicy {
                 settled: 32,
                 ..keep
             }),
@@ -578,7 +582,7 @@ mod tests {
         let outbox = Outbox::open(Arc::new(store), &archive, ClusterId([7; 16])).unwrap();
         std::fs::remove_dir_all(&archive).unwrap();
 
-        let plan = TidyPlan {
+        let plan = HousekeepingPlan {
             confirmed: None,
             keep: None,
             spill: Some(SpillLimits { rows: 1, bytes: 1 }),

@@ -164,7 +164,7 @@ pub(crate) enum OutboxTaskError {
 }
 
 /// Runs `work` on the outbox on a blocking thread.
-async fn on_disk<T: Send + 'static>(
+async fn with_outbox_blocking<T: Send + 'static>(
     storage: &OpenStorage,
     work: impl FnOnce(&Outbox) -> Result<T, OutboxError> + Send + 'static,
 ) -> Result<T, OutboxTaskError> {

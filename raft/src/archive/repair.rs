@@ -4,7 +4,7 @@
 //! removed on purpose.
 
 use super::fetch::{PeerAnswers, RowFetcher};
-use super::{MemberRows, OutboxMode, RepairStatus, on_disk};
+use super::{MemberRows, OutboxMode, RepairStatus, with_outbox_blocking};
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
@@ -33,7 +33,9 @@ impl OutboxRepair {
     /// Runs one repair pass, and returns the first hole that remains.
     pub(super) async fn repair_outbox(&self) -> Option<RepairStatus> {
         // The error can be ignored here: housekeeping already reports an unreadable outbox.
-        let holes = on_disk(&self.storage, Outbox::holes).await.ok()?;
+        let holes = with_outbox_blocking(&self.storage, Outbox::holes)
+            .await
+            .ok()?;
         let archived_index = match self.outbox.options.mode {
             OutboxMode::Archived => self
                 .consensus
@@ -46,7 +48,7 @@ impl OutboxRepair {
         let mut answers = PeerAnswers::default();
         let mut first_remaining = None;
 
-        for (mut after, upto) in above(archived_index, &holes) {
+        for (mut after, upto) in holes_above(archived_index, &holes) {
             if first_remaining.is_some() && Instant::now() >= deadline {
                 break;
             }
@@ -101,7 +103,7 @@ impl OutboxRepair {
 
         let page = self.fetcher.fetch_rows(after, upto, answers).await?;
         let rows = page.encoded.len() as u64;
-        let fill_result = on_disk(&self.storage, move |outbox| {
+        let fill_result = with_outbox_blocking(&self.storage, move |outbox| {
             outbox.fill(page.after, page.upto, page.encoded)
         })
         .await;
@@ -136,7 +138,7 @@ impl OutboxRepair {
 }
 
 /// The parts of the holes that lie above log index `floor`.
-pub(super) fn above(floor: u64, holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
+pub(super) fn holes_above(floor: u64, holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let parts = holes.iter().map(|(after, upto)| (floor.max(*after), *upto));
     parts.filter(|(after, upto)| after < upto).collect()
 }
@@ -148,9 +150,9 @@ mod tests {
     #[test]
     fn what_the_archive_has_is_not_asked_for() {
         let holes = [(10, 20), (30, 40)];
-        assert_eq!(above(0, &holes), holes);
-        assert_eq!(above(15, &holes), [(15, 20), (30, 40)]);
-        assert_eq!(above(20, &holes), [(30, 40)]);
-        assert_eq!(above(99, &holes), []);
+        assert_eq!(holes_above(0, &holes), holes);
+        assert_eq!(holes_above(15, &holes), [(15, 20), (30, 40)]);
+        assert_eq!(holes_above(20, &holes), [(30, 40)]);
+        assert_eq!(holes_above(99, &holes), []);
     }
 }

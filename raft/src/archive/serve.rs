@@ -3,7 +3,7 @@
 //! An answer is complete only in `(since, upto]`. That range is worked out per request, because a
 //! node with holes may still have rows between them that nobody else has.
 
-use super::{OutboxTaskError, on_disk};
+use super::{OutboxTaskError, with_outbox_blocking};
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::Consensus;
 use crate::disk::storage::OpenStorage;
@@ -35,15 +35,19 @@ pub(crate) async fn rows_for_peer(
     // Read the applied index before the rows, so that every entry up to it already has its row
     // in the store.
     let applied = consensus.applied_index();
-    on_disk(storage, move |outbox| {
+    with_outbox_blocking(storage, move |outbox| {
         // Held until the disk has answered, even if the caller gives up before.
         let _permit = permit;
-        read(outbox, request, applied)
+        read_rows(outbox, request, applied)
     })
     .await
 }
 
-pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Rows, OutboxError> {
+pub(super) fn read_rows(
+    outbox: &Outbox,
+    request: AskRows,
+    applied: u64,
+) -> Result<Rows, OutboxError> {
     let empty_response = |since| Rows {
         since,
         applied,
@@ -130,7 +134,7 @@ mod tests {
     }
 
     fn told(outbox: &Outbox, after: u64, upto: u64, max: u32) -> (u64, u64, Vec<u64>) {
-        let answer = read(outbox, AskRows { after, upto, max }, 49).unwrap();
+        let answer = read_rows(outbox, AskRows { after, upto, max }, 49).unwrap();
         (
             answer.since,
             answer.upto,

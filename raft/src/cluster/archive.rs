@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::archive::advance::advance_archive;
 use crate::archive::{AdvanceError, OutboxStatus, PeerAnswers, PeerRows};
-use crate::outbox::{Recorded, RecordedError, decoded};
+use crate::outbox::{Recorded, RecordedError, decode_row};
 use consigner_rules::archive::ArchiveCursor;
 
 impl Cluster {
@@ -18,7 +18,7 @@ impl Cluster {
     pub fn recorded_after(&self, after: u64, max: usize) -> Result<Vec<Recorded>, RecordedError> {
         let rows = self.storage.outbox()?.read_after(after, max)?;
         rows.into_iter()
-            .map(|(index, row)| decoded(index, &row))
+            .map(|(index, row)| decode_row(index, &row))
             .collect()
     }
 

@@ -73,7 +73,7 @@ impl LogStore {
         }
     }
 
-    fn note_time(&self, entry: &Entry) {
+    fn report_entry_time(&self, entry: &Entry) {
         if let (Some(clocks), EntryPayload::Normal(proposal)) = (&self.clocks, &entry.payload) {
             clocks.record_stored_entry(proposal.0.proposed_at_ms);
         }
@@ -81,7 +81,7 @@ impl LogStore {
 
     /// Writes the marker file if it does not exist yet. This blocks on the disk, but only once in
     /// the life of a data directory.
-    fn mark_past(&self) -> io::Result<()> {
+    fn write_past_marker(&self) -> io::Result<()> {
         self.past.as_ref().map_or(Ok(()), |past| past.write())
     }
 
@@ -158,7 +158,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         save_vote(&self.wal, vote)
             .await
             .map_err(|error| StorageIOError::write_vote(&error))?;
-        self.mark_past()
+        self.write_past_marker()
             .map_err(|error| StorageIOError::write_vote(&error).into())
     }
 
@@ -187,7 +187,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<_> = entries
             .into_iter()
-            .inspect(|entry| self.note_time(entry))
+            .inspect(|entry| self.report_entry_time(entry))
             .map(|entry| {
                 (
                     raft_types::position(&entry.log_id),
@@ -201,7 +201,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let on_flushed = move |result: Result<(), WalError>| {
             let result = result
                 .map_err(io::Error::other)
-                .and_then(|()| store.mark_past());
+                .and_then(|()| store.write_past_marker());
             if result.is_ok() {
                 store.flushed.send_replace(last);
             }
@@ -213,7 +213,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let result = written(|done| self.wal.truncate_from(log_id.index, done)).await;
+        let result = await_write(|done| self.wal.truncate_from(log_id.index, done)).await;
         result.map_err(|error| StorageIOError::write_logs(&error).into())
     }
 
@@ -229,7 +229,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 .map_err(|error| StorageIOError::write_logs(&error))?;
         }
 
-        written(|done| self.wal.purge(upto, done))
+        await_write(|done| self.wal.purge(upto, done))
             .await
             .map_err(|error| StorageIOError::write_logs(&error).into())
     }
@@ -238,7 +238,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 /// Saves a vote; durable on return.
 pub async fn save_vote(wal: &Wal, vote: &Vote) -> Result<(), WalError> {
     let bytes = codec::encode(vote).into();
-    written(|done| wal.save_vote(bytes, done)).await
+    await_write(|done| wal.save_vote(bytes, done)).await
 }
 
 /// The vote last saved.
@@ -248,12 +248,12 @@ pub fn read_vote(wal: &Wal) -> Result<Option<Vote>, codec::DecodeError> {
 
 /// Ends the log's current segment, and returns the number of a later one.
 pub async fn end_segment(wal: &Wal) -> Result<u64, WalError> {
-    written(|done| wal.end_segment(done)).await?;
+    await_write(|done| wal.end_segment(done)).await?;
     Ok(*wal.segment_numbers().end())
 }
 
 /// Waits until the writer thread has completed one request.
-async fn written(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(), WalError> {
+async fn await_write(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(), WalError> {
     let (sender, receiver) = oneshot::channel();
     request(Box::new(move |result| {
         // The receiver is gone only when this node stops.

@@ -162,7 +162,7 @@ impl Consensus {
         }
     }
 
-    pub async fn make_snapshot(&self) {
+    pub async fn request_snapshot(&self) {
         if let Err(error) = self.raft.trigger().snapshot().await {
             tracing::debug!(%error, "raft has stopped");
         }

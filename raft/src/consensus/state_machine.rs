@@ -170,7 +170,7 @@ impl MachineParts {
     }
 
     /// Publishes that snapshots cover `position`. The published position never decreases.
-    fn covered(&self, position: Option<LogPosition>) {
+    fn publish_durable(&self, position: Option<LogPosition>) {
         self.durable.send_if_modified(|durable| {
             let has_advanced = *durable < position;
             if has_advanced {
@@ -209,13 +209,13 @@ impl StateMachine {
         }
     }
 
-    fn fatal<E: std::error::Error + 'static>(&self, context: &str, error: &E) {
+    fn stop_for_error<E: std::error::Error + 'static>(&self, context: &str, error: &E) {
         (self.parts.on_fatal)(&format!("{context}: {}", one_line(error)));
     }
 
     /// Runs snapshot work on a blocking thread. A failure stops the node: openraft's core may be
     /// waiting in `purge` for this very snapshot, and nothing else ends that wait.
-    async fn blocking<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         context: &str,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
@@ -245,7 +245,7 @@ impl StateMachine {
             let mut applied = self.shared.lock_write();
             let step = applied.apply(entry);
             if let Ok(step) = &step {
-                updates::feed(&*self.parts.on_keys, &applied.state, &step.touched);
+                updates::notify_keyring(&*self.parts.on_keys, &applied.state, &step.touched);
                 if step.admission_changed {
                     (self.parts.on_policy)(&applied.state);
                 }
@@ -259,7 +259,7 @@ impl StateMachine {
             changes,
             ..
         } = apply_result.map_err(|apply_error| {
-            self.fatal(
+            self.stop_for_error(
                 &format!("failed to apply log entry {}", entry.log_id),
                 &apply_error,
             );
@@ -273,7 +273,7 @@ impl StateMachine {
                 .store
                 .outbox_put(entry.log_id.index, &row)
                 .map_err(|error| {
-                    self.fatal("the state store failed", &error);
+                    self.stop_for_error("the state store failed", &error);
                     StorageIOError::apply(entry.log_id, &error)
                 })?;
         }
@@ -334,7 +334,7 @@ impl StateMachine {
         // Flush before allowing a purge: once the entries are purged, the store has the only copy
         // of their outbox rows.
         self.parts.store.flush_durable().context(STORE_FAILED)?;
-        self.parts.covered(position);
+        self.parts.publish_durable(position);
         self.shared.index.send_replace(position);
 
         Ok(())
@@ -395,7 +395,7 @@ impl AppliedState {
                     return Err(ApplyError::Divergence(divergence));
                 }
 
-                State::knows(&proposal.0)?;
+                State::check_rules_supported(&proposal.0)?;
                 let applied = self.state.apply(&proposal.0);
                 if !applied.changes.is_empty() {
                     step.row = Some(codec::encode(&(
@@ -459,7 +459,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), StorageError> {
         let machine = self.clone();
         let owned_meta = meta.clone();
-        let install = self.blocking("installing a snapshot failed", move || {
+        let install = self.run_blocking("installing a snapshot failed", move || {
             machine.install(&owned_meta, snapshot.get_ref())
         });
         install
@@ -534,7 +534,7 @@ impl SnapshotBuilder {
             .snapshots
             .write(position, &codec::encode(&meta), &body)
             .context(UNWRITABLE)?;
-        parts.covered(position);
+        parts.publish_durable(position);
 
         Ok(Snapshot {
             meta,
@@ -553,7 +553,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
         let build = self
             .machine
-            .blocking("building a snapshot failed", move || builder.build());
+            .run_blocking("building a snapshot failed", move || builder.build());
         build
             .await
             .map_err(|error| StorageIOError::write_snapshot(None, error).into())

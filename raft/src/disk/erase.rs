@@ -31,7 +31,7 @@ impl Eraser {
     /// See [`crate::Cluster::erase_earlier_states`].
     pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
         let deadline = Instant::now() + timeout;
-        self.disk.takes_proposals()?;
+        self.disk.check_room_for_proposals()?;
         self.barriers.barrier_index(deadline).await?;
         replace_log_by_snapshot(&self.consensus, deadline).await?;
 
@@ -76,7 +76,7 @@ async fn replace_log_by_snapshot(
         let pending_reason = if snapshot.is_none_or(|snapshot| snapshot.index < last_index) {
             // openraft ignores this request while it is building a snapshot, which may be an older
             // one. So repeat it on every pass.
-            consensus.make_snapshot().await;
+            consensus.request_snapshot().await;
             "the snapshot is not written yet"
         } else if *consensus.wal.segment_numbers().start() < new_segment {
             consensus.purge_log(last_index).await;

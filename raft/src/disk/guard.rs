@@ -227,7 +227,7 @@ impl DiskGuard {
     }
 
     /// If this node rejects proposals, the reason.
-    pub(crate) fn refusal(&self) -> Option<String> {
+    pub(crate) fn proposal_refusal(&self) -> Option<String> {
         self.is_stopped().then(|| {
             let disk = self.status();
             let stop_percent = self.options.stop_percent;
@@ -286,7 +286,7 @@ mod tests {
                 "{percent} %"
             );
             assert_eq!(guard.is_stopped(), level == Stopped);
-            assert_eq!(guard.refusal().is_some(), level == Stopped);
+            assert_eq!(guard.proposal_refusal().is_some(), level == Stopped);
             before = level;
         }
     }
@@ -369,7 +369,7 @@ mod tests {
         };
 
         guard.record_measurement(&space(96), Some(&data), 7);
-        let refusal = guard.refusal().unwrap_or_default();
+        let refusal = guard.proposal_refusal().unwrap_or_default();
         assert!(
             refusal.contains("96 % full, 4096 MiB are free: at 95 % or more"),
             "{refusal}"

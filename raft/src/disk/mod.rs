@@ -13,8 +13,8 @@ use crate::types::Unavailable;
 // Not in `guard`, because `types` depends on that file.
 impl DiskGuard {
     /// Whether this node's disk has room for proposals.
-    pub fn takes_proposals(&self) -> Result<(), Unavailable> {
-        match self.refusal() {
+    pub fn check_room_for_proposals(&self) -> Result<(), Unavailable> {
+        match self.proposal_refusal() {
             Some(reason) => Err(Unavailable::because(reason)),
             None => Ok(()),
         }

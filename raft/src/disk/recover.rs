@@ -125,7 +125,7 @@ pub fn recover(
     let last_applied = stored_state
         .as_ref()
         .and_then(|(_, applied_meta)| applied_meta.applied.as_ref());
-    let facts = facts(&wal, &snapshots, last_applied);
+    let facts = start_facts(&wal, &snapshots, last_applied);
     check_start(&facts).context("the data directory is inconsistent; replace this node")?;
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
         bail!("{VOTE_MISSING}");
@@ -200,10 +200,10 @@ fn open_store(
     dir: &DataDir,
     wal: &Wal,
     snapshots: &SnapshotStore,
-) -> Result<(StateStore, Option<Base>), Error> {
+) -> Result<(StateStore, Option<StoredState>), Error> {
     let (store, opened) = StateStore::open(&dir.state_dir()).context(STORE)?;
     Ok(match opened {
-        Opened::Clean(loaded) => match verified(&loaded) {
+        Opened::Clean(loaded) => match verify_stored_state(&loaded) {
             // An empty store beside a log with history means that an earlier rebuild was
             // interrupted.
             Ok((_, applied_meta))
@@ -234,7 +234,7 @@ fn open_store(
     })
 }
 
-type Base = (State, AppliedMeta);
+type StoredState = (State, AppliedMeta);
 
 /// Why a stored state is not used.
 enum Unverified {
@@ -246,7 +246,7 @@ enum Unverified {
 }
 
 /// The stored state, if its records match the stored digest.
-fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
+fn verify_stored_state(loaded: &consigner_storage::Loaded) -> Result<StoredState, Unverified> {
     let records = loaded.records.iter().map(|(key, value)| (key, value));
     let state = State::from_records(records).map_err(|error| match error {
         CorruptRecord::NewerRules { .. } => Unverified::Newer(error),
@@ -277,7 +277,10 @@ fn has_compacted_log(wal: &Wal, snapshots: &SnapshotStore) -> bool {
     wal.purged().is_some() || snapshots.position().is_some()
 }
 
-fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Base>), Error> {
+fn set_aside(
+    store: StateStore,
+    reason: String,
+) -> Result<(StateStore, Option<StoredState>), Error> {
     tracing::error!(
         reason,
         "state store set aside; rebuilding from snapshot and log"
@@ -287,9 +290,9 @@ fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Ba
 }
 
 /// Starts from the newest snapshot; openraft then applies the log behind it.
-fn rebuild(snapshots: &SnapshotStore) -> Result<Base, Error> {
+fn rebuild(snapshots: &SnapshotStore) -> Result<StoredState, Error> {
     let Some(snapshot) = snapshots.latest().context(SNAPSHOTS)? else {
-        return Ok(Base::default());
+        return Ok(StoredState::default());
     };
 
     let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_DATA)?;
@@ -337,7 +340,11 @@ pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
     Ok(())
 }
 
-fn facts(wal: &Wal, snapshots: &SnapshotStore, applied: Option<&raft_types::LogId>) -> StartFacts {
+fn start_facts(
+    wal: &Wal,
+    snapshots: &SnapshotStore,
+    applied: Option<&raft_types::LogId>,
+) -> StartFacts {
     StartFacts {
         log_first: wal.first(),
         log_last: wal.last(),

@@ -28,7 +28,7 @@ const MEASUREMENTS_PER_SCAN: u32 = 10;
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for one leader transfer; the next measurement tries again.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A requested snapshot that has not appeared after this time is requested again.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
@@ -65,7 +65,7 @@ impl DiskWatch {
             if self.disk.is_starved() {
                 self.check_store().await;
             } else {
-                self.bound_log(&mut throttle).await;
+                self.limit_log_size(&mut throttle).await;
             }
         }
     }
@@ -93,7 +93,7 @@ impl DiskWatch {
                     self.disk
                         .record_measurement(&space, data.as_ref(), self.outbox.rows());
                 if previous_level != level {
-                    self.disk_changed(previous_level, level).await;
+                    self.handle_level_change(previous_level, level).await;
                 }
                 publish(&self.disk.status());
             }
@@ -104,7 +104,7 @@ impl DiskWatch {
         }
     }
 
-    async fn disk_changed(&self, previous_level: DiskLevel, level: DiskLevel) {
+    async fn handle_level_change(&self, previous_level: DiskLevel, level: DiskLevel) {
         let DiskStatus {
             used_percent,
             free_bytes,
@@ -113,8 +113,7 @@ impl DiskWatch {
         let options = &self.disk.options;
 
         if previous_level == DiskLevel::Stopped || level == DiskLevel::Stopped {
-            self.elector
-                .stand_for_elections(level != DiskLevel::Stopped);
+            self.elector.set_may_stand(level != DiskLevel::Stopped);
         }
 
         match level {
@@ -130,7 +129,7 @@ impl DiskWatch {
                     "the disk is filling up"
                 );
                 // A snapshot frees log space before the disk is full.
-                self.consensus.make_snapshot().await;
+                self.consensus.request_snapshot().await;
             }
             DiskLevel::Stopped => tracing::error!(
                 used_percent,
@@ -161,7 +160,7 @@ impl DiskWatch {
             return;
         }
 
-        match self.handover.hand_over(None, HAND_OVER_DEADLINE).await {
+        match self.handover.hand_over(None, HAND_OVER_TIMEOUT).await {
             Ok(leader) => tracing::info!(
                 leader,
                 "transferred leadership because this node's disk is too full"
@@ -175,7 +174,7 @@ impl DiskWatch {
 
     /// Takes a snapshot when enough log has accumulated, and limits the log kept behind it to the
     /// same size.
-    async fn bound_log(&self, throttle: &mut SnapshotThrottle) {
+    async fn limit_log_size(&self, throttle: &mut SnapshotThrottle) {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
         let snapshot_index = self
@@ -193,13 +192,13 @@ impl DiskWatch {
         gauge("consigner_log_segments", wal.segments() as u64);
 
         if since_snapshot >= limit && throttle.should_request(snapshot_index, Instant::now()) {
-            self.consensus.make_snapshot().await;
+            self.consensus.request_snapshot().await;
         }
 
         // openraft limits the entries kept behind a snapshot by count only, so enforce the byte
         // limit here.
         let purge_upto = wal
-            .before_last(limit)
+            .purge_limit_keeping(limit)
             .map(|position| position.index)
             .min(snapshot_index);
         let purged = wal.purged().map(|position| position.index);

@@ -67,19 +67,19 @@ impl DueFloor {
     }
 
     /// Whether a floor can be computed, which requires the genesis time.
-    pub fn has_clock(&self) -> bool {
-        self.by_clock(0).is_some()
+    pub fn has_genesis_time(&self) -> bool {
+        self.floor_from_clock(0).is_some()
     }
 
     /// The floor for this machine's time plus `margins` times [`FLOOR_MARGIN_MS`].
-    fn by_clock(&self, margins: u64) -> Option<Floor> {
+    fn floor_from_clock(&self, margins: u64) -> Option<Floor> {
         let ahead_ms = FLOOR_MARGIN_MS.saturating_mul(margins);
         (self.floor_at)(now_ms().saturating_add(ahead_ms))
     }
 
     /// The highest floor that a correct clock can have produced, allowing for skew between nodes.
     fn highest_plausible_floor(&self) -> Option<Floor> {
-        self.by_clock(3)
+        self.floor_from_clock(3)
     }
 
     /// Whether `floor` lies in the future by this machine's clock.
@@ -89,7 +89,7 @@ impl DueFloor {
     }
 
     /// Durably records that `floor` must be set. Blocks for a disk write.
-    fn demand(&self, floor: Floor) -> io::Result<()> {
+    fn make_due(&self, floor: Floor) -> io::Result<()> {
         let _guard = self.writing.lock();
         let due = self.get().map_or(floor, |existing| existing.max(floor));
         if self.get() == Some(due) {
@@ -170,7 +170,7 @@ mod tests {
         let first = start();
         assert!(!first.is_due());
         for epoch in [7, 9, 8] {
-            first.demand(floor(epoch)).unwrap();
+            first.make_due(floor(epoch)).unwrap();
         }
 
         let next = start();

@@ -7,7 +7,7 @@ use crate::local::LocalNode;
 use crate::peer::{Peers, wire};
 use crate::proposals::propose::Proposer;
 use crate::rejoin::Rejoin;
-use crate::status::time::open_gap;
+use crate::status::time::possible_gap_reason;
 use crate::tasks::Tasks;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
@@ -23,10 +23,10 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Timeout for one chunk of histories, including an election.
-const RAISE_DEADLINE: Duration = Duration::from_secs(20);
+const RAISE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for an announcement, which includes the peer's disk write.
-const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(2);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Histories in one proposal.
 const CHUNK: usize = 1_000;
@@ -56,7 +56,7 @@ pub async fn raise_due_floor(keeper: FloorKeeper) {
         if !keeper.rejoin.guard.is_admitted() {
             continue;
         }
-        if keeper.has_reached(floor) {
+        if keeper.is_floor_set(floor) {
             keeper.clear_due_floor(floor).await;
             continue;
         }
@@ -110,7 +110,7 @@ fn commands_to_reach(state: &State, floor: Floor) -> Vec<Command> {
 impl FloorKeeper {
     /// Whether the floor is set. Requires a live lease, because otherwise the local state may be
     /// behind the log and proves nothing.
-    fn has_reached(&self, floor: Floor) -> bool {
+    fn is_floor_set(&self, floor: Floor) -> bool {
         self.liveness.lease.is_alive()
             && self
                 .consensus
@@ -120,7 +120,7 @@ impl FloorKeeper {
     async fn propose_floor(&self, commands: Vec<Command>) {
         tracing::warn!("records may be lost: setting a floor before signing anything");
         for chunk in commands.chunks(CHUNK) {
-            if let Err(error) = self.proposer.propose(chunk.to_vec(), RAISE_DEADLINE).await {
+            if let Err(error) = self.proposer.propose(chunk.to_vec(), RAISE_TIMEOUT).await {
                 tracing::warn!(error = one_line(&error), "the floor is not set yet");
                 return;
             }
@@ -184,29 +184,29 @@ impl FloorKeeper {
 
     /// Durably records that this node must set a floor at the current time before it signs as
     /// leader. Returns whether that succeeded.
-    pub async fn demand_floor(&self) -> bool {
-        let Some(floor) = self.floor.by_clock(1) else {
+    pub async fn make_floor_due(&self) -> bool {
+        let Some(floor) = self.floor.floor_from_clock(1) else {
             tracing::error!(
                 "the genesis time of the network is not known: set genesis-time, or start the other members"
             );
             return false;
         };
-        self.remember_floor(floor).await
+        self.store_due_floor(floor).await
     }
 
-    async fn remember_floor(&self, floor: Floor) -> bool {
+    async fn store_due_floor(&self, floor: Floor) -> bool {
         let due_floor = Arc::clone(&self.floor);
-        let result = tokio::task::spawn_blocking(move || due_floor.demand(floor)).await;
+        let result = tokio::task::spawn_blocking(move || due_floor.make_due(floor)).await;
         self.check_floor_write(result)
     }
 
     /// Accepts the due floor that another member announced, and returns whether it was accepted.
     /// Older releases announce no value; the floor is then computed from the local clock.
-    pub async fn take_floor(&self, floor: Option<Floor>) -> bool {
+    pub async fn accept_announced_floor(&self, floor: Option<Floor>) -> bool {
         let Some(floor) = floor else {
-            return self.demand_floor().await;
+            return self.make_floor_due().await;
         };
-        if self.has_reached(floor) {
+        if self.is_floor_set(floor) {
             return true;
         }
 
@@ -219,7 +219,7 @@ impl FloorKeeper {
             return false;
         }
 
-        self.remember_floor(floor).await
+        self.store_due_floor(floor).await
     }
 
     /// Announces the due floor and returns whether the member accepts it. A member that runs commit
@@ -236,7 +236,7 @@ impl FloorKeeper {
                 (node, member),
                 wire::FLOOR_DUE,
                 &Some(floor),
-                ANNOUNCE_DEADLINE,
+                ANNOUNCE_TIMEOUT,
             )
             .await;
 
@@ -251,7 +251,7 @@ impl FloorKeeper {
     /// candidate that never restarted may not know of the floor. It is notified in the background,
     /// because a vote request cannot wait for a call, and it gets this node's vote when it asks
     /// again.
-    pub fn knows_of_floor(&self, candidate: u64) -> bool {
+    pub fn ensure_candidate_has_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else {
             return true;
         };
@@ -287,5 +287,5 @@ pub fn lacks_records(
     if floor.is_due() {
         return Some(FLOOR_IS_DUE);
     }
-    open_gap(local, consensus)
+    possible_gap_reason(local, consensus)
 }

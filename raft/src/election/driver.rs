@@ -44,7 +44,7 @@ const PROBATION_LEASES: u32 = 2;
 
 /// How long to wait for the result of a vote, or for a leader after a start. This and the times
 /// below assume nearby nodes; [`RaftView::pace`] is added for distant ones.
-const LEADERLESS: Duration = Duration::from_millis(250);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead
 /// leader some milliseconds apart.
@@ -63,7 +63,7 @@ const ROUND_MAX: Duration = Duration::from_millis(200);
 
 /// How long a node must have suspected the leader before it stands: two rounds of pre-votes, so
 /// that a better candidate has time to notice the failure too.
-const SETTLE: Duration = Duration::from_millis(20);
+const SUSPICION_MIN: Duration = Duration::from_millis(20);
 
 /// Answers to older pre-votes are ignored.
 const PRE_VOTE_AGE_MAX: Duration = Duration::from_millis(300);
@@ -72,7 +72,7 @@ const PRE_VOTE_AGE_MAX: Duration = Duration::from_millis(300);
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
 
 /// Head start for a better candidate: one round of pre-votes and an election.
-const DEFER: Duration = Duration::from_millis(120);
+const HEAD_START: Duration = Duration::from_millis(120);
 
 /// Election timeout: two fsyncs and two round trips on a busy machine.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
@@ -110,7 +110,7 @@ pub struct Driver {
     dropped_connection: Option<(u64, Now)>,
     last_poll: Option<Now>,
     excused_late_polls: u32,
-    /// [`LEADERLESS`] with jitter.
+    /// [`LEADERLESS_TIMEOUT`] with jitter.
     leaderless_timeout: Duration,
     phase: Phase,
     /// Since when this node suspects the leader.
@@ -161,7 +161,7 @@ impl Driver {
             dropped_connection: None,
             last_poll: None,
             excused_late_polls: 0,
-            leaderless_timeout: LEADERLESS,
+            leaderless_timeout: LEADERLESS_TIMEOUT,
             phase: Phase::Calm,
             suspected_since: None,
             pre_vote_rounds: 0,
@@ -193,7 +193,7 @@ impl Driver {
                         answer,
                     },
                 );
-                return self.act(now);
+                return self.decide_actions(now);
             }
             // Just after the leader's connection dropped, real answers cannot have arrived yet, so
             // count a peer's own pre-vote as its answer. Do not do so later: receiving a pre-vote
@@ -367,7 +367,7 @@ impl Driver {
             .quorum_silence
             .is_none_or(|silence| may_lead && silence <= time_limit);
 
-        let mut actions = self.act(now);
+        let mut actions = self.decide_actions(now);
         if wants_heartbeats != self.sends_heartbeats {
             self.sends_heartbeats = wants_heartbeats;
             actions.push(Action::Heartbeats(wants_heartbeats));
@@ -393,7 +393,8 @@ impl Driver {
         self.leader_heard_at = now;
         self.append_accepted_at = now;
         self.leader_returned_at = None;
-        self.leaderless_timeout = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
+        self.leaderless_timeout =
+            LEADERLESS_TIMEOUT + self.jitter(LEADERLESS_TIMEOUT / 3) + self.view.pace * 2;
 
         match leader {
             Some(leader) => {
@@ -526,7 +527,7 @@ impl Driver {
                 .any(|set| set.contains(&self.settings.me))
     }
 
-    fn act(&mut self, now: Now) -> Vec<Action> {
+    fn decide_actions(&mut self, now: Now) -> Vec<Action> {
         self.next_wake = None;
         if !self.settings.campaigns || self.view.leads || !self.may_stand() {
             self.reset_campaign();
@@ -562,7 +563,7 @@ impl Driver {
     fn campaign(&mut self, now: Now) -> Vec<Action> {
         self.suspected_since.get_or_insert(now);
         let settled_at = match self.suspected_since {
-            Some(suspected_at) if !self.is_sole_voter() => suspected_at + SETTLE,
+            Some(suspected_at) if !self.is_sole_voter() => suspected_at + SUSPICION_MIN,
             Some(_) | None => now,
         };
         // Stand once the leases have expired. If a better candidate exists, first give it a head
@@ -577,7 +578,7 @@ impl Driver {
             }
             (Some(_), Phase::Deferring { until }) => self.wake_at(until),
             (Some(_), _) => {
-                let until = now + DEFER + self.jitter(DEFER) + self.view.pace * 3;
+                let until = now + HEAD_START + self.jitter(HEAD_START) + self.view.pace * 3;
                 self.phase = Phase::Deferring { until };
                 self.wake_at(until);
             }

@@ -178,7 +178,7 @@ impl Resignation {
     /// Whether this leader's lease is overdue because its connections fell silent, rather than
     /// because it is busy.
     fn is_cut_off(&self) -> bool {
-        if self.liveness.lease.vouches_for(self.consensus.node_id) {
+        if self.liveness.lease.is_fresh_under(self.consensus.node_id) {
             return false;
         }
 
@@ -215,12 +215,12 @@ impl Resignation {
 
     async fn resign_while(&self, time_limit: Duration, is_unfit: impl Fn() -> bool) {
         let resigned_at = Instant::now();
-        self.liveness.elections.resign(true);
+        self.liveness.elections.set_resigned(true);
         while is_unfit() && resigned_at.elapsed() < time_limit {
             // Gives the others time to miss this leader and elect another.
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        self.liveness.elections.resign(false);
+        self.liveness.elections.set_resigned(false);
 
         if resigned_at.elapsed() >= time_limit {
             // Nobody took over, so keep leading for a while before resigning again: a poor leader

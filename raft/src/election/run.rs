@@ -25,7 +25,7 @@ const PRE_VOTE_TIMEOUT_MIN: Duration = Duration::from_millis(60);
 
 /// How long to keep probing the leader after its connection drops. One attempt is not enough: when
 /// a process dies, the kernel closes its connections before its listener.
-const PROBE: Duration = Duration::from_millis(100);
+const PROBE_PERIOD: Duration = Duration::from_millis(100);
 
 /// Timeout for one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(40);
@@ -49,7 +49,7 @@ pub struct Elector {
 
 impl Elector {
     /// Stands at once, at the request of a departing leader, even if that leader is still heard.
-    pub fn stand_for_election(&self, is_operator_choice: bool) -> bool {
+    pub fn stand_on_request(&self, is_operator_choice: bool) -> bool {
         let actions = self.liveness.elections.step(Input::Stand);
         let stands = actions.contains(&Action::Elect);
         tracing::info!(stands, "asked to stand for election");
@@ -63,7 +63,7 @@ impl Elector {
     }
 
     /// Sets whether this node stands for election. It votes either way.
-    pub fn stand_for_elections(&self, may_stand: bool) {
+    pub fn set_may_stand(&self, may_stand: bool) {
         if self.liveness.elections.is_leaving.load(Ordering::Relaxed) {
             return;
         }
@@ -296,7 +296,7 @@ impl Elector {
     /// Checks whether a dropped connection means that the leader's process died, in which case its
     /// port refuses new connections.
     async fn probe(&self, id: u64, member: &Member) {
-        let deadline = Instant::now() + PROBE + self.peers.quorum_latency(&self.consensus);
+        let deadline = Instant::now() + PROBE_PERIOD + self.peers.quorum_latency(&self.consensus);
         while Instant::now() < deadline {
             let time_limit = self
                 .peers
@@ -319,7 +319,7 @@ impl Elector {
                     return self.liveness.elections.record_input(Input::Reconnected);
                 }
                 Ok(_) => return,
-                Err(error) if error.is_refused() => {
+                Err(error) if error.is_connection_refused() => {
                     tracing::info!(
                         node = id,
                         "the connection to the leader dropped, and the leader refuses new \

@@ -94,11 +94,11 @@ impl Elections {
     }
 
     /// A resigned leader falls silent as if it had no quorum, and does not stand again.
-    pub fn resign(&self, has_resigned: bool) {
+    pub fn set_resigned(&self, has_resigned: bool) {
         self.has_resigned.store(has_resigned, Ordering::Relaxed);
     }
 
-    /// See [`Elections::resign`].
+    /// See [`Elections::set_resigned`].
     pub fn has_resigned(&self) -> bool {
         self.has_resigned.load(Ordering::Relaxed)
     }
@@ -161,7 +161,7 @@ impl Elections {
 
     /// Delays a vote request while openraft would refuse it in favour of a leader that this node
     /// has given up on.
-    pub async fn outwait_lease(&self) {
+    pub async fn wait_for_voter_lease_end(&self) {
         let PreVote {
             agrees,
             lease_left_us,
@@ -174,7 +174,7 @@ impl Elections {
 
     /// Delays an append of a leader that this node has just given up on, so that an election can
     /// finish first.
-    pub async fn outwait_election(&self, sender: u64) {
+    pub async fn wait_for_pending_election(&self, sender: u64) {
         let delay = self.lock().append_delay(self.now(), sender);
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;

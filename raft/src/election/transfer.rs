@@ -156,7 +156,7 @@ impl Handover {
         let guard = TransferGuard::take(self)?;
         let result = timeout(
             time_limit,
-            self.until_successor_elected(is_operator_choice, successors),
+            self.elect_successor(is_operator_choice, successors),
         )
         .await;
         drop(guard);
@@ -185,7 +185,7 @@ impl Handover {
 
     /// Asks the successors in turn to stand, and returns the new leader; `None` if all of them
     /// refuse or are disconnected.
-    async fn until_successor_elected(
+    async fn elect_successor(
         &self,
         is_operator_choice: bool,
         successors: Vec<Successor>,
@@ -204,10 +204,13 @@ impl Handover {
         };
 
         while has_candidates(&refused) {
-            let Some((id, member)) = self.caught_up_successor(&successors, &mut tried).await else {
+            let Some((id, member)) = self
+                .await_caught_up_successor(&successors, &mut tried)
+                .await
+            else {
                 // Deposed, perhaps by a successor that seemed to have timed out: the transfer is
                 // done.
-                match self.successor().await {
+                match self.await_new_leader().await {
                     Some(leader) => return Some(leader),
                     None => continue,
                 }
@@ -232,7 +235,7 @@ impl Handover {
                 .await;
             match response {
                 Ok(true) => {
-                    if let Some(leader) = self.successor().await {
+                    if let Some(leader) = self.await_new_leader().await {
                         return Some(leader);
                     }
                 }
@@ -257,7 +260,7 @@ impl Handover {
 
     /// Waits for a voter that holds this leader's whole log, preferring those not yet tried. `None`
     /// if this node no longer leads, because only a leader knows how far the other logs reach.
-    async fn caught_up_successor(
+    async fn await_caught_up_successor(
         &self,
         successors: &[Successor],
         tried: &mut BTreeSet<u64>,
@@ -290,7 +293,7 @@ impl Handover {
     }
 
     /// The new leader, if another node was elected in time.
-    async fn successor(&self) -> Option<u64> {
+    async fn await_new_leader(&self) -> Option<u64> {
         let me = self.consensus.node_id;
         let mut metrics = self.consensus.raft.metrics();
         let other_elected =

@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 use std::time::Duration;
 
 /// A keyholder answers in milliseconds.
-const DEADLINE: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// See [`crate::Cluster::ask_keyholder`].
 pub async fn ask_keyholder(
@@ -19,7 +19,7 @@ pub async fn ask_keyholder(
     let request = ByteBuf::from(request);
     let response = peers
         .links
-        .call(member, wire::KEYHOLDER, &request, DEADLINE)
+        .call(member, wire::KEYHOLDER, &request, CALL_TIMEOUT)
         .await;
 
     let answer: Result<ByteBuf, String> = response.map_err(|error| one_line(&error))?;

@@ -33,7 +33,7 @@ pub enum KeyringUpdate<'a> {
 /// Reports each key that a batch touched, once, according to the state after the batch.
 ///
 /// A data key is added before the keys sealed under it, and removed after them.
-pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &TouchedKeys) {
+pub fn notify_keyring(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &TouchedKeys) {
     for data_key in touched.data_keys.iter().filter_map(|id| state.data_key(id)) {
         on_keys(KeyringUpdate::DataKeyAdded(data_key));
     }

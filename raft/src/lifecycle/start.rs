@@ -38,7 +38,7 @@ use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
-use crate::status::note_elections;
+use crate::status::record_elections;
 use crate::tasks::Tasks;
 use crate::types::{Election, Member, Timing};
 use consigner_base::error::{Context as _, Error};
@@ -63,7 +63,7 @@ const SNAPSHOT_CHUNK_BYTES: u64 = 1024 * 1024;
 
 /// How long one snapshot chunk may take over a far and lossy link, installation included. A dead
 /// connection ends sooner.
-const SNAPSHOT_CHUNK_DEADLINE: Duration = Duration::from_secs(60);
+const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 const _: () = assert!(
     APPEND_BYTES_MAX < wire::BODY_BYTES_MAX / 2,
@@ -208,8 +208,10 @@ impl Cluster {
             "entry",
             handshake::run_handshake(parts.rejoiner.clone(), rejoin_quorum),
         );
-        self.tasks
-            .spawn("witness", Arc::clone(&self.peers.links.clocks).keep_awake());
+        self.tasks.spawn(
+            "witness",
+            Arc::clone(&self.peers.links.clocks).keep_witness_running(),
+        );
         self.tasks
             .spawn("network", parts.network_watch.clone().watch_network());
         self.tasks
@@ -222,7 +224,7 @@ impl Cluster {
             .spawn("due floor", raise_due_floor(parts.floor_keeper.clone()));
         self.tasks.spawn(
             "positions",
-            positions::note_positions(parts.position_recorder.clone()),
+            positions::record_positions(parts.position_recorder.clone()),
         );
         self.tasks
             .spawn("elections", parts.elector.clone().drive_elections());
@@ -230,7 +232,7 @@ impl Cluster {
             .spawn("leader watch", parts.elector.clone().watch_leader());
         self.tasks.spawn(
             "election log",
-            note_elections(
+            record_elections(
                 self.consensus.clone(),
                 Arc::clone(&self.activity),
                 self.consensus.disk_position().1,
@@ -314,7 +316,7 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
         election_timeout_min: millis(timing.vote_deadline()).max(millis(timing.heartbeat) + 1),
         election_timeout_max: millis(timing.voter_lease()),
         enable_elect: timing.election == Election::Builtin,
-        install_snapshot_timeout: millis(SNAPSHOT_CHUNK_DEADLINE),
+        install_snapshot_timeout: millis(SNAPSHOT_CHUNK_TIMEOUT),
         max_payload_entries: APPEND_ENTRIES_MAX,
         replication_lag_threshold: snapshot_every.saturating_mul(2),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),

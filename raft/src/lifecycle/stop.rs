@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// How long a stopping node waits for a successor. It can be short: a transfer usually takes about
 /// 20 ms, and one attempt has already been made earlier in the shutdown.
-const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// How long a stopping node waits for the last users of its store. Writing one segment takes less.
 const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ impl Cluster {
         if was_leader {
             let transfer_timeout = deadline
                 .saturating_duration_since(Instant::now())
-                .min(HAND_OVER_DEADLINE);
+                .min(HAND_OVER_TIMEOUT);
             match self
                 .parts
                 .handover

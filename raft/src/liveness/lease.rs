@@ -70,7 +70,7 @@ impl Lease {
     }
 
     /// Whether `leader` answered recently enough to redirect a client to it.
-    pub fn vouches_for(&self, leader: u64) -> bool {
+    pub fn is_fresh_under(&self, leader: u64) -> bool {
         self.overdue(leader) == Some(Duration::ZERO)
     }
 
@@ -100,10 +100,10 @@ mod tests {
         lease.renew(2, Instant::now());
         lease.renew(1, Instant::now().before(Duration::from_secs(59)));
         assert!(
-            lease.is_alive() && lease.vouches_for(2),
+            lease.is_alive() && lease.is_fresh_under(2),
             "an older answer changes nothing"
         );
-        assert!(!lease.vouches_for(1));
+        assert!(!lease.is_fresh_under(1));
     }
 
     #[test]
@@ -130,6 +130,6 @@ mod tests {
     fn a_machine_that_was_put_back_has_no_lease() {
         let lease = Lease::new(Duration::from_secs(60));
         lease.renew(1, Instant::now().rolled_back(Duration::from_secs(61)));
-        assert!(!lease.is_alive() && !lease.vouches_for(1));
+        assert!(!lease.is_alive() && !lease.is_fresh_under(1));
     }
 }

@@ -45,7 +45,7 @@ impl StabilityCheck {
             || membership.get_joint_config().len() > 1;
 
         !needs_tick
-            && self.liveness.lease.vouches_for(leader)
+            && self.liveness.lease.is_fresh_under(leader)
             && self.readiness.ready_to_sign().is_ok()
             && membership
                 .voter_ids()

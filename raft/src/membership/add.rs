@@ -14,7 +14,7 @@ const STAYS_A_LEARNER: &str =
     "the node stays a learner: try again, or remove it with `consigner cluster remove`";
 
 impl MembershipChanger {
-    pub(super) async fn add_here(
+    pub(super) async fn add_as_leader(
         &self,
         new: &AddMember,
         warnings: &mut Vec<String>,
@@ -34,11 +34,11 @@ impl MembershipChanger {
             return Err(error);
         }
 
-        warnings.extend(self.not_ready_yet(new.node, &member).await);
+        warnings.extend(self.readiness_warning(new.node, &member).await);
         Ok(())
     }
 
-    pub(super) async fn replace_here(
+    pub(super) async fn replace_as_leader(
         &self,
         old: u64,
         new: &AddMember,
@@ -79,7 +79,7 @@ impl MembershipChanger {
         if old == self.consensus.node_id {
             // This node is the only voter. The new node must become a voter before it can take over
             // as leader and finish the replacement.
-            self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node])))
+            self.commit_membership(ChangeMembers::AddVoterIds(BTreeSet::from([new.node])))
                 .await?;
             return self.step_down().await;
         }
@@ -88,15 +88,15 @@ impl MembershipChanger {
         let view = MembersView::of(&self.consensus);
         let new_voters = voters_after_replacing(&view, old, new.node);
         self.check_live_quorum(&new_voters, &view.nodes).await?;
-        self.agree_members(ChangeMembers::ReplaceAllVoters(new_voters))
+        self.commit_membership(ChangeMembers::ReplaceAllVoters(new_voters))
             .await?;
 
         warnings.extend(self.retire_id(old).await);
-        warnings.extend(self.not_ready_yet(new.node, &member).await);
+        warnings.extend(self.readiness_warning(new.node, &member).await);
         Ok(())
     }
 
-    pub(super) async fn promote_here(
+    pub(super) async fn promote_as_leader(
         &self,
         nodes: BTreeSet<u64>,
         catch_up: Duration,
@@ -144,7 +144,8 @@ impl MembershipChanger {
 
         let new_voters = view.voters.union(&nodes).copied().collect();
         self.check_live_quorum(&new_voters, &view.nodes).await?;
-        self.agree_members(ChangeMembers::AddVoterIds(nodes)).await
+        self.commit_membership(ChangeMembers::AddVoterIds(nodes))
+            .await
     }
 
     /// Checks that no node has ever had this id.
@@ -230,7 +231,7 @@ impl MembershipChanger {
             .into());
         }
 
-        let incarnation = incarnation(&member.incarnation)?;
+        let incarnation = parse_incarnation(&member.incarnation)?;
         let admitted_disk = self
             .consensus
             .read(|state| state.node_record(new.node).map(|record| record.incarnation));
@@ -241,11 +242,12 @@ impl MembershipChanger {
             Some(_) => return Err(MembershipRefusal::IdUsed { node: new.node }.into()),
             None => {
                 let token = self.verify_join_token(&identified, &request)?;
-                self.admit(new.node, &member, incarnation, token).await?;
+                self.commit_admission(new.node, &member, incarnation, token)
+                    .await?;
             }
         }
 
-        self.agree_members(ChangeMembers::AddNodes(BTreeMap::from([(
+        self.commit_membership(ChangeMembers::AddNodes(BTreeMap::from([(
             new.node,
             member.clone(),
         )])))
@@ -253,7 +255,7 @@ impl MembershipChanger {
         Ok(member)
     }
 
-    async fn admit(
+    async fn commit_admission(
         &self,
         node: u64,
         member: &Member,
@@ -287,7 +289,7 @@ impl MembershipChanger {
             return Err(progress.into_error(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
         }
 
-        self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
+        self.commit_membership(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
             .await?;
         let retire_warning = self
             .retire_id(node)
@@ -304,7 +306,7 @@ impl MembershipChanger {
 
     /// A warning if the new voter cannot serve yet. It still has to decrypt the keys with its own
     /// sealers, and adding a node does not wait for that.
-    async fn not_ready_yet(&self, node: u64, member: &Member) -> Option<String> {
+    async fn readiness_warning(&self, node: u64, member: &Member) -> Option<String> {
         let reason = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
             Err(reason) => reason,
@@ -385,7 +387,7 @@ fn check_identity(new: &AddMember, identified: &Identified) -> Result<Member, Me
     Ok(member.clone())
 }
 
-fn incarnation(hexadecimal: &str) -> Result<[u8; 16], MembershipError> {
+fn parse_incarnation(hexadecimal: &str) -> Result<[u8; 16], MembershipError> {
     let decoded = hex::decode(hexadecimal)
         .ok()
         .and_then(|bytes| bytes.try_into().ok());

@@ -20,13 +20,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// How far a learner had caught up when it was last asked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct CatchUp {
+pub(super) struct CatchUpProgress {
     pub applied: u64,
     pub committed: u64,
     pub why: String,
 }
 
-impl CatchUp {
+impl CatchUpProgress {
     /// `outcome` tells the operator what happened to the node afterwards.
     pub fn into_error(self, node: u64, catch_up: Duration, outcome: String) -> MembershipError {
         let Self {
@@ -55,9 +55,9 @@ impl MembershipChanger {
         node: u64,
         member: &Member,
         catch_up: Duration,
-    ) -> Result<Result<(), CatchUp>, MembershipError> {
+    ) -> Result<Result<(), CatchUpProgress>, MembershipError> {
         let deadline = Instant::now() + catch_up;
-        let mut progress = CatchUp::default();
+        let mut progress = CatchUpProgress::default();
         let mut consecutive_passes = 0;
 
         loop {
@@ -88,8 +88,13 @@ impl MembershipChanger {
 
     /// Checks once whether the learner has applied the current commit index, and updates
     /// `progress`.
-    async fn has_caught_up(&self, node: u64, member: &Member, progress: &mut CatchUp) -> bool {
-        match self.barriers.confirm_together().await {
+    async fn has_caught_up(
+        &self,
+        node: u64,
+        member: &Member,
+        progress: &mut CatchUpProgress,
+    ) -> bool {
+        match self.barriers.confirm_commit_index_shared().await {
             Ok(committed) => progress.committed = committed.unwrap_or(0),
             Err(failure) => {
                 progress.why = format!(" ({failure})");

@@ -1,6 +1,6 @@
 //! Forwards a membership change to the leader, which makes one change at a time.
 
-use super::quorum::warning;
+use super::quorum::even_voters_warning;
 use super::{MembershipChanger, MembershipError, VOTERS_MAX};
 use crate::membership::request::{Change, MembershipChange};
 use crate::membership::view::MembersView;
@@ -25,10 +25,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Timeout for a change, excluding catch-up: identification, two commits of each kind, a leader
 /// transfer.
-const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for committing one membership entry; openraft has none.
-const AGREE_DEADLINE: Duration = Duration::from_secs(15);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Change {
     fn timeout(&self) -> Duration {
@@ -37,7 +37,7 @@ impl Change {
             Self::Promote { catch_up, .. } | Self::PromoteTogether { catch_up, .. } => *catch_up,
             Self::Move { .. } | Self::Remove { .. } | Self::Transfer { .. } => Duration::ZERO,
         };
-        CHANGE_DEADLINE + catch_up
+        CHANGE_TIMEOUT + catch_up
     }
 }
 
@@ -72,7 +72,7 @@ impl MembershipChanger {
 
         loop {
             let attempt = match self.liveness.leadership(&self.consensus) {
-                Leadership::This => self.change_here(change.clone()).await,
+                Leadership::This => self.change_as_leader(change.clone()).await,
                 Leadership::Other { id, member } => {
                     self.forward_change((id, &member), &change, timeout).await
                 }
@@ -89,7 +89,7 @@ impl MembershipChanger {
                 // above.
                 Err(MembershipError::Busy)
                     if matches!(change, Change::Move { .. })
-                        && started.elapsed() < AGREE_DEADLINE => {}
+                        && started.elapsed() < COMMIT_TIMEOUT => {}
                 result => return result,
             }
 
@@ -129,7 +129,10 @@ impl MembershipChanger {
     }
 
     /// Makes a change on this node. It runs to completion even if the caller goes away.
-    pub async fn change_here(&self, change: Change) -> Result<MembershipChange, MembershipError> {
+    pub async fn change_as_leader(
+        &self,
+        change: Change,
+    ) -> Result<MembershipChange, MembershipError> {
         let changer = self.clone();
         let task = tokio::spawn(async move { changer.change_exclusively(change).await });
         task.await.unwrap_or_else(|_| {
@@ -162,28 +165,31 @@ impl MembershipChanger {
         let mut leader = self.consensus.node_id;
 
         if !matches!(change, Change::Transfer { .. }) {
-            self.finish_joint().await?;
+            self.finish_joint_change().await?;
         }
 
         match change {
-            Change::Transfer { to } => leader = self.transfer_here(to).await?,
-            Change::Add(new) => self.add_here(&new, &mut warnings).await?,
+            Change::Transfer { to } => leader = self.transfer_as_leader(to).await?,
+            Change::Add(new) => self.add_as_leader(&new, &mut warnings).await?,
             Change::Promote { node, catch_up } => {
-                self.promote_here(BTreeSet::from([node]), catch_up).await?
+                self.promote_as_leader(BTreeSet::from([node]), catch_up)
+                    .await?
             }
             Change::PromoteTogether { nodes, catch_up } => {
-                self.promote_here(nodes, catch_up).await?
+                self.promote_as_leader(nodes, catch_up).await?
             }
             Change::Move { node, peer_addr } => {
                 self.gossip.follow_move(node, &peer_addr, false).await?;
-                self.write_moves().await?;
+                self.commit_moves().await?;
             }
-            Change::Remove { node } => warnings.extend(self.remove_here(node).await?),
-            Change::Replace { old, new } => self.replace_here(old, &new, &mut warnings).await?,
+            Change::Remove { node } => warnings.extend(self.remove_as_leader(node).await?),
+            Change::Replace { old, new } => {
+                self.replace_as_leader(old, &new, &mut warnings).await?
+            }
         }
 
         let voter_count = MembersView::of(&self.consensus).voters.len();
-        warnings.extend(warning(voter_count));
+        warnings.extend(even_voters_warning(voter_count));
         Ok(self.describe_change(leader, warnings))
     }
 
@@ -209,7 +215,7 @@ impl MembershipChanger {
 
     /// Proposes one change to openraft (two entries if voters change) and waits until it is
     /// committed.
-    pub(super) async fn agree_members(
+    pub(super) async fn commit_membership(
         &self,
         change: ChangeMembers<u64, Member>,
     ) -> Result<(), MembershipError> {
@@ -221,17 +227,17 @@ impl MembershipChanger {
 
         // Nodes dropped from the voters do not stay as learners.
         let result = tokio::time::timeout(
-            AGREE_DEADLINE,
+            COMMIT_TIMEOUT,
             self.consensus.raft.change_membership(change, false),
         )
         .await;
         result
             .map_err(timeout_error)?
             .map(drop)
-            .map_err(|error| self.refused_by_raft(error))
+            .map_err(|error| self.convert_raft_error(error))
     }
 
-    fn refused_by_raft(
+    fn convert_raft_error(
         &self,
         error: RaftError<u64, ClientWriteError<u64, Member>>,
     ) -> MembershipError {

@@ -14,14 +14,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl MembershipChanger {
     /// Completes an interrupted change of voters, if there is one.
-    pub(super) async fn finish_joint(&self) -> Result<(), MembershipError> {
+    pub(super) async fn finish_joint_change(&self) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         if !view.joint {
             return Ok(());
         }
 
         tracing::info!(voters = ?view.voters, "finishing an interrupted membership change");
-        self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters))
+        self.commit_membership(ChangeMembers::ReplaceAllVoters(view.voters))
             .await
     }
 
@@ -56,7 +56,7 @@ impl MembershipChanger {
     }
 
     /// As leader, commits the new addresses of members that have moved.
-    pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
+    pub(super) async fn commit_moves(&self) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         let is_sole_voter = view.voters.iter().eq([&self.consensus.node_id]);
         let own_name = &self.local.member.name;
@@ -79,7 +79,7 @@ impl MembershipChanger {
         if moved.is_empty() {
             return Ok(());
         }
-        self.agree_members(ChangeMembers::SetNodes(moved)).await
+        self.commit_membership(ChangeMembers::SetNodes(moved)).await
     }
 }
 
@@ -104,13 +104,13 @@ pub(crate) async fn finish_joint_changes(changer: MembershipChanger) {
             continue;
         }
 
-        match changer.finish_joint().await {
+        match changer.finish_joint_change().await {
             Ok(()) => changer.retire_removed_nodes().await,
             Err(error) => {
                 tracing::warn!(%error, "an interrupted membership change could not be finished")
             }
         }
-        if let Err(error) = changer.write_moves().await {
+        if let Err(error) = changer.commit_moves().await {
             tracing::warn!(%error, "a member's new address is not committed yet");
         }
     }

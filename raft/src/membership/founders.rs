@@ -35,7 +35,7 @@ pub enum InitialiseError {
 }
 
 /// How long initialisation waits for the first election and agreement.
-const INITIALISE_DEADLINE: Duration = Duration::from_secs(20);
+const INITIALISE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Makes a cluster out of fresh nodes.
 pub struct Initialiser {
@@ -61,7 +61,7 @@ impl Initialiser {
                     InitialiseError::Unavailable(error.to_string())
                 }
             })?;
-            founder(node, member, identified)
+            check_founder(node, member, identified)
         });
         futures::future::join_all(lookups)
             .await
@@ -94,7 +94,7 @@ impl Initialiser {
             .proposer
             .propose(
                 vec![Command::Initialise(identity.clone())],
-                INITIALISE_DEADLINE,
+                INITIALISE_TIMEOUT,
             )
             .await
             .map_err(|error| InitialiseError::Unavailable(error.to_string()))?;
@@ -155,7 +155,7 @@ fn all_distinct(mut values: Vec<&String>) -> bool {
     values.len() == count
 }
 
-fn founder(
+fn check_founder(
     node: u64,
     member: Member,
     identified: Identified,

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for an announcement, during which the receiver checks whether members have moved.
-const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(8);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long to wait for a member at its known address. Allows for opening a new connection from
 /// another continent.
@@ -56,7 +56,7 @@ pub struct Gossip {
 
 impl Gossip {
     /// Raft's current membership, with the address at which each member is reached now.
-    fn membership_as_reached(&self) -> StoredMembership {
+    fn membership_with_current_addresses(&self) -> StoredMembership {
         let metrics = self.consensus.raft.metrics();
         let current = metrics.borrow().membership_config.as_ref().clone();
         let nodes = current.membership().nodes().map(|(node, member)| {
@@ -77,11 +77,11 @@ impl Gossip {
 
     /// Sends the membership to a member. Returns `false` if it should be sent again.
     pub async fn send_membership(&self, node: u64, member: &Member) -> bool {
-        let gossip = self.membership_as_reached();
+        let gossip = self.membership_with_current_addresses();
         let response = self
             .peers
             .links
-            .call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_DEADLINE)
+            .call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_TIMEOUT)
             .await;
 
         // An older version does not know the call.
@@ -143,7 +143,7 @@ impl Gossip {
         let keeps_identities = members.iter().all(|(node, claimed)| {
             let is_consistent = |(id, member): (&u64, &Member)| {
                 if id == node {
-                    is_disk_of(member, claimed)
+                    is_same_disk(member, claimed)
                 } else {
                     member.name != claimed.name
                 }
@@ -162,7 +162,7 @@ impl Gossip {
 
         let is_credible = knows_this_disk && names_caller_correctly && keeps_identities && is_newer;
         if is_credible && self.liveness.lease.since_renewal() >= STRANGERS_WAIT {
-            self.rejoin.guard.hear_claim(MembershipClaim {
+            self.rejoin.guard.record_claim(MembershipClaim {
                 here: me.node_id,
                 by: from.node,
                 certificate: certificate.to_owned(),
@@ -187,7 +187,7 @@ impl Gossip {
             .unwrap_or_else(|| known.clone());
         let is_same =
             reported.peer_addr == last_reached.peer_addr && reported.name == last_reached.name;
-        if is_same || !is_disk_of(&known, reported) {
+        if is_same || !is_same_disk(&known, reported) {
             return;
         }
 
@@ -195,7 +195,7 @@ impl Gossip {
             // Only other nodes can tell whether the old address still leads here.
             let own = &self.local.member;
             if (&reported.peer_addr, &reported.name) == (&own.peer_addr, &own.name) {
-                let current = as_reached(&known, own.clone());
+                let current = preserve_empty_api_url(&known, own.clone());
                 links.moved.record(node, known, current);
             }
             return;
@@ -232,7 +232,7 @@ impl Gossip {
     ) -> Result<Member, MembershipError> {
         let (identified, _) = self.identifier.identify_peer(node, address).await?;
         let reported = identified.member;
-        if !is_disk_of(known, &reported) {
+        if !is_same_disk(known, &reported) {
             let reason = "its disk is not the one that was admitted".to_owned();
             return Err(MembershipRefusal::OtherIdentity {
                 node,
@@ -242,7 +242,7 @@ impl Gossip {
             .into());
         }
 
-        Ok(as_reached(
+        Ok(preserve_empty_api_url(
             known,
             Member {
                 peer_addr: address.to_owned(),
@@ -275,7 +275,7 @@ impl Gossip {
                 .into());
             }
 
-            let current = as_reached(&known, own.clone());
+            let current = preserve_empty_api_url(&known, own.clone());
             if current != known {
                 self.peers.links.moved.record(node, known, current);
             }
@@ -309,7 +309,7 @@ impl Gossip {
 }
 
 /// Returns `reported`, without its API URL if `known` has none.
-fn as_reached(known: &Member, reported: Member) -> Member {
+fn preserve_empty_api_url(known: &Member, reported: Member) -> Member {
     let api_url = if known.api_url.is_empty() {
         String::new()
     } else {
@@ -323,6 +323,6 @@ fn as_reached(known: &Member, reported: Member) -> Member {
 
 /// Whether both describe the same disk. A member that was recorded before incarnations were
 /// introduced matches any disk.
-fn is_disk_of(known: &Member, reported: &Member) -> bool {
+fn is_same_disk(known: &Member, reported: &Member) -> bool {
     known.incarnation.is_empty() || known.incarnation == reported.incarnation
 }

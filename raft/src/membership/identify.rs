@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for a node to identify itself.
-const IDENTIFY_DEADLINE: Duration = Duration::from_secs(5);
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps this proof apart from any other use of a token's hash.
 const PROOF_DOMAIN: &[u8] = b"consigner join 1";
@@ -123,7 +123,7 @@ impl Identifier {
                 (node, &target),
                 wire::IDENTIFY,
                 &request,
-                IDENTIFY_DEADLINE,
+                IDENTIFY_TIMEOUT,
             )
             .await;
 

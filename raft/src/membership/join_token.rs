@@ -24,7 +24,7 @@ const LIFETIME_MIN: Duration = Duration::from_secs(10);
 const LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Timeout for committing a command, such as creating or revoking a token.
-const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A newly created token. Its text is in no log and in no record of the cluster.
 pub struct NewJoinToken {
@@ -61,7 +61,7 @@ impl MembershipChanger {
         }
         self.check_id_is_free(node)?;
 
-        let (id, text) = random_text()?;
+        let (id, text) = generate_token()?;
         let created_ms = now_ms();
         let lifetime_ms = clock::millis(lifetime);
         let expires_ms = created_ms.saturating_add(lifetime_ms);
@@ -118,7 +118,7 @@ impl MembershipChanger {
 
     /// Commits one command about the membership.
     pub(super) async fn propose_one<T>(&self, proposal: Proposal<T>) -> Result<T, MembershipError> {
-        match self.proposer.commit(proposal, PROPOSE_DEADLINE).await {
+        match self.proposer.commit(proposal, PROPOSE_TIMEOUT).await {
             Ok(logged) => Ok(logged.answer),
             Err(ProposeError::Rejected(rejection)) => {
                 Err(MembershipRefusal::Rejected(rejection.to_string()).into())
@@ -128,7 +128,7 @@ impl MembershipChanger {
     }
 }
 
-fn random_text() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {
+fn generate_token() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {
     let mut id = [0; 8];
     let mut secret = Zeroizing::new([0; SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));

@@ -34,7 +34,7 @@ pub(super) fn check_quorum(
 }
 
 /// The warning for an even number of voters.
-pub(super) fn warning(voters: usize) -> Option<String> {
+pub(super) fn even_voters_warning(voters: usize) -> Option<String> {
     voters.is_multiple_of(2).then(|| {
         let tolerated = voters - majority(voters);
         let fewer = voters - 1;

@@ -8,12 +8,15 @@ use std::collections::BTreeSet;
 
 impl MembershipChanger {
     /// Returns a warning if the id could not be retired.
-    pub(super) async fn remove_here(&self, node: u64) -> Result<Option<String>, MembershipError> {
+    pub(super) async fn remove_as_leader(
+        &self,
+        node: u64,
+    ) -> Result<Option<String>, MembershipError> {
         let view = MembersView::of(&self.consensus);
         view.member(node)?;
 
         if view.is_learner(node) {
-            self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
+            self.commit_membership(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
                 .await?;
             return Ok(self.retire_id(node).await);
         }
@@ -34,7 +37,7 @@ impl MembershipChanger {
             return self.step_down().await;
         }
 
-        self.agree_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])))
+        self.commit_membership(ChangeMembers::RemoveVoters(BTreeSet::from([node])))
             .await?;
         Ok(self.retire_id(node).await)
     }

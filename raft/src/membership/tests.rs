@@ -2,7 +2,7 @@ use super::MembershipRefusal;
 use super::add::check_distinct;
 use super::identify::join_proof;
 use super::join_token::join_token_hash;
-use super::quorum::{check_quorum, warning};
+use super::quorum::{check_quorum, even_voters_warning};
 use super::view::MembersView;
 use crate::types::Member;
 use consigner_safety::quorum::majority;
@@ -55,12 +55,16 @@ fn those_that_remain_must_have_a_quorum_among_those_that_live() {
 #[test]
 fn only_even_numbers_are_warned_of() {
     for count in 1..=7 {
-        assert_eq!(warning(count).is_some(), count % 2 == 0, "{count}");
+        assert_eq!(
+            even_voters_warning(count).is_some(),
+            count % 2 == 0,
+            "{count}"
+        );
         assert!(majority(count) * 2 > count);
     }
 
     assert!(
-        warning(4).unwrap().starts_with(
+        even_voters_warning(4).unwrap().starts_with(
             "use an odd number of voters: 4 voters tolerate no more failures than 3 (1)"
         )
     );

@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long the leadership may take to move.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(5);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl MembershipChanger {
     /// Returns the new leader.
-    pub(super) async fn transfer_here(&self, to: Option<u64>) -> Result<u64, MembershipError> {
+    pub(super) async fn transfer_as_leader(&self, to: Option<u64>) -> Result<u64, MembershipError> {
         let view = MembersView::of(&self.consensus);
         if let Some(to) = to {
             view.member(to)?;
@@ -36,7 +36,7 @@ impl MembershipChanger {
 
         self.check_live_quorum(&view.voters, &view.nodes).await?;
         self.handover
-            .transfer_leadership(true, to, HAND_OVER_DEADLINE)
+            .transfer_leadership(true, to, HAND_OVER_TIMEOUT)
             .await
             .map_err(|error| MembershipError::HandOver(one_line(&error)))
     }
@@ -44,7 +44,7 @@ impl MembershipChanger {
     /// A leader that is being removed transfers leadership; the change continues at its successor.
     pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
         let node = self.consensus.node_id;
-        let result = self.handover.hand_over(None, HAND_OVER_DEADLINE).await;
+        let result = self.handover.hand_over(None, HAND_OVER_TIMEOUT).await;
         result.map_err(|error| MembershipError::HandOver(one_line(&error)))?;
         Err(MembershipError::NotLeader { node })
     }

@@ -2,12 +2,12 @@
 
 use crate::clock::{millis, since_boot};
 use crate::consensus::raft_types::Vote;
-use crate::peer::headers::value;
+use crate::peer::headers::header_value;
 use crate::peer::wire;
 use consigner_base::time::{Ticker, now_ms};
 use consigner_rules::codec;
 use consigner_safety::clock::clocks_agree;
-use consigner_safety::lineage::must_believe;
+use consigner_safety::lineage::must_trust_rollback_claim;
 use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use consigner_storage::log::Wal;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -80,7 +80,7 @@ impl Clocks {
 
     /// Keeps the witness informed that this process is running, even while it sends nothing. Runs
     /// until it is cancelled.
-    pub async fn keep_awake(self: Arc<Self>) {
+    pub async fn keep_witness_running(self: Arc<Self>) {
         let mut ticker = Ticker::new(Duration::from_millis(PAUSE_MAX_MS / 8));
         loop {
             ticker.tick().await;
@@ -112,7 +112,7 @@ impl Clocks {
         } = self.own_report();
         (
             HeaderName::from_static(wire::HEADER_TIME),
-            value(&format!(
+            header_value(&format!(
                 "{clock_ms}/{running_since_ms}/{quiet_since_ms}/{}",
                 self.log_term()
             )),
@@ -133,7 +133,7 @@ impl Clocks {
         }
     }
 
-    /// Whether to trust this peer's claims about rollbacks: see [`must_believe`].
+    /// Whether to trust this peer's claims about rollbacks: see [`must_trust_rollback_claim`].
     pub fn trusts_rollback_claims(&self, node: u64) -> bool {
         let vote = self
             .wal
@@ -147,7 +147,9 @@ impl Clocks {
             .lock()
             .stamps
             .get(&node)
-            .is_none_or(|(stamp, _)| must_believe(own_log_term, own_vote_term, stamp.log_term))
+            .is_none_or(|(stamp, _)| {
+                must_trust_rollback_claim(own_log_term, own_vote_term, stamp.log_term)
+            })
     }
 
     /// The peers whose clocks have just been seen to agree with this node's.

@@ -64,7 +64,7 @@ impl CallError {
     }
 
     /// Whether nobody listens at the peer's address.
-    pub const fn is_refused(&self) -> bool {
+    pub const fn is_connection_refused(&self) -> bool {
         matches!(
             self,
             Self::Channel {

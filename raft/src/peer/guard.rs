@@ -12,7 +12,7 @@ use crate::peer::wire;
 use crate::rejoin::incarnations::PeerIncarnations;
 use crate::types::Member;
 use consigner_rules::State;
-use consigner_safety::append::{Append, Conflict, FollowerLog, snapshot_keeps};
+use consigner_safety::append::{Append, Conflict, FollowerLog, snapshot_keeps_committed};
 use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{Boot, LogPosition, snapshot_body};
 use http::HeaderMap;
@@ -114,14 +114,14 @@ impl PeerGuard {
         headers: &HeaderMap,
         path: &str,
     ) -> Result<Admitted, Refusal> {
-        let claimed = text(headers, wire::HEADER_PROTOCOL)?;
+        let claimed = header_text(headers, wire::HEADER_PROTOCOL)?;
         if claimed != wire::PROTOCOL {
             return Err(Refusal::Protocol {
                 theirs: claimed.to_owned(),
             });
         }
 
-        let claimed = text(headers, wire::HEADER_CLUSTER)?;
+        let claimed = header_text(headers, wire::HEADER_CLUSTER)?;
         let own_cluster = self.me.cluster_id.to_string();
         if claimed != own_cluster {
             return Err(Refusal::OtherCluster {
@@ -130,7 +130,7 @@ impl PeerGuard {
             });
         }
 
-        let addressee = number(headers, wire::HEADER_TO)?;
+        let addressee = header_number(headers, wire::HEADER_TO)?;
         if addressee != self.me.node_id {
             return Err(Refusal::Misdirected {
                 here: self.me.node_id,
@@ -138,9 +138,9 @@ impl PeerGuard {
             });
         }
 
-        let node = number(headers, wire::HEADER_FROM)?;
+        let node = header_number(headers, wire::HEADER_FROM)?;
         // A node calls its own id only to see which boot of this disk serves at its address.
-        if node == self.me.node_id && path != wire::WHO {
+        if node == self.me.node_id && path != wire::SERVING_BOOT {
             return Err(Refusal::OwnId(node));
         }
 
@@ -157,15 +157,15 @@ impl PeerGuard {
         }
 
         let boot = Boot::parse(
-            text(headers, wire::HEADER_INCARNATION)?,
-            text(headers, wire::HEADER_BOOT)?,
+            header_text(headers, wire::HEADER_INCARNATION)?,
+            header_text(headers, wire::HEADER_BOOT)?,
         );
         let boot = boot.ok_or(Refusal::Header(wire::HEADER_BOOT))?;
-        let sequence = number(headers, wire::HEADER_SEQUENCE)?;
+        let sequence = header_number(headers, wire::HEADER_SEQUENCE)?;
 
         let is_member = incarnation.is_some();
         if let Some(incarnation) = incarnation {
-            if wire::requires_admitted_start(path) {
+            if wire::requires_admitted_boot(path) {
                 self.incarnations
                     .check_admitted(node, &boot, &incarnation)?;
             } else {
@@ -318,7 +318,7 @@ impl PeerGuard {
             from,
             append,
             (last, committed),
-            |indexes| self.held(indexes),
+            |indexes| self.stored_entries(indexes),
         )
     }
 
@@ -343,7 +343,7 @@ impl PeerGuard {
             return Ok(());
         };
 
-        if snapshot_keeps(
+        if snapshot_keeps_committed(
             (snapshot_end, snapshot_state.timeline().lineage()),
             (committed, &own_lineage),
         ) {
@@ -352,7 +352,7 @@ impl PeerGuard {
         Err(Refusal::AgreedIsLost { committed })
     }
 
-    fn held(&self, indexes: RangeInclusive<u64>) -> Result<StoredEntries, WalError> {
+    fn stored_entries(&self, indexes: RangeInclusive<u64>) -> Result<StoredEntries, WalError> {
         let (first, end) = indexes.into_inner();
         let Some(last) = self.wal.last().filter(|last| first <= last.index) else {
             return Ok(StoredEntries::new());
@@ -406,7 +406,7 @@ impl Appends {
             return Ok(Ok(()));
         }
 
-        let is_overtaken = !self.is_newest(from);
+        let is_overtaken = !self.record_sequence_if_newest(from);
         let mut indexes = append.compared(log).map(|(position, _)| position.index);
         let stored = match indexes.next() {
             Some(first) => read_entries(first..=indexes.last().unwrap_or(first))?,
@@ -433,7 +433,7 @@ impl Appends {
     /// Records the append's sequence number, and returns whether it is the highest from this boot.
     /// Only that append shows where the sender's log ends now. One that arrives out of order comes
     /// from the same process, and so from the same log; openraft handles it.
-    fn is_newest(&self, from: Admitted) -> bool {
+    fn record_sequence_if_newest(&self, from: Admitted) -> bool {
         let mut appends = self.0.lock();
         let (boot, highest_sequence) = appends.entry(from.node).or_insert((from.boot, 0));
         if *boot != from.boot {
@@ -447,15 +447,15 @@ impl Appends {
     }
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<&'a str, Refusal> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<&'a str, Refusal> {
     headers
         .get(name)
         .and_then(|value| value.to_str().ok())
         .ok_or(Refusal::Header(name))
 }
 
-fn number(headers: &HeaderMap, name: &'static str) -> Result<u64, Refusal> {
-    text(headers, name)?
+fn header_number(headers: &HeaderMap, name: &'static str) -> Result<u64, Refusal> {
+    header_text(headers, name)?
         .parse()
         .map_err(|_| Refusal::Header(name))
 }

@@ -32,27 +32,27 @@ impl LocalIdentity {
             self.node_header(),
             (
                 HeaderName::from_static(wire::HEADER_INCARNATION),
-                value(&self.boot.incarnation_hex()),
+                header_value(&self.boot.incarnation_hex()),
             ),
             (
                 HeaderName::from_static(wire::HEADER_BOOT),
-                value(&self.boot.tag()),
+                header_value(&self.boot.tag()),
             ),
         ]
     }
 }
 
 /// The sender's boot, from the headers of an answer.
-pub fn named(headers: &HeaderMap) -> Option<Boot> {
+pub fn sender_boot(headers: &HeaderMap) -> Option<Boot> {
     let text = |name| headers.get(name)?.to_str().ok();
     Boot::parse(text(wire::HEADER_INCARNATION)?, text(wire::HEADER_BOOT)?)
 }
 
 /// The id of the node that gave an answer.
-pub fn sender(headers: &HeaderMap) -> Option<u64> {
+pub fn sender_id(headers: &HeaderMap) -> Option<u64> {
     headers.get(wire::HEADER_FROM)?.to_str().ok()?.parse().ok()
 }
 
-pub fn value(text: &str) -> HeaderValue {
+pub fn header_value(text: &str) -> HeaderValue {
     HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(""))
 }

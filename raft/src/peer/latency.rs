@@ -31,7 +31,7 @@ impl Work {
     /// they are sent, because only those with entries cause a write.
     pub fn of(path: &str) -> Option<Self> {
         match path {
-            wire::PING | wire::PRE_VOTE | wire::VOTED | wire::HOLDINGS => Some(Self::None),
+            wire::PING | wire::PRE_VOTE | wire::VOTED | wire::LOG_STATUS => Some(Self::None),
             wire::VOTE => Some(Self::Write),
             wire::AUTHORIZE => Some(Self::Agree),
             _ => None,
@@ -42,11 +42,11 @@ impl Work {
 /// How long a batch in flight delays the next one. Between nearby nodes, everything that queues up
 /// meanwhile is sent as one batch; on a long link, four batches are sent per round trip.
 pub fn batch_hold_time(round_trip: Duration) -> Duration {
-    (round_trip / 4).max(TURN_MIN)
+    (round_trip / 4).max(HOLD_TIME_MIN)
 }
 
 /// See [`turn`]; longer than a commit takes between nearby nodes.
-const TURN_MIN: Duration = Duration::from_millis(10);
+const HOLD_TIME_MIN: Duration = Duration::from_millis(10);
 
 /// The measured latencies of all peers.
 #[derive(Debug, Default)]
@@ -104,7 +104,7 @@ impl Latencies {
     }
 
     /// How long a node usually takes; `None` before it has answered.
-    pub fn usual(&self, node: u64, work: Work) -> Option<Duration> {
+    pub fn mean_latency(&self, node: u64, work: Work) -> Option<Duration> {
         self.0.lock().get(&(node, work)).map(|latency| latency.mean)
     }
 
@@ -113,8 +113,8 @@ impl Latencies {
     /// own write, whereas one larger append needs only one.
     pub fn appends_ahead(&self, node: u64) -> usize {
         let Some((round_trip, write)) = self
-            .usual(node, Work::None)
-            .zip(self.usual(node, Work::Write))
+            .mean_latency(node, Work::None)
+            .zip(self.mean_latency(node, Work::Write))
         else {
             return AHEAD_MAX;
         };
@@ -126,9 +126,11 @@ impl Latencies {
     }
 
     /// The round trip to the nearest quorum of Raft's current membership.
-    pub fn to_quorum(&self, metrics: &Metrics) -> Duration {
+    pub fn round_trip_to_quorum(&self, metrics: &Metrics) -> Duration {
         let voters = metrics.membership_config.membership().get_joint_config();
-        distance(voters, metrics.id, |node| self.usual(node, Work::None))
+        distance(voters, metrics.id, |node| {
+            self.mean_latency(node, Work::None)
+        })
     }
 }
 

@@ -5,11 +5,11 @@
 
 use crate::peer::clocks::Clocks;
 use crate::peer::error::CallError;
-use crate::peer::headers::{LocalIdentity, named, sender, value};
+use crate::peer::headers::{LocalIdentity, header_value, sender_boot, sender_id};
 use crate::peer::latency::{Latencies, Work};
 use crate::peer::moved::Moved;
 use crate::peer::probe::Probes;
-use crate::peer::refusal::expels;
+use crate::peer::refusal::is_expulsion;
 use crate::peer::sequence::Calls;
 use crate::peer::tunnel::Tunnels;
 use crate::peer::wire;
@@ -67,7 +67,7 @@ pub struct Links {
 }
 
 /// Timeout for opening a tunnel: a few round trips between continents.
-const TUNNEL_DEADLINE: Duration = Duration::from_secs(1);
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a rolled-back process keeps answering before it exits: longer than the interval at
 /// which the others poll a voter.
@@ -240,12 +240,12 @@ impl Links {
             let reason = String::from_utf8_lossy(answer.body()).into_owned();
             // Only a member can expel this node. The target of an `IDENTIFY` call may not be a
             // member, and may belong to an earlier cluster.
-            let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
+            let is_member = path != wire::IDENTIFY && sender_id(answer.headers()) == Some(node);
             let is_credible = is_member
-                && named(answer.headers()).is_some()
+                && sender_boot(answer.headers()).is_some()
                 && self.clocks.trusts_rollback_claims(node);
-            if is_credible && expels(self.me.node_id, status, &reason) {
-                self.expelled(node, &reason);
+            if is_credible && is_expulsion(self.me.node_id, status, &reason) {
+                self.stop_as_expelled(node, &reason);
                 return Err(CallError::Expelled { node, reason });
             }
             return Err(CallError::Refused {
@@ -289,32 +289,38 @@ impl Links {
         let headers = self.headers(self.next_number(), to.0, to.1);
         let body = codec::encode(&()).into();
         let response = channel
-            .call_whole(wire::WHO, &headers, body, timeout, wire::BODY_BYTES_MAX)
+            .call_with_metadata(
+                wire::SERVING_BOOT,
+                &headers,
+                body,
+                timeout,
+                wire::BODY_BYTES_MAX,
+            )
             .await;
 
         let (answer, _server) =
             response.map_err(|source| CallError::Channel { node: to.0, source })?;
-        match named(answer.headers()) {
+        match sender_boot(answer.headers()) {
             Some(boot) if answer.status() == StatusCode::OK => Ok(boot),
             Some(_) | None => Err(CallError::refused(to.0, &answer)),
         }
     }
 
     /// Stops this node, because peer `by` has found that it must not continue under its id.
-    pub fn expelled(&self, by: u64, reason: &str) {
+    pub fn stop_as_expelled(&self, by: u64, reason: &str) {
         let reason = format!("node {by} has excluded this node from the cluster: {reason}");
-        self.rejoin_guard.expel_for_good(&reason);
+        self.rejoin_guard.expel_durably(&reason);
         (self.on_fatal)(&reason);
     }
 
     /// Handles a rollback of this process. It stops taking part at once, but delays its exit so
     /// that the other nodes see the rollback in its answers and log it for the operator.
     pub fn stop_after_rollback(self: &Arc<Self>, by: u64, reason: String) {
-        self.rejoin_guard.expel_for_good(&reason);
+        self.rejoin_guard.expel_durably(&reason);
         let links = Arc::clone(self);
         tokio::spawn(async move {
             tokio::time::sleep(EXIT_DELAY).await;
-            links.expelled(by, &reason);
+            links.stop_as_expelled(by, &reason);
         });
     }
 
@@ -339,7 +345,7 @@ impl Links {
         };
 
         let response = channel
-            .call_whole(
+            .call_with_metadata(
                 path,
                 &headers,
                 body,
@@ -379,8 +385,8 @@ impl Links {
             CallError::Stranger { node, source }
         };
 
-        let is_from_called_node = sender(answer.headers()) == Some(node);
-        let Some(boot) = named(answer.headers()).filter(|_| is_from_called_node) else {
+        let is_from_called_node = sender_id(answer.headers()) == Some(node);
+        let Some(boot) = sender_boot(answer.headers()).filter(|_| is_from_called_node) else {
             if answer.status() != StatusCode::OK {
                 // A refusal from another node or another version.
                 return Ok(());
@@ -393,7 +399,7 @@ impl Links {
             });
         };
 
-        let boot_check = if wire::requires_admitted_start(path) {
+        let boot_check = if wire::requires_admitted_boot(path) {
             self.incarnations
                 .check_admitted(node, &boot, &member.incarnation)
         } else {
@@ -408,7 +414,7 @@ impl Links {
     ///
     /// # Errors
     /// The reason why this node must stop, if the headers show that it was rolled back.
-    pub fn note_call(
+    pub fn record_call(
         &self,
         from: u64,
         boot: Boot,
@@ -485,7 +491,7 @@ impl Links {
         let (boot, number) = self.newest_call_from(to)?;
         Some((
             HeaderName::from_static(wire::HEADER_SEEN),
-            value(&format!("{}/{number}", boot.tag())),
+            header_value(&format!("{}/{number}", boot.tag())),
         ))
     }
 
@@ -531,7 +537,7 @@ impl Links {
         let number = headers
             .get(wire::HEADER_SEQUENCE)
             .and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
-        match (seen_before, named(headers).zip(number)) {
+        match (seen_before, sender_boot(headers).zip(number)) {
             (Some(seen), Some(claimed)) if is_rolled_back(seen, claimed) => {
                 let source = BootRefusal::PutBack { node };
                 tracing::error!(node, name = member.name, reason = %source, "discarded a peer's answer");
@@ -550,7 +556,7 @@ impl Links {
             ),
             (
                 HeaderName::from_static(wire::HEADER_CLUSTER),
-                value(&self.me.cluster_id.to_string()),
+                header_value(&self.me.cluster_id.to_string()),
             ),
             from,
             (
@@ -565,7 +571,7 @@ impl Links {
             ),
             (
                 HeaderName::from_static(wire::HEADER_LEASE),
-                value(&self.me.lease.as_millis().to_string()),
+                header_value(&self.me.lease.as_millis().to_string()),
             ),
             self.clocks.header(),
         ];
@@ -574,7 +580,7 @@ impl Links {
         if !member.incarnation.is_empty() {
             headers.push((
                 HeaderName::from_static(wire::HEADER_TO_INCARNATION),
-                value(&member.incarnation),
+                header_value(&member.incarnation),
             ));
         }
         headers
@@ -598,7 +604,7 @@ impl Links {
         }
 
         channel
-            .tunnel(&headers, TUNNEL_DEADLINE)
+            .tunnel(&headers, TUNNEL_TIMEOUT)
             .await
             .map_err(io::Error::other)
     }

@@ -42,10 +42,10 @@ impl Peers {
     pub fn quorum_latency(&self, consensus: &Consensus) -> Duration {
         let latencies = &self.links.latencies;
         let disk = latencies
-            .usual(consensus.node_id, Work::Write)
+            .mean_latency(consensus.node_id, Work::Write)
             .unwrap_or_default();
         let metrics = consensus.raft.metrics();
-        let trip = latencies.to_quorum(&metrics.borrow());
+        let trip = latencies.round_trip_to_quorum(&metrics.borrow());
         trip + disk * 2
     }
 

@@ -40,7 +40,7 @@ use tokio::time::Instant;
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Minimum timeout for a follower to report what its disk holds.
-const HOLDINGS_DEADLINE: Duration = Duration::from_millis(200);
+const LOG_STATUS_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 
 /// Minimum timeout for an append or a vote: a busy machine is not a dead one.
 pub const CALL_TIMEOUT_MIN: Duration = Duration::from_millis(250);
@@ -67,11 +67,11 @@ pub struct Network {
     wal: Arc<Wal>,
     acked: Arc<AckedPositions>,
     flushed: Flushed,
-    log_ends_at_vote: Arc<Ends>,
+    log_ends_at_vote: Arc<LogEnds>,
 }
 
 /// Where the logs of peers ended when they voted for this node, and under which vote.
-type Ends = Mutex<BTreeMap<u64, (Vote, Option<LogId>)>>;
+type LogEnds = Mutex<BTreeMap<u64, (Vote, Option<LogId>)>>;
 
 impl Network {
     /// `wal` supplies the leader's last position for every append; `acked` records the
@@ -99,7 +99,7 @@ pub struct PeerNetwork {
     /// Appends in flight, in log order. The first stays here while it is awaited: a large one
     /// outlives openraft's deadline, and sending it again would only queue the same bytes behind
     /// it.
-    in_flight: VecDeque<Sent>,
+    in_flight: VecDeque<InFlightAppend>,
     /// The newest entry that the peer is known to hold under this vote.
     peer_holds: Option<(Vote, LogId)>,
     /// The vote under which the peer was asked where its log ends, and whether that is known.
@@ -111,7 +111,7 @@ struct Peer {
     links: Arc<Links>,
     wal: Arc<Wal>,
     acked: Arc<AckedPositions>,
-    log_ends_at_vote: Arc<Ends>,
+    log_ends_at_vote: Arc<LogEnds>,
     /// The index at which the peer's log ended when this leader first asked.
     initial_end_index: AtomicU64,
     target: u64,
@@ -119,20 +119,20 @@ struct Peer {
 }
 
 /// An append in flight; dropping it cancels the call.
-struct Sent {
+struct InFlightAppend {
     vote: Vote,
     previous: Option<LogId>,
     last: Option<LogId>,
     answer: JoinHandle<Result<AppendResponse, RpcError>>,
 }
 
-impl Sent {
+impl InFlightAppend {
     fn is_heartbeat(&self) -> bool {
         self.last == self.previous
     }
 }
 
-impl Drop for Sent {
+impl Drop for InFlightAppend {
     fn drop(&mut self) {
         self.answer.abort();
     }
@@ -174,7 +174,7 @@ impl Peer {
     }
 
     /// Whether the peer has acknowledged this entry under `vote`.
-    fn has_taken(&self, vote: &Vote, entry: Option<LogId>) -> bool {
+    fn has_acknowledged(&self, vote: &Vote, entry: Option<LogId>) -> bool {
         self.acked.matched(self.target, vote.leader_id().term)
             >= entry.as_ref().map(raft_types::position)
     }
@@ -193,10 +193,15 @@ impl Peer {
         let time_limit =
             self.links
                 .latencies
-                .time_limit(self.target, Work::None, HOLDINGS_DEADLINE);
+                .time_limit(self.target, Work::None, LOG_STATUS_TIMEOUT_MIN);
         let response = self
             .links
-            .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
+            .call(
+                (self.target, &self.member),
+                wire::LOG_STATUS,
+                &(),
+                time_limit,
+            )
             .await;
         let Ok(LogStatusReply {
             last: Some(follower_last),
@@ -213,7 +218,7 @@ impl Peer {
                 node: leader.node_id,
             }
             .to_string();
-            self.links.expelled(self.target, &reason);
+            self.links.stop_as_expelled(self.target, &reason);
         }
     }
 
@@ -280,8 +285,8 @@ impl Peer {
         metrics::counter!("consigner_raft_append_rpcs_total", "kind" => kind).increment(1);
 
         // Read this before the call, because the answer to a later append may arrive first.
-        let had_acked_previous =
-            request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
+        let had_acked_previous = request.prev_log_id.is_some()
+            && self.has_acknowledged(&request.vote, request.prev_log_id);
         if !had_acked_previous {
             let follower = (self.target, self.initial_end_index.load(Ordering::Relaxed));
             overlap::prepend_entries(&mut request, follower, |indexes| {
@@ -375,7 +380,12 @@ impl Peer {
                         .time_limit(self.target, Work::None, CALL_TIMEOUT_MIN);
                 match self
                     .links
-                    .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
+                    .call(
+                        (self.target, &self.member),
+                        wire::LOG_STATUS,
+                        &(),
+                        time_limit,
+                    )
                     .await
                 {
                     Ok(LogStatusReply { last, .. }) => last.as_ref().map(raft_types::log_id),
@@ -449,7 +459,7 @@ impl PeerNetwork {
         self.in_flight.len() <= self.peer.links.latencies.appends_ahead(self.peer.target)
     }
 
-    fn send(&self, request: AppendRequest, is_ahead: bool) -> Sent {
+    fn send(&self, request: AppendRequest, is_ahead: bool) -> InFlightAppend {
         let previous = request.prev_log_id;
         let last = request
             .entries
@@ -460,7 +470,7 @@ impl PeerNetwork {
         let vote = request.vote;
         let peer = Arc::clone(&self.peer);
         let answer = tokio::spawn(async move { peer.append(request, is_ahead).await });
-        Sent {
+        InFlightAppend {
             vote,
             previous,
             last,
@@ -514,8 +524,8 @@ impl PeerNetwork {
     }
 
     /// Awaits the answer to an append, and pipelines further ones meanwhile.
-    async fn await_answer(&mut self, sent: Sent) -> Result<AppendResponse, RpcError> {
-        let Sent { vote, last, .. } = sent;
+    async fn await_answer(&mut self, sent: InFlightAppend) -> Result<AppendResponse, RpcError> {
+        let InFlightAppend { vote, last, .. } = sent;
         let is_heartbeat = sent.is_heartbeat();
         self.in_flight.push_front(sent);
 
@@ -594,7 +604,8 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
                 // The conflict is spurious if the peer has accepted the previous entry since: this
                 // append overtook that one.
                 Ok(AppendResponse::Conflict)
-                    if is_requested_append && !self.peer.has_taken(&vote, request.prev_log_id) =>
+                    if is_requested_append
+                        && !self.peer.has_acknowledged(&vote, request.prev_log_id) =>
                 {
                     return Ok(AppendResponse::Conflict);
                 }

@@ -5,7 +5,7 @@ use crate::liveness::Liveness;
 use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use consigner_base::dial;
-use consigner_net::tunnel_behind;
+use consigner_net::upgrade_to_tunnel;
 use http::{HeaderMap, Request, StatusCode};
 use hyper::body::Incoming;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +41,7 @@ fn callers(consensus: &Consensus) -> BTreeSet<u64> {
 }
 
 /// Answers a member's CONNECT call; the tunnel is open once the answer is written.
-pub async fn take_tunnel(
+pub async fn accept_tunnel(
     peers: &Peers,
     (from, addr): (u64, SocketAddr),
     headers: &HeaderMap,
@@ -74,7 +74,7 @@ pub async fn take_tunnel(
     };
 
     tokio::spawn(async move {
-        let Ok(mut tunnel) = tunnel_behind(request).await else {
+        let Ok(mut tunnel) = upgrade_to_tunnel(request).await else {
             return;
         };
         if let Some(mut onward) = onward {

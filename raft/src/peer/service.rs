@@ -10,9 +10,9 @@ use crate::peer::clocks::Stamp;
 use crate::peer::guard::Admitted;
 use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::refusal::Refusal;
-use crate::peer::relay::take_tunnel;
+use crate::peer::relay::accept_tunnel;
 use crate::peer::wire;
-use crate::restore::old_members::restored_here;
+use crate::restore::old_members::read_restore_record;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -48,7 +48,7 @@ pub struct PeerService {
 }
 
 /// How long a body may take: enough for the largest, a snapshot chunk, over a far and lossy link.
-const BODY_DEADLINE: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The most appends that openraft is handed at once. The leader resends appends that timed out, and
 /// cancelling a call does not remove its message from openraft's queue, so without a limit a hung
@@ -98,7 +98,7 @@ impl PeerService {
             .admit(caller_name, &headers, wire::TUNNEL)
         {
             Ok(from) if from.is_member => {
-                take_tunnel(&self.cluster.peers, (from.node, addr), &headers, request).await
+                accept_tunnel(&self.cluster.peers, (from.node, addr), &headers, request).await
             }
             Ok(_) => StatusCode::FORBIDDEN,
             Err(refusal) => self.handle_refusal(caller_name, refusal).0,
@@ -173,7 +173,7 @@ impl PeerService {
                 self.cluster
                     .peers
                     .links
-                    .note_call(from.node, from.boot, from.sequence, headers);
+                    .record_call(from.node, from.boot, from.sequence, headers);
             rollback_check.map_err(|reason| {
                 self.cluster
                     .peers
@@ -190,12 +190,16 @@ impl PeerService {
         if path == wire::VOTE {
             // Wait before checking the rejoin guard, because this node may be expelled during the
             // wait.
-            self.cluster.liveness.elections.outwait_lease().await;
+            self.cluster
+                .liveness
+                .elections
+                .wait_for_voter_lease_end()
+                .await;
         } else if path == wire::APPEND {
             self.cluster
                 .liveness
                 .elections
-                .outwait_election(from.node)
+                .wait_for_pending_election(from.node)
                 .await;
         }
 
@@ -291,12 +295,15 @@ impl PeerService {
             wire::ELECT => encode_response(
                 &parts
                     .elector
-                    .stand_for_election(decode_request(&body).unwrap_or(false)),
+                    .stand_on_request(decode_request(&body).unwrap_or(false)),
             ),
-            wire::PROPOSE => {
-                encode_response(&parts.proposer.propose_here(decode_request(&body)?).await)
-            }
-            wire::BARRIER => encode_response(&parts.barriers.confirm_together().await),
+            wire::PROPOSE => encode_response(
+                &parts
+                    .proposer
+                    .propose_as_leader(decode_request(&body)?)
+                    .await,
+            ),
+            wire::BARRIER => encode_response(&parts.barriers.confirm_commit_index_shared().await),
             wire::SETTLE => encode_response(
                 &cluster
                     .keyring
@@ -305,9 +312,9 @@ impl PeerService {
             ),
             wire::STATUS => {
                 let form = decode_request(&body).unwrap_or(0);
-                Ok(codec::encode_named(&parts.reporter.status_in(form)).into())
+                Ok(codec::encode_named(&parts.reporter.status_in_form(form)).into())
             }
-            wire::RECORDED => self.recorded(&body).await,
+            wire::OUTBOX_ROWS => self.answer_outbox_rows(&body).await,
             wire::HELLO => match parts.greeter.greet(from, decode_request(&body)?).await {
                 Ok(response) => encode_response(&response),
                 Err(refusal) => Err(self.handle_refusal(caller_name, refusal)),
@@ -320,10 +327,13 @@ impl PeerService {
                 Ok(()) => encode_response(&()),
                 Err(refusal) => Err(self.handle_refusal(caller_name, refusal)),
             },
-            wire::HOLDINGS => encode_response(&parts.greeter.holdings()),
+            wire::LOG_STATUS => encode_response(&parts.greeter.log_status()),
             wire::FLOOR_DUE => {
-                let is_accepted =
-                    from.is_member && parts.floor_keeper.take_floor(decode_request(&body)?).await;
+                let is_accepted = from.is_member
+                    && parts
+                        .floor_keeper
+                        .accept_announced_floor(decode_request(&body)?)
+                        .await;
                 encode_response(&is_accepted)
             }
             wire::KEYHOLDER if from.is_member => encode_response(
@@ -338,8 +348,8 @@ impl PeerService {
                     .search_audit_here(decode_request(&body)?)
                     .await,
             ),
-            wire::WHO => encode_response(&()),
-            wire::RESTORED => match restored_here(&cluster.storage).await {
+            wire::SERVING_BOOT => encode_response(&()),
+            wire::RESTORED => match read_restore_record(&cluster.storage).await {
                 Ok(restored) => encode_response(&restored),
                 Err(error) => Err(ErrorResponse(
                     StatusCode::INTERNAL_SERVER_ERROR,
@@ -348,7 +358,7 @@ impl PeerService {
             },
             wire::IDENTIFY => self.identify(&body).await,
             wire::MEMBERSHIP => {
-                encode_response(&parts.changer.change_here(decode_request(&body)?).await)
+                encode_response(&parts.changer.change_as_leader(decode_request(&body)?).await)
             }
             _ => Err(ErrorResponse(
                 StatusCode::NOT_FOUND,
@@ -372,7 +382,12 @@ impl PeerService {
             return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 
-        if !self.cluster.parts.floor_keeper.knows_of_floor(candidate) {
+        if !self
+            .cluster
+            .parts
+            .floor_keeper
+            .ensure_candidate_has_floor(candidate)
+        {
             return Err(ErrorResponse(
                 StatusCode::SERVICE_UNAVAILABLE,
                 FLOOR_IS_DUE.to_owned(),
@@ -428,7 +443,7 @@ impl PeerService {
             self.cluster
                 .rejoin
                 .guard
-                .expel_for_good(&refusal.to_string());
+                .expel_durably(&refusal.to_string());
         } else {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
@@ -453,7 +468,7 @@ impl PeerService {
         Ok(codec::encode_named(&identified).into())
     }
 
-    async fn recorded(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
+    async fn answer_outbox_rows(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let to_error_response = |error: OutboxTaskError| match error {
             OutboxTaskError::Busy => {
                 ErrorResponse(StatusCode::TOO_MANY_REQUESTS, error.to_string())
@@ -613,7 +628,7 @@ impl tower::Service<Request<Incoming>> for PeerService {
 
 async fn read_body(body: Incoming) -> Result<Bytes, ErrorResponse> {
     match tokio::time::timeout(
-        BODY_DEADLINE,
+        BODY_TIMEOUT,
         Limited::new(body, wire::BODY_BYTES_MAX).collect(),
     )
     .await

@@ -102,9 +102,9 @@ pub const HELLO: &str = "/cluster/hello";
 pub const MEMBERS: &str = "/cluster/members";
 /// Asks which boot of a node serves at its address. The answer is in the headers; the body is
 /// empty.
-pub const WHO: &str = "/cluster/who";
+pub const SERVING_BOOT: &str = "/cluster/who";
 /// Asks what a node's disk holds, after a boot. Unknown to 0.1 before rollback detection.
-pub const HOLDINGS: &str = "/cluster/holdings";
+pub const LOG_STATUS: &str = "/cluster/holdings";
 /// Tells a member to raise all histories before it signs as leader.
 pub const FLOOR_DUE: &str = "/cluster/floor-due";
 /// The record left by the restore that created a member's disk. Unknown to builds of 0.1 that
@@ -112,7 +112,7 @@ pub const FLOOR_DUE: &str = "/cluster/floor-due";
 pub const RESTORED: &str = "/cluster/restored";
 /// Rows of a member's outbox, for a member that lacks some. Unknown to builds of 0.1 that predate
 /// the archive.
-pub const RECORDED: &str = "/cluster/recorded";
+pub const OUTBOX_ROWS: &str = "/cluster/recorded";
 /// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
 pub const KEYHOLDER: &str = "/cluster/keyholder";
 /// A search of a member's audit log. Unknown to the released builds of 0.1.
@@ -139,10 +139,10 @@ pub const STATUS_FORM: u32 = 2;
 pub const STATUS_FORM_ACTIVITY: u32 = 3;
 
 /// Whether a path requires an admitted boot on both ends.
-pub fn requires_admitted_start(path: &str) -> bool {
+pub fn requires_admitted_boot(path: &str) -> bool {
     !matches!(
         path,
-        HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL
+        HELLO | LOG_STATUS | MEMBERS | FLOOR_DUE | SERVING_BOOT | STATUS | IDENTIFY | TUNNEL
     )
 }
 

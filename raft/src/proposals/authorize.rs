@@ -87,7 +87,7 @@ impl Authorizer {
             .screen(group.requests, group.admit, deadline)
             .await;
         if screened.progress.iter().any(Progress::is_undecided)
-            && let Err(error) = self.agree(group, &mut screened, deadline).await
+            && let Err(error) = self.obtain_verdicts(group, &mut screened, deadline).await
         {
             screened.fail(Progress::is_undecided, &error);
         }
@@ -106,13 +106,13 @@ impl Authorizer {
     /// Submits the undecided requests to the leader together, retrying through elections until the
     /// deadline. Sending an intent twice is harmless: the second verdict is `Repeat`. A returned
     /// error applies to every request that is still undecided.
-    async fn agree(
+    async fn obtain_verdicts(
         &self,
         group: RequestGroup<'_>,
         screened: &mut Screened,
         deadline: Instant,
     ) -> Result<(), AuthorizeError> {
-        self.disk.takes_proposals()?;
+        self.disk.check_room_for_proposals()?;
 
         let mut last_reason = None;
         let mut min_timeout = self.liveness.timing.forward_try;
@@ -128,9 +128,9 @@ impl Authorizer {
                 ));
             }
 
-            let intents = self.intents(group, screened);
+            let intents = self.build_intents(group, screened);
             let response = self
-                .try_once(intents.clone(), group.routing, min_timeout, remaining)
+                .submit_once(intents.clone(), group.routing, min_timeout, remaining)
                 .await?;
             let retry = match response {
                 Some(Ok(verdicts)) => apply_verdicts(screened, &intents, verdicts),
@@ -174,7 +174,7 @@ impl Authorizer {
     }
 
     /// Hands intents to the leader, wherever it is; `None` if it does not answer in time.
-    async fn try_once(
+    async fn submit_once(
         &self,
         intents: Vec<SignIntent>,
         routing: Routing,
@@ -183,7 +183,7 @@ impl Authorizer {
     ) -> Result<Option<Result<wire::Authorized, Failure>>, AuthorizeError> {
         if self.orderer.accepts_intents() {
             let record = Span::child("record", Kind::Internal)
-                .around(self.orderer.submit(intents), trace::tried);
+                .around(self.orderer.submit(intents), trace::record_attempt);
             return Ok(tokio::time::timeout(remaining, record).await.ok());
         }
 
@@ -233,7 +233,7 @@ impl Authorizer {
     /// and still be connected, or clients would be sent to a dead node until the next election. It
     /// must also have its keys, so that it can sign.
     fn can_redirect_to(&self, leader: u64) -> bool {
-        self.liveness.lease.vouches_for(leader)
+        self.liveness.lease.is_fresh_under(leader)
             && self.peers.links.is_connected(leader)
             && !self.liveness.leader_lacks_keys()
     }
@@ -251,13 +251,13 @@ impl Authorizer {
     }
 
     /// One intent for each undecided request, under the policy version that admitted it.
-    fn intents(&self, group: RequestGroup<'_>, screened: &Screened) -> Vec<SignIntent> {
+    fn build_intents(&self, group: RequestGroup<'_>, screened: &Screened) -> Vec<SignIntent> {
         let count = screened
             .progress
             .iter()
             .filter(|progress| progress.is_undecided())
             .count();
-        let peer = recorded_name(group.peer, count);
+        let peer = truncated_client_name(group.peer, count);
 
         let to_intent = |(request, progress): (&SignRequest, &Progress)| {
             let Progress::Undecided(duty) = progress else {
@@ -288,7 +288,7 @@ impl Authorizer {
 }
 
 /// The client's name, truncated if necessary so that this many intents fit one entry.
-fn recorded_name(name: &str, intent_count: usize) -> &str {
+fn truncated_client_name(name: &str, intent_count: usize) -> &str {
     let end_by_chars = name
         .char_indices()
         .nth(PEER_CHARS_MAX)
@@ -329,7 +329,7 @@ fn interpret_verdict(
     result: Result<Logged<Verdict>, Failure>,
 ) -> Result<Result<Authorization, AuthorizeError>, RetryReason> {
     let logged = result.map_err(RetryReason::Failed)?;
-    if !answers(&logged.answer, intent) {
+    if !is_verdict_for(&logged.answer, intent) {
         return Err(RetryReason::Misdirected);
     }
 
@@ -349,7 +349,7 @@ fn interpret_verdict(
 
 /// Whether a verdict is for exactly this intent. A late, misaligned or duplicated reply must not
 /// authorize another root.
-fn answers(verdict: &Verdict, intent: &SignIntent) -> bool {
+fn is_verdict_for(verdict: &Verdict, intent: &SignIntent) -> bool {
     verdict.request_id == intent.request_id
         && verdict.public_key == intent.public_key
         && verdict.duty == intent.duty
@@ -380,29 +380,29 @@ mod tests {
             ruling: Ruling::Safe,
         };
 
-        assert!(answers(&verdict, &intent));
-        assert!(!answers(
+        assert!(is_verdict_for(&verdict, &intent));
+        assert!(!is_verdict_for(
             &Verdict {
                 signing_root: Root([5; 32]),
                 ..verdict.clone()
             },
             &intent
         ));
-        assert!(!answers(
+        assert!(!is_verdict_for(
             &Verdict {
                 request_id: RequestId([5; 16]),
                 ..verdict.clone()
             },
             &intent
         ));
-        assert!(!answers(
+        assert!(!is_verdict_for(
             &Verdict {
                 public_key: PublicKey([5; 48]),
                 ..verdict.clone()
             },
             &intent
         ));
-        assert!(!answers(
+        assert!(!is_verdict_for(
             &Verdict {
                 duty: AgreedDuty::Block { slot: 4 },
                 ..verdict

@@ -68,7 +68,7 @@ impl Barriers {
     async fn ask_commit_index(&self) -> Result<Option<u64>, String> {
         match self.liveness.leadership(&self.consensus) {
             Leadership::This => self
-                .confirm_together()
+                .confirm_commit_index_shared()
                 .await
                 .map_err(|failure| failure.to_string()),
             Leadership::Other { id, member } => {
@@ -90,7 +90,7 @@ impl Barriers {
 
     /// Like [`Self::confirm_commit_index`], but shared among concurrent callers, local and
     /// remote.
-    pub async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
+    pub async fn confirm_commit_index_shared(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.lacks_quorum() {
             // Confirming sends appends, which the voters take as heartbeats. That would keep them
             // from electing another leader.

@@ -49,7 +49,7 @@ const BATCH_OVERHEAD: usize = 256;
 const INTENT_BYTES: usize = 176;
 
 /// How long an entry may take to commit before its outcome is reported as unknown.
-const AGREE_DEADLINE: Duration = Duration::from_secs(2);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The outcomes of commands that were submitted together, in order.
 pub type Agreed = Result<Logged<Vec<Outcome>>, Failure>;
@@ -332,9 +332,9 @@ impl Worker {
     fn hold_time(&self) -> Duration {
         let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
-        let quorum_latency = latencies.to_quorum(&metrics.borrow());
+        let quorum_latency = latencies.round_trip_to_quorum(&metrics.borrow());
         let disk_latency = latencies
-            .usual(self.links.me().node_id, Work::Write)
+            .mean_latency(self.links.me().node_id, Work::Write)
             .unwrap_or_default();
         // An entry takes two disk writes in sequence: first on this node, then on the followers.
         batch_hold_time(quorum_latency).max(disk_latency * 2)
@@ -383,7 +383,7 @@ impl Worker {
                 let raft = self.raft.clone();
                 let hold_time = self.hold_time();
                 tokio::spawn(async move {
-                    let mut agreed = pin!(agree(&raft, written));
+                    let mut agreed = pin!(await_commit(&raft, written));
                     let early_result = tokio::time::timeout(hold_time, &mut agreed).await;
                     drop(gate_permit);
                     let agreed = match early_result {
@@ -414,7 +414,10 @@ impl Worker {
 /// Waits for openraft's answer, but not forever. openraft 0.9 never answers a write whose leader
 /// was deposed and then caught up by snapshot, so a change of term or leader frees the slot with an
 /// unknown outcome.
-async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeConfig>>) -> Agreed {
+async fn await_commit(
+    raft: &Raft,
+    written: oneshot::Receiver<ClientWriteResult<TypeConfig>>,
+) -> Agreed {
     let mut server_metrics = raft.server_metrics();
     let (leader_id, own_id) = {
         let metrics = server_metrics.borrow_and_update();
@@ -435,7 +438,7 @@ async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeCon
             Err(_) => Err(Failure::Stopping),
         },
         _ = deposed => Err(Failure::Unknown),
-        () = tokio::time::sleep(AGREE_DEADLINE) => Err(Failure::Unknown),
+        () = tokio::time::sleep(COMMIT_TIMEOUT) => Err(Failure::Unknown),
     }
 }
 

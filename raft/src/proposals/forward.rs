@@ -22,10 +22,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 /// How many recent calls may be unanswered before the next one is held back: one that awaits a
 /// commit, one that is being filled, and two for a leader that just changed. A call stops counting
 /// when it is answered, or after [`batch_hold_time`], since any further wait is network latency.
-const LINE: usize = 4;
+const RECENT_CALLS_MAX: usize = 4;
 
 /// Calls in flight at once.
-const CALLS: usize = 32;
+const CALLS_IN_FLIGHT_MAX: usize = 32;
 
 /// Limit on queued intents, above which requests are shed.
 const WAITING_MAX: usize = 16_384;
@@ -97,15 +97,15 @@ impl Forwarder {
 
         self.jobs.send(job).map_err(|_| Failure::Stopping)?;
         let answer = receiver.await.unwrap_or(Err(Failure::Stopping));
-        span.end(|record| trace::tried(record, &answer));
+        span.end(|record| trace::record_attempt(record, &answer));
 
         answer
     }
 }
 
 async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
-    let recent_calls = Arc::new(Semaphore::new(LINE));
-    let calls_in_flight = Arc::new(Semaphore::new(CALLS));
+    let recent_calls = Arc::new(Semaphore::new(RECENT_CALLS_MAX));
+    let calls_in_flight = Arc::new(Semaphore::new(CALLS_IN_FLIGHT_MAX));
     let mut deferred_job = None;
 
     loop {
@@ -151,7 +151,7 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
                 let leader = jobs.first().map_or(0, |job| job.leader);
                 let round_trip = links
                     .latencies
-                    .usual(leader, Work::None)
+                    .mean_latency(leader, Work::None)
                     .unwrap_or_default();
                 let hold_time = batch_hold_time(round_trip);
 

@@ -88,12 +88,13 @@ impl Orderer {
                 .await
                 .unwrap_or_else(|failure| vec![Err(failure); count])
         };
-        let answers = futures::future::join_all(runs(intents).into_iter().map(submit)).await;
+        let answers =
+            futures::future::join_all(split_into_runs(intents).into_iter().map(submit)).await;
         let answers: wire::Authorized = answers.into_iter().flatten().collect();
 
         for (position, span) in spans {
             if let Some(answer) = answers.get(position) {
-                span.end(|record| trace::describe(record, answer));
+                span.end(|record| trace::record_outcome(record, answer));
             }
         }
         answers
@@ -113,7 +114,7 @@ impl Orderer {
 /// A call does not say which intents belong together, so adjacent intents of the same duty type are
 /// kept together. Different duty types are split because the batcher queues them at different
 /// priorities. Only a follower of an earlier release sends more than fits one entry.
-fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
+fn split_into_runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     let mut runs: Vec<Vec<SignIntent>> = Vec::new();
     let mut size = Size::default();
     for intent in intents {
@@ -173,8 +174,12 @@ mod tests {
             source_epoch: 0,
             target_epoch,
         };
-        let lengths =
-            |call: &[Vec<SignIntent>]| runs(call.concat()).iter().map(Vec::len).collect::<Vec<_>>();
+        let lengths = |call: &[Vec<SignIntent>]| {
+            split_into_runs(call.concat())
+                .iter()
+                .map(Vec::len)
+                .collect::<Vec<_>>()
+        };
 
         let block = intents(AgreedDuty::Block { slot: 1 }, 9, 1);
         assert_eq!(

@@ -34,7 +34,7 @@ pub enum ProposeError {
     #[error(
         "this operation needs rules version {needed}, but the cluster uses version {current} \
          until every member supports it; {}",
-        waiting(waiting_for)
+        describe_upgrade_wait(waiting_for)
     )]
     NeedsRules {
         /// The version that the command needs.
@@ -61,7 +61,7 @@ const fn drains_the_outbox(command: &Command) -> bool {
 
 /// Whether a command would move the archive cursor beyond this node's last applied entry. No
 /// archive can contain such entries yet.
-const fn marks_beyond(command: &Command, applied: u64) -> bool {
+const fn moves_cursor_beyond(command: &Command, applied: u64) -> bool {
     matches!(command, Command::AdvanceArchive { mark, .. } if mark.index > applied)
 }
 
@@ -83,7 +83,7 @@ fn read_outcome<T>(
         .ok_or_else(mismatched_outcome)
 }
 
-fn waiting(nodes: &[u64]) -> String {
+fn describe_upgrade_wait(nodes: &[u64]) -> String {
     if nodes.is_empty() {
         return "all members now support it, and the leader is about to raise the version"
             .to_owned();
@@ -200,14 +200,15 @@ impl Proposer {
         deadline: Instant,
     ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
         if !commands.iter().all(drains_the_outbox) {
-            self.disk.takes_proposals()?;
+            self.disk.check_room_for_proposals()?;
         }
 
         loop {
             let remaining = deadline.saturating_duration_since(Instant::now());
             let results: wire::Proposed = match self.liveness.leadership(&self.consensus) {
                 Leadership::This => {
-                    match tokio::time::timeout(remaining, self.propose_here(commands.clone())).await
+                    match tokio::time::timeout(remaining, self.propose_as_leader(commands.clone()))
+                        .await
                     {
                         Ok(proposed) => proposed,
                         Err(_) => vec![Err(Failure::Unknown)],
@@ -264,7 +265,7 @@ impl Proposer {
     }
 
     /// Proposes the commands, in order, on this node. Fails unless it is the leader.
-    pub async fn propose_here(&self, commands: wire::Propose) -> wire::Proposed {
+    pub async fn propose_as_leader(&self, commands: wire::Propose) -> wire::Proposed {
         if self.liveness.leadership(&self.consensus) != Leadership::This {
             return vec![Err(Failure::NotLeader {
                 node: self.consensus.node_id,
@@ -280,7 +281,7 @@ impl Proposer {
         let applied = self.consensus.applied_index();
         if commands
             .iter()
-            .any(|command| marks_beyond(command, applied))
+            .any(|command| moves_cursor_beyond(command, applied))
         {
             // The caller may just be slightly ahead of this node in applying the log. It will
             // retry.

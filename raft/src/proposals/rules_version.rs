@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 
 /// Timeout for the command that raises the rules; it is proposed again after a failure.
-const RAISE_DEADLINE: Duration = Duration::from_secs(5);
+const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a proposal waits for rules that are about to be raised, as in a cluster's first seconds
 /// or after an upgrade's last node: a few polling rounds.
@@ -54,20 +54,20 @@ pub async fn raise_rules(proposer: Proposer) {
 async fn raise_as_leader(proposer: &Proposer) {
     let current = proposer.consensus.read(|state| state.rules_version());
     if current < supported_rules() {
-        let supported_by_all = known_to_all(&proposer.rules_known().await);
+        let supported_by_all = version_supported_by_all(&proposer.fetch_supported_rules().await);
         if let Some(version) = supported_by_all.filter(|version| *version > current) {
-            raise(proposer, version.min(supported_rules())).await;
+            propose_rules_version(proposer, version.min(supported_rules())).await;
         }
     }
 
     if proposer.consensus.read(|state| state.instance().is_none()) {
-        name_instance(proposer).await;
+        set_instance_id(proposer).await;
     }
 }
 
 /// Sets a random instance id. A restored cluster gets a new one too; it does not inherit the
 /// backup's.
-async fn name_instance(proposer: &Proposer) {
+async fn set_instance_id(proposer: &Proposer) {
     let mut random = [0; InstanceId::LENGTH];
     if let Err(error) = getrandom::fill(&mut random) {
         tracing::warn!(%error, "the cluster has no instance id yet: the system's random number generator failed");
@@ -79,7 +79,7 @@ async fn name_instance(proposer: &Proposer) {
         return;
     }
 
-    if let Err(error) = proposer.propose(vec![command], RAISE_DEADLINE).await {
+    if let Err(error) = proposer.propose(vec![command], RAISE_TIMEOUT).await {
         tracing::info!(
             error = one_line(&error),
             "the cluster has no instance id yet"
@@ -87,9 +87,9 @@ async fn name_instance(proposer: &Proposer) {
     }
 }
 
-async fn raise(proposer: &Proposer, version: u32) {
+async fn propose_rules_version(proposer: &Proposer, version: u32) {
     match proposer
-        .propose(vec![Command::RaiseRules { version }], RAISE_DEADLINE)
+        .propose(vec![Command::RaiseRules { version }], RAISE_TIMEOUT)
         .await
     {
         Ok(outcomes) if outcomes == [Outcome::RulesRaised(version)] => {}
@@ -111,13 +111,13 @@ type MemberRules = BTreeMap<u64, Option<u32>>;
 
 /// The newest rules version that every member supports. `None` if any member did not answer,
 /// because that member may not have been upgraded yet.
-fn known_to_all(members: &MemberRules) -> Option<u32> {
+fn version_supported_by_all(members: &MemberRules) -> Option<u32> {
     let versions: Option<Vec<u32>> = members.values().copied().collect();
     versions?.into_iter().min()
 }
 
 /// The members that do not support the version, or did not answer.
-fn lacking(members: &MemberRules, needed: u32) -> Vec<u64> {
+fn members_below_version(members: &MemberRules, needed: u32) -> Vec<u64> {
     members
         .iter()
         .filter(|(_, supported)| supported.unwrap_or(0) < needed)
@@ -125,7 +125,7 @@ fn lacking(members: &MemberRules, needed: u32) -> Vec<u64> {
         .collect()
 }
 
-fn needed_by(commands: &[Command]) -> u32 {
+fn rules_needed_by(commands: &[Command]) -> u32 {
     commands
         .iter()
         .map(Command::rules_needed)
@@ -136,7 +136,7 @@ fn needed_by(commands: &[Command]) -> u32 {
 impl Proposer {
     /// See [`crate::Cluster::members_lacking_rules`].
     pub async fn members_lacking_rules(&self, needed: u32) -> Vec<u64> {
-        lacking(&self.rules_known().await, needed)
+        members_below_version(&self.fetch_supported_rules().await, needed)
     }
 
     /// See [`crate::Cluster::supports_rules`].
@@ -146,7 +146,7 @@ impl Proposer {
     }
 
     /// Asks every member, including learners, for the newest rules version that it supports.
-    async fn rules_known(&self) -> MemberRules {
+    async fn fetch_supported_rules(&self) -> MemberRules {
         let supported_version = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
         self.reporter
             .cluster_status()
@@ -162,7 +162,7 @@ impl Proposer {
         commands: &[Command],
         deadline: Instant,
     ) -> Result<(), ProposeError> {
-        let needed = needed_by(commands);
+        let needed = rules_needed_by(commands);
         let current_version = || self.consensus.read(|state| state.rules_version());
 
         // An uninitialised cluster cannot raise its rules version, so do not wait. The command will
@@ -193,7 +193,7 @@ impl Proposer {
     /// that this node does not support, since applying that would stop the node.
     pub fn check_rules_of(&self, commands: &[Command]) -> Result<(), Failure> {
         let current = self.consensus.read(|state| state.rules_version());
-        let needed = needed_by(commands);
+        let needed = rules_needed_by(commands);
         if needed > current {
             return Err(Failure::NeedsRules { needed, current });
         }
@@ -224,21 +224,33 @@ mod tests {
     #[test]
     fn rules_wait_for_the_last_member() {
         let all = cluster(&[Some(3), Some(3), Some(3)]);
-        assert_eq!((known_to_all(&all), lacking(&all, 3)), (Some(3), vec![]));
+        assert_eq!(
+            (
+                version_supported_by_all(&all),
+                members_below_version(&all, 3)
+            ),
+            (Some(3), vec![])
+        );
 
         let one_old = cluster(&[Some(3), Some(2), Some(3)]);
         assert_eq!(
-            (known_to_all(&one_old), lacking(&one_old, 3)),
+            (
+                version_supported_by_all(&one_old),
+                members_below_version(&one_old, 3)
+            ),
             (Some(2), vec![2])
         );
 
         // A member that does not answer may be the one that was not upgraded.
         let one_down = cluster(&[Some(3), Some(3), None]);
         assert_eq!(
-            (known_to_all(&one_down), lacking(&one_down, 2)),
+            (
+                version_supported_by_all(&one_down),
+                members_below_version(&one_down, 2)
+            ),
             (None, vec![3])
         );
 
-        assert_eq!(known_to_all(&MemberRules::new()), None);
+        assert_eq!(version_supported_by_all(&MemberRules::new()), None);
     }
 }

@@ -88,7 +88,7 @@ impl Screener {
         let mut barrier_result = None;
         loop {
             let has_lease = self.liveness.lease.is_alive();
-            let network_check = self.network.signs_for_its_network(&self.consensus);
+            let network_check = self.network.check_applied_network(&self.consensus);
             let mut screened = self.consensus.read(|state| {
                 let screen_one = |request| {
                     screen_request(state, request, admit, &network_check)

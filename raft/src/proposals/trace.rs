@@ -52,28 +52,28 @@ fn read(header: &HeaderValue) -> BTreeMap<usize, Context> {
 }
 
 /// Records the outcome of an intent in a span.
-pub fn describe(record: &mut Record, answer: &Result<Logged<Verdict>, Failure>) {
+pub fn record_outcome(record: &mut Record, answer: &Result<Logged<Verdict>, Failure>) {
     match answer {
         Ok(logged) => {
             record.number("consigner.log_index", logged.index);
-            record.text("consigner.verdict", name(&logged.answer.ruling));
+            record.text("consigner.verdict", ruling_name(&logged.answer.ruling));
         }
         Err(failure) => record.fail(failure),
     }
 }
 
 /// Records the outcome of intents that were sent together. The first represents them all.
-pub fn tried(record: &mut Record, answers: &Result<Authorized, Failure>) {
+pub fn record_attempt(record: &mut Record, answers: &Result<Authorized, Failure>) {
     match answers {
         Ok(answers) => answers
             .iter()
             .take(1)
-            .for_each(|first| describe(record, first)),
+            .for_each(|first| record_outcome(record, first)),
         Err(failure) => record.fail(failure),
     }
 }
 
-const fn name(ruling: &Ruling) -> &'static str {
+const fn ruling_name(ruling: &Ruling) -> &'static str {
     match ruling {
         Ruling::Safe => "safe",
         Ruling::Repeat => "repeat",

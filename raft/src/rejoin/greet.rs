@@ -8,7 +8,7 @@ use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Hello, LogStatusReply, RejoinResponse, Welcome};
 use crate::rejoin::Rejoin;
-use crate::rejoin::handshake::{HELLO_DEADLINE, SERVING_BOOT_TIMEOUT};
+use crate::rejoin::handshake::{HELLO_TIMEOUT, SERVING_BOOT_TIMEOUT};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use consigner_base::time::now_ms;
@@ -58,7 +58,7 @@ impl Greeter {
             .to_string();
             if boot_order == BootOrder::Same && hello.term >= minimum.term {
                 // Spawned, so that the refusal does not wait for the extra call.
-                tokio::spawn(self.clone().report_unless_overtaken(
+                tokio::spawn(self.clone().report_rollback_if_confirmed(
                     (node, member),
                     minimum.floor,
                     reason.clone(),
@@ -100,7 +100,7 @@ impl Greeter {
         let incarnations = Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
         let store_result = tokio::task::spawn_blocking(move || {
-            incarnations.let_in(node, &boot, &member.incarnation)
+            incarnations.admit_boot(node, &boot, &member.incarnation)
         })
         .await;
         match store_result {
@@ -117,7 +117,7 @@ impl Greeter {
     /// Reports a rollback only if the peer's log is still behind when it is asked again. A running
     /// node's hello can be overtaken by its next acknowledgement. That looks like a rollback, but
     /// must not alert an operator.
-    async fn report_unless_overtaken(
+    async fn report_rollback_if_confirmed(
         self,
         (node, member): (u64, Member),
         floor: Option<LogPosition>,
@@ -126,7 +126,7 @@ impl Greeter {
         let is_behind = match self
             .peers
             .links
-            .call((node, &member), wire::HOLDINGS, &(), HELLO_DEADLINE)
+            .call((node, &member), wire::LOG_STATUS, &(), HELLO_TIMEOUT)
             .await
         {
             Ok(LogStatusReply { last, .. }) => last < floor,
@@ -152,7 +152,7 @@ impl Greeter {
     }
 
     /// This node's log status, for a peer that is rejoining.
-    pub fn holdings(&self) -> LogStatusReply {
+    pub fn log_status(&self) -> LogStatusReply {
         let is_floor_due = self.floor.is_due();
         let is_complete = self.rejoin.guard.is_admitted()
             && !is_floor_due

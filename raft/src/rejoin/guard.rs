@@ -94,9 +94,9 @@ impl RejoinGuard {
         guard
     }
 
-    /// Names the file that [`Self::expel_for_good`] writes.
+    /// Names the file that [`Self::expel_durably`] writes.
     #[must_use]
-    pub fn with_note(self, marker_file: Note) -> Self {
+    pub fn with_rollback_marker(self, marker_file: Note) -> Self {
         Self {
             rollback_marker: Mutex::new(Some(marker_file)),
             ..self
@@ -132,7 +132,7 @@ impl RejoinGuard {
 
     /// Like [`Self::expel`], and also writes the marker file that blocks later boots, because by
     /// then the peer that noticed the rollback may be gone. Blocks for a disk write.
-    pub fn expel_for_good(&self, reason: &str) {
+    pub fn expel_durably(&self, reason: &str) {
         self.expel(reason);
 
         // The lock keeps a second caller from ending the process during the write.
@@ -246,7 +246,7 @@ impl RejoinGuard {
     }
 
     /// Stores an unknown node's claim, unless a claim to a newer membership is already stored.
-    pub fn hear_claim(&self, claim: MembershipClaim) {
+    pub fn record_claim(&self, claim: MembershipClaim) {
         let mut waiting = self.lock();
         if waiting
             .claim

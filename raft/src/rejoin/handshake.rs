@@ -25,7 +25,7 @@ use consigner_base::time::now_ms;
 use consigner_safety::admission::LogStatus;
 use consigner_safety::admission::acked::Behind;
 use consigner_safety::admission::handshake::{
-    Action, Answer, Handshake, LocalView, Round, Terms, Wait,
+    Action, Answer, EntryTerms, Handshake, LocalView, Round, Wait,
 };
 use consigner_storage::Boot;
 use http::StatusCode;
@@ -35,7 +35,7 @@ use std::time::Duration;
 
 /// Timeout for a hello, which includes a check of the caller's address and a disk write. The
 /// measured round-trip time is added to it.
-pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
+pub const HELLO_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Timeout for asking which boot is serving at a member's address.
 pub(super) const SERVING_BOOT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -81,9 +81,11 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
     let mut handshake = Handshake::new(rejoiner.consensus.node_id, rejoiner.floor.is_due());
     if !rejoiner.rejoin.guard.is_admitted() {
         // A sole voter is a quorum by itself, so no other voter can vouch for its disk.
-        if rejoin_quorum.is_enough(&BTreeSet::new()) {
+        if rejoin_quorum.forms_quorum_with(&BTreeSet::new()) {
             tokio::time::sleep(SOLE_VOTER_DELAY).await;
-            if rejoiner.nobody_objects(&rejoin_quorum).await && rejoiner.is_alone().await {
+            if rejoiner.await_no_objection(&rejoin_quorum).await
+                && rejoiner.await_sole_instance().await
+            {
                 rejoiner.rejoin.guard.admit(None);
             }
         } else {
@@ -93,7 +95,7 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
         }
 
         if rejoiner.rejoin.guard.is_admitted() {
-            rejoiner.entered();
+            rejoiner.finish_admission();
         }
     }
 
@@ -145,7 +147,7 @@ impl Rejoiner {
             voters: rejoin_quorum.configs().to_vec(),
             last: self.consensus.wal.last(),
             is_floor_due: self.floor.is_due(),
-            has_genesis_time: self.floor.has_clock(),
+            has_genesis_time: self.floor.has_genesis_time(),
             hellos: self.rejoin.guard.hellos(),
         }
     }
@@ -178,9 +180,14 @@ impl Rejoiner {
 
     /// Admits this node and returns `true`, unless the terms require a floor and no quorum stores
     /// it as due.
-    async fn try_admit(&self, rejoin_quorum: &RejoinQuorum, round: &Round, terms: Terms) -> bool {
+    async fn try_admit(
+        &self,
+        rejoin_quorum: &RejoinQuorum,
+        round: &Round,
+        terms: EntryTerms,
+    ) -> bool {
         if let Some(eligible) = &terms.floor_with
-            && !self.demand_floor_with(rejoin_quorum, eligible).await
+            && !self.make_floor_due_on_quorum(rejoin_quorum, eligible).await
         {
             return false;
         }
@@ -208,13 +215,13 @@ impl Rejoiner {
     }
 
     /// Stores a floor as due on this node and on the `eligible` members, and returns whether a
-    /// quorum did so. See [`Terms::floor_with`].
-    async fn demand_floor_with(
+    /// quorum did so. See [`EntryTerms::floor_with`].
+    async fn make_floor_due_on_quorum(
         &self,
         rejoin_quorum: &RejoinQuorum,
         eligible: &BTreeSet<u64>,
     ) -> bool {
-        if !self.floor_keeper.demand_floor().await {
+        if !self.floor_keeper.make_floor_due().await {
             return false;
         }
 
@@ -228,7 +235,7 @@ impl Rejoiner {
         let results = futures::future::join_all(announcements).await;
 
         let accepted_by = results.into_iter().flatten().collect();
-        rejoin_quorum.is_enough(&accepted_by)
+        rejoin_quorum.forms_quorum_with(&accepted_by)
     }
 
     /// Requests a member's log status; `None` if the request fails.
@@ -236,7 +243,7 @@ impl Rejoiner {
         let response = self
             .peers
             .links
-            .call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE)
+            .call((node, member), wire::LOG_STATUS, &(), HELLO_TIMEOUT)
             .await;
 
         match response {
@@ -264,7 +271,7 @@ impl Rejoiner {
             }) => {
                 let status = self
                     .reporter
-                    .status_within(node, member, HELLO_DEADLINE)
+                    .status_within(node, member, HELLO_TIMEOUT)
                     .await
                     .ok()?;
                 Some(LogStatus {
@@ -279,7 +286,7 @@ impl Rejoiner {
 
     /// Waits until no other member objects to this sole voter; `false` if it is expelled instead.
     /// Learners are asked because, if this disk is old, they may have become voters since.
-    async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
+    async fn await_no_objection(&self, rejoin_quorum: &RejoinQuorum) -> bool {
         let deadline = tokio::time::Instant::now() + LEARNERS_WAIT;
 
         loop {
@@ -329,7 +336,7 @@ impl Rejoiner {
             register,
         };
 
-        let timeout = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
+        let timeout = HELLO_TIMEOUT + self.peers.links.probes.round_trip(node) * 2;
         let response = self
             .peers
             .links
@@ -360,7 +367,7 @@ impl Rejoiner {
                 let required = Behind { floor, term };
                 let answer = required.judge(node, request_term, last, vote, reason.clone());
                 if matches!(answer, Answer::Expelled) {
-                    self.peers.links.expelled(node, &reason);
+                    self.peers.links.stop_as_expelled(node, &reason);
                 }
                 answer
             }
@@ -463,7 +470,7 @@ impl Rejoiner {
     async fn check_required_position(&self, handshake: &mut Handshake) {
         let last = self.consensus.wal.last();
         if self.rejoin.guard.clear_requirement_if_reached(last) {
-            self.entered();
+            self.finish_admission();
         }
 
         // Check for a leader's calls rather than for a lease: catching up may take long, and this
@@ -481,7 +488,7 @@ impl Rejoiner {
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
             Ok(terms) => {
                 if self.try_admit(&rejoin_quorum, &round, terms).await {
-                    self.entered();
+                    self.finish_admission();
                 }
             }
             Err(wait) => tracing::error!(
@@ -494,7 +501,7 @@ impl Rejoiner {
 
     /// Called once this node is admitted: clears the waiting gauge, and enables openraft's own
     /// elections if they are configured.
-    pub(super) fn entered(&self) {
+    pub(super) fn finish_admission(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
         if self.liveness.timing.election == Election::Builtin
             && !self
@@ -528,7 +535,7 @@ impl Rejoiner {
             ?follows,
             "the operator accepted this restart; this node has rejoined the cluster"
         );
-        self.entered();
+        self.finish_admission();
         Ok((silent, claim))
     }
 }

@@ -142,7 +142,7 @@ impl PeerIncarnations {
     ) -> Result<(), BootRefusal> {
         match self.compare_boot(node, claimed, admitted_disk)? {
             BootOrder::Same => Ok(()),
-            BootOrder::First => self.let_in(node, claimed, admitted_disk),
+            BootOrder::First => self.admit_boot(node, claimed, admitted_disk),
             BootOrder::Newer => Err(BootRefusal::NotLetIn {
                 node,
                 claimed: claimed.counter,
@@ -152,7 +152,7 @@ impl PeerIncarnations {
 
     /// Durably replaces the known boot of a node. Fails if another boot was admitted meanwhile.
     /// Blocks for a disk write.
-    pub fn let_in(
+    pub fn admit_boot(
         &self,
         node: u64,
         claimed: &Boot,
@@ -175,7 +175,7 @@ impl PeerIncarnations {
         let mut book = self.book.lock();
         let newer: Vec<_> = claimed
             .into_iter()
-            .filter(|(node, boot)| is_newer_start(*node, boot, book.boots().get(node)))
+            .filter(|(node, boot)| is_newer_boot(*node, boot, book.boots().get(node)))
             .collect();
 
         book.record(newer).map_err(BootRefusal::Memory)?;
@@ -252,7 +252,7 @@ pub fn compare_with_known_boot(
 
 /// Whether `claimed` is a later boot than `known`. If two different boots have the same counter,
 /// neither is later: each is rejected by the nodes that know the other.
-pub fn is_newer_start(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
+pub fn is_newer_boot(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     let Some(known) = known else { return true };
     if known.incarnation == claimed.incarnation
         && known.counter == claimed.counter

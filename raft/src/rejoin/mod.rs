@@ -53,7 +53,7 @@ impl Rejoin {
         rolled_back: Note,
     ) -> Self {
         Self {
-            guard: Arc::new(RejoinGuard::new(quorum.is_empty()).with_note(rolled_back)),
+            guard: Arc::new(RejoinGuard::new(quorum.is_empty()).with_rollback_marker(rolled_back)),
             incarnations,
             acked: Arc::new(AckedPositions::new(quorum.recorded_positions().clone())),
             completeness: Completeness::new(lease),

@@ -9,7 +9,7 @@ use crate::consensus::Consensus;
 use crate::liveness::Liveness;
 use crate::local::LocalNode;
 use crate::proposals::propose::Proposer;
-use crate::status::time::open_gap;
+use crate::status::time::possible_gap_reason;
 use crate::types::Leadership;
 use consigner_base::error::one_line;
 use consigner_base::time::Ticker;
@@ -44,7 +44,7 @@ pub struct PositionRecorder {
 }
 
 /// Records positions while this node leads. Runs until it is cancelled.
-pub async fn note_positions(recorder: PositionRecorder) {
+pub async fn record_positions(recorder: PositionRecorder) {
     let required_rules_version = Command::NotePositions(Positions::new()).rules_needed();
     let mut tick = Ticker::new(POLL_INTERVAL);
     let mut next_record_at = Instant::now();
@@ -59,7 +59,9 @@ pub async fn note_positions(recorder: PositionRecorder) {
                 .await;
 
         let now = Instant::now();
-        if now < next_record_at && open_gap(&recorder.local, &recorder.consensus).is_none() {
+        if now < next_record_at
+            && possible_gap_reason(&recorder.local, &recorder.consensus).is_none()
+        {
             continue;
         }
 
@@ -79,7 +81,7 @@ pub async fn note_positions(recorder: PositionRecorder) {
         });
 
         let new_positions = positions_to_record(&acknowledged, &recorded, last_record_index);
-        let voters_returned_command = recorder.voters_returned(&mut awaited_gap);
+        let voters_returned_command = recorder.command_if_voters_returned(&mut awaited_gap);
         if new_positions.is_empty() && voters_returned_command.is_none() && !is_gap_rule_on {
             continue;
         }
@@ -147,7 +149,7 @@ impl PositionRecorder {
     ///
     /// A voter with a committed record that this log lacks refuses the log, and so never reaches
     /// that index.
-    fn voters_returned(&self, awaited_gap: &mut Option<(u64, u64)>) -> Option<Command> {
+    fn command_if_voters_returned(&self, awaited_gap: &mut Option<(u64, u64)>) -> Option<Command> {
         let (gap, applied, required_nodes) =
             self.consensus.applied.read_with_meta(|state, meta| {
                 let membership = meta.membership.membership();
@@ -159,7 +161,7 @@ impl PositionRecorder {
                     .filter(|node| membership.get_node(node).is_none());
                 let required_nodes: Vec<u64> = membership.voter_ids().chain(leaving).collect();
                 Some((
-                    state.timeline().awaited_return()?,
+                    state.timeline().gap_awaiting_voters()?,
                     meta.applied?.index,
                     required_nodes,
                 ))

@@ -35,7 +35,9 @@ impl RejoinQuorum {
                 Ok(EntryPayload::Membership(membership)) => {
                     newest = Self::from_membership(me, &membership)
                 }
-                Ok(EntryPayload::Normal(proposal)) => note(&mut recorded_positions, &proposal.0),
+                Ok(EntryPayload::Normal(proposal)) => {
+                    collect_recorded_positions(&mut recorded_positions, &proposal.0)
+                }
                 Ok(EntryPayload::Blank) | Err(_) => {}
             }
         }
@@ -84,7 +86,7 @@ impl RejoinQuorum {
     }
 
     /// Whether the `welcomed` nodes form a quorum together with this node. Learners do not count.
-    pub fn is_enough(&self, welcomed: &BTreeSet<u64>) -> bool {
+    pub fn forms_quorum_with(&self, welcomed: &BTreeSet<u64>) -> bool {
         is_quorum_with(&self.configs, self.me, welcomed)
     }
 
@@ -94,7 +96,10 @@ impl RejoinQuorum {
     }
 }
 
-fn note(recorded_positions: &mut BTreeMap<u64, NodePosition>, batch: &CommandBatch) {
+fn collect_recorded_positions(
+    recorded_positions: &mut BTreeMap<u64, NodePosition>,
+    batch: &CommandBatch,
+) {
     for command in &batch.commands {
         let Command::NotePositions(positions) = command else {
             continue;

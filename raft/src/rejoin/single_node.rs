@@ -31,7 +31,7 @@ impl Rejoiner {
     /// If the node that this disk was copied from (the original) is seen even once, it may come
     /// back, and only the operator can rule that out. What the original signed is unknown here, so
     /// a floor is made due first.
-    pub(super) async fn is_alone(&self) -> bool {
+    pub(super) async fn await_sole_instance(&self) -> bool {
         let node = self.consensus.node_id;
         let own_address = &self.local.member.peer_addr;
         // If the membership has another address for this node, the disk may be a copy whose
@@ -57,7 +57,7 @@ impl Rejoiner {
             if is_copy {
                 // Demand the floor again in each round, because the original may sign until it
                 // stops.
-                let is_floor_stored = self.floor_keeper.demand_floor().await;
+                let is_floor_stored = self.floor_keeper.make_floor_due().await;
                 let is_held_back = !is_floor_stored || matches!(original, Original::Serving(_));
                 let reason = match original {
                     Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),

@@ -36,7 +36,7 @@ fn membership(configs: &[&[u64]], learners: &[u64]) -> Membership<u64, Member> {
 }
 
 fn lets_in(rejoin_quorum: &RejoinQuorum, welcomed: &[u64]) -> bool {
-    rejoin_quorum.is_enough(&welcomed.iter().copied().collect())
+    rejoin_quorum.forms_quorum_with(&welcomed.iter().copied().collect())
 }
 
 #[test]

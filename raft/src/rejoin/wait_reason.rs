@@ -8,15 +8,15 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
     let vouching_members = if round.welcomed.is_empty() {
         "none".to_owned()
     } else {
-        list(&round.welcomed)
+        join_ids(&round.welcomed)
     };
     let mut parts = vec![format!(
         "this node has started and waits until enough members vouch for its disk (so far: {vouching_members})"
     )];
 
-    parts.extend(reasons("not admitted yet by", &round.held_back));
-    parts.extend(reasons("no answer from", &round.silent));
-    if let Some(way_out) = way_out(wait) {
+    parts.extend(describe_reasons("not admitted yet by", &round.held_back));
+    parts.extend(describe_reasons("no answer from", &round.silent));
+    if let Some(way_out) = describe_remedy(wait) {
         parts.push(format!(
             "none of the reachable members can determine whether records are lost: {way_out}"
         ));
@@ -26,7 +26,7 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
 }
 
 /// What ends a wait that involves a floor; `None` for any other wait.
-fn way_out(wait: &Wait) -> Option<String> {
+fn describe_remedy(wait: &Wait) -> Option<String> {
     const MANUALLY: &str = "start the unreachable members or, if no disk was restored, run `consigner cluster \
          accept-restart`";
 
@@ -41,7 +41,7 @@ fn way_out(wait: &Wait) -> Option<String> {
             format!(
                 "this node's clock differs from that of node {}: set the clocks, or start the \
                  unreachable members",
-                list(nodes)
+                join_ids(nodes)
             )
         }
         Wait::Upgrade => {
@@ -51,7 +51,7 @@ fn way_out(wait: &Wait) -> Option<String> {
     })
 }
 
-fn list(nodes: &BTreeSet<u64>) -> String {
+fn join_ids(nodes: &BTreeSet<u64>) -> String {
     nodes
         .iter()
         .map(ToString::to_string)
@@ -59,7 +59,7 @@ fn list(nodes: &BTreeSet<u64>) -> String {
         .join(", ")
 }
 
-fn reasons(heading: &str, nodes: &BTreeMap<u64, String>) -> Option<String> {
+fn describe_reasons(heading: &str, nodes: &BTreeMap<u64, String>) -> Option<String> {
     let reasons: Vec<_> = nodes
         .iter()
         .map(|(node, reason)| format!("node {node}: {reason}"))

@@ -100,7 +100,7 @@ impl VoterWatch {
 
         match response {
             Ok(answer) => voter_state(node, &answer, &self.rejoin.acked),
-            Err(error) if error.is_refused() => VoterState::Closed,
+            Err(error) if error.is_connection_refused() => VoterState::Closed,
             Err(CallError::Refused {
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 ..

@@ -99,7 +99,7 @@ pub struct SourceReport {
 
 /// Puts all sources together. Without a backup or a survivor there are histories, and no keys.
 pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, Error> {
-    check_alike(&sources)?;
+    check_same_cluster(&sources)?;
 
     // Put the best base first: the source with the highest log position. Diverged sources come
     // last, and at the same position a survivor comes before a backup.
@@ -119,7 +119,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     let mut remaining_sources = sources.into_iter();
     let (mut state, identity, mut reports) = match remaining_sources.next() {
         Some(base) => {
-            let report = report(&base, true, Maxima::of(&base.state).validators);
+            let report = source_report(&base, true, Maxima::of(&base.state).validators);
             restored.merge(base.restored);
             (base.state, Some(base.identity), vec![report])
         }
@@ -131,7 +131,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         }
         None => {
             let identity = records.iter().find_map(|records| records.identity.clone());
-            (without_keys(identity.clone()), identity, Vec::new())
+            (empty_state(identity.clone()), identity, Vec::new())
         }
     };
 
@@ -150,7 +150,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         removed.extend(deleted.iter().filter(|key| state.holds(key)));
         delete_keys(&mut state, &deleted);
         let raised = merge_histories(&mut state, &source.name, source.state.histories().collect())?;
-        reports.push(report(&source, false, raised));
+        reports.push(source_report(&source, false, raised));
         restored.merge(source.restored);
     }
 
@@ -165,7 +165,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         ..
     } in records
     {
-        removed.extend(remove(&mut state, base_index, &removals));
+        removed.extend(apply_removals(&mut state, base_index, &removals));
         missing.extend(held.into_iter().filter(|key| !state.holds(key)));
         let maxima = maxima_of(&histories);
         let raised = merge_histories(&mut state, &name, histories)?;
@@ -207,7 +207,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
 
 /// An empty state that accepts histories. Its identity does not matter: it is replaced by the new
 /// cluster's.
-fn without_keys(identity: Option<ClusterIdentity>) -> State {
+fn empty_state(identity: Option<ClusterIdentity>) -> State {
     let placeholder = || ClusterIdentity {
         cluster_id: ClusterId([0; 16]),
         network: String::new(),
@@ -224,7 +224,7 @@ fn without_keys(identity: Option<ClusterIdentity>) -> State {
     state
 }
 
-fn check_alike(sources: &[Source]) -> Result<(), Error> {
+fn check_same_cluster(sources: &[Source]) -> Result<(), Error> {
     let Some((first, others)) = sources.split_first() else {
         return Ok(());
     };
@@ -263,7 +263,11 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
 /// Deletes the keys that were deleted after the base was made, and returns those that the state
 /// held. Each deletion is recorded as in a running cluster, so that a key source that still offers
 /// the key does not import it again.
-fn remove(state: &mut State, base_index: Option<u64>, removals: &[Removal]) -> Vec<PublicKey> {
+fn apply_removals(
+    state: &mut State,
+    base_index: Option<u64>,
+    removals: &[Removal],
+) -> Vec<PublicKey> {
     let is_later = |removal: &&Removal| removal.index.is_none_or(|index| Some(index) > base_index);
     let removed_after_base = removals
         .iter()
@@ -348,7 +352,7 @@ fn merge_histories(
     Ok(raised)
 }
 
-fn report(source: &Source, base: bool, raised: u64) -> SourceReport {
+fn source_report(source: &Source, base: bool, raised: u64) -> SourceReport {
     let kind = match source.kind {
         SourceKind::Backup => "backup",
         SourceKind::Survivor => "survivor",

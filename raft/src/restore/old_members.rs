@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// How long one node may take to answer, the connection included.
-const DEADLINE: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The prefix, in every release, of the error with which a node refuses a caller from another
 /// cluster.
@@ -50,7 +50,9 @@ pub async fn ask_old_members(
     new_cluster: ClusterId,
     tls: &Arc<ClientConfig>,
 ) -> Result<(), Error> {
-    let probes = members.iter().map(|member| ask(member, new_cluster, tls));
+    let probes = members
+        .iter()
+        .map(|member| probe_old_member(member, new_cluster, tls));
 
     let mut old_nodes = Vec::new();
     let mut unidentified = Vec::new();
@@ -92,7 +94,11 @@ pub async fn ask_old_members(
     Ok(())
 }
 
-async fn ask(member: &OldMember, new_cluster: ClusterId, tls: &Arc<ClientConfig>) -> ProbeResult {
+async fn probe_old_member(
+    member: &OldMember,
+    new_cluster: ClusterId,
+    tls: &Arc<ClientConfig>,
+) -> ProbeResult {
     let OldMember {
         cluster,
         node,
@@ -125,7 +131,13 @@ async fn ask(member: &OldMember, new_cluster: ClusterId, tls: &Arc<ClientConfig>
     }
 
     match channel
-        .call(wire::WHO, &headers, body, DEADLINE, wire::BODY_BYTES_MAX)
+        .call(
+            wire::SERVING_BOOT,
+            &headers,
+            body,
+            PROBE_TIMEOUT,
+            wire::BODY_BYTES_MAX,
+        )
         .await
     {
         Ok((_, answer)) => match String::from_utf8_lossy(&answer) {
@@ -155,7 +167,7 @@ pub async fn is_other_machine_at(address: &str) -> bool {
 }
 
 async fn connect(address: &str) -> Option<TcpStream> {
-    dial::tcp_within(address, DEADLINE).await.ok()
+    dial::tcp_within(address, PROBE_TIMEOUT).await.ok()
 }
 
 /// Looks for reasons why a restored cluster must not sign yet.
@@ -170,7 +182,7 @@ impl ResumeCheck {
     /// See [`crate::Cluster::may_resume`].
     pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
         // A cluster that was restored by an older release has no such record.
-        let Some(restored) = self.restored().await? else {
+        let Some(restored) = self.fetch_restore_record().await? else {
             return Ok(());
         };
 
@@ -200,8 +212,8 @@ impl ResumeCheck {
 
     /// Fetches the restore's record. Only the node that the restore created has it, which may be
     /// this node or another member.
-    async fn restored(&self) -> Result<Option<Restored>, Error> {
-        let local = restored_here(&self.storage).await;
+    async fn fetch_restore_record(&self) -> Result<Option<Restored>, Error> {
+        let local = read_restore_record(&self.storage).await;
         if let Some(restored) =
             local.context("the file `restored` in the data directory cannot be read")?
         {
@@ -215,7 +227,7 @@ impl ResumeCheck {
                 *id,
                 self.peers
                     .links
-                    .call::<_, Option<Restored>>((*id, member), wire::RESTORED, &(), DEADLINE)
+                    .call::<_, Option<Restored>>((*id, member), wire::RESTORED, &(), PROBE_TIMEOUT)
                     .await,
             )
         });
@@ -247,7 +259,7 @@ impl ResumeCheck {
 }
 
 /// Reads the restore's record from this node's data directory.
-pub async fn restored_here(storage: &OpenStorage) -> io::Result<Option<Restored>> {
+pub async fn read_restore_record(storage: &OpenStorage) -> io::Result<Option<Restored>> {
     let dir = storage.read(|recovered| recovered.dir.path().to_path_buf());
     let Some(dir) = dir else {
         return Err(io::Error::other("the node is stopping"));

@@ -62,7 +62,7 @@ impl Source {
             .members
             .iter()
             .map(|(node, member)| (*node, member.peer_addr.clone()));
-        let restored = note(&name, identity.cluster_id, summary.taken_at_ms, members);
+        let restored = restore_record(&name, identity.cluster_id, summary.taken_at_ms, members);
         let kind = SourceKind::Backup;
 
         Ok((
@@ -136,7 +136,7 @@ impl Source {
             None => newest_ms.max(survivor.last_written_ms()?),
         };
 
-        let mut restored = note(&name, marker_cluster, newest_ms, members);
+        let mut restored = restore_record(&name, marker_cluster, newest_ms, members);
         if state.awaits_first_resume() {
             // This cluster came from a restore and was never resumed, so nobody has checked that
             // its predecessor is gone. Carry that restore's record over.
@@ -207,7 +207,7 @@ impl Replayed {
     }
 
     fn apply(&mut self, batch: &CommandBatch, digests: &RecentDigests) -> Result<(), Error> {
-        State::knows(batch).context("the log requires a newer version")?;
+        State::check_rules_supported(batch).context("the log requires a newer version")?;
         self.diverged = self.diverged.or_else(|| digests.divergence(batch));
         self.newest_ms = self.newest_ms.max(batch.proposed_at_ms);
         self.state.apply(batch);
@@ -289,7 +289,7 @@ fn addresses(membership: &Membership<u64, Member>) -> BTreeMap<u64, String> {
         .collect()
 }
 
-fn note(
+fn restore_record(
     name: &str,
     cluster: ClusterId,
     newest_ms: u64,

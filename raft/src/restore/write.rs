@@ -36,7 +36,7 @@ pub struct NewNode {
 }
 
 /// Where the new log begins. Terms and indexes of the old cluster mean nothing in the new one.
-const fn beginning(node: u64) -> LogPosition {
+const fn first_position(node: u64) -> LogPosition {
     LogPosition {
         term: 1,
         node,
@@ -87,7 +87,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
     check_vacant(dir)?;
 
     let restoring = dir.join(RESTORING);
-    let result = fill(&restoring, node, state).and_then(|()| {
+    let result = write_initial_files(&restoring, node, state).and_then(|()| {
         restored
             .write(&restoring)
             .with_context(failed(dir, "writing the file `restored`"))
@@ -127,14 +127,14 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
     Ok(())
 }
 
-fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
+fn write_initial_files(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
     let identity = NodeIdentity {
         node_id: node.node_id,
         cluster_id: node.cluster_id.0,
     };
     let data = DataDir::open(Arc::new(RealDisk), dir, identity)?;
 
-    let position = beginning(node.node_id);
+    let position = first_position(node.node_id);
     let member = Member {
         incarnation: hex::encode(data.incarnation()),
         ..node.member.clone()
@@ -161,14 +161,14 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
         .open_wal(WalOptions::default())
         .context("the new log cannot be written")?;
     let vote: Vote = Vote::new(position.term, NOBODY);
-    written(|done| wal.save_vote(codec::encode(&vote).into(), done))?;
+    wait_for_write(|done| wal.save_vote(codec::encode(&vote).into(), done))?;
     wal.save_committed(Some(position));
-    written(|done| wal.purge(position, done))?;
+    wait_for_write(|done| wal.purge(position, done))?;
     Ok(())
 }
 
 /// Waits until the log's writer has completed one request.
-fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
+fn wait_for_write(request: impl FnOnce(Done)) -> Result<(), Error> {
     let (sender, receiver) = std::sync::mpsc::channel();
     // The receiver is gone only when this thread is.
     request(Box::new(move |result| drop(sender.send(result))));

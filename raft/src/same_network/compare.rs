@@ -112,7 +112,8 @@ impl NetworkWatch {
                 // while most voters lack the fork, the network recorded on disk remains one that
                 // their release can start with.
                 Ok(()) => {
-                    agreeing += usize::from(peer_network.shares_past_with(own_network, now_ms()))
+                    agreeing +=
+                        usize::from(peer_network.agrees_on_past_forks(own_network, now_ms()))
                 }
                 Err(conflict) => voter_conflicts.push(conflict),
             }

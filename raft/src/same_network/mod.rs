@@ -87,7 +87,7 @@ impl SameNetwork {
 
     /// Fails if the applied state belongs to a different network than the configured one. The node
     /// then stops anyway; this check prevents signing in the moment before it does.
-    pub fn signs_for_its_network(&self, consensus: &Consensus) -> Result<(), Unavailable> {
+    pub fn check_applied_network(&self, consensus: &Consensus) -> Result<(), Unavailable> {
         if self.is_recorded() {
             return Ok(());
         }

@@ -208,7 +208,7 @@ impl ActivityLog {
         list.truncate(EVENTS_MAX);
     }
 
-    pub(crate) fn elected(&self, elected: Elected) {
+    pub(crate) fn record_election(&self, elected: Elected) {
         let mut list = self.elections.lock();
         if list.front().is_none_or(|last| last.term < elected.term) {
             list.push_front(elected);

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for one member's status.
-const STATUS_DEADLINE: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Builds this node's status, and asks the other members for theirs.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ impl StatusReporter {
             disk,
             disk_used_percent,
             disk_write_us: latencies
-                .usual(self.consensus.node_id, Work::Write)
+                .mean_latency(self.consensus.node_id, Work::Write)
                 .map(micros),
             round_trips_us: reliable_links
                 .filter_map(|(node, link)| Some((*node, micros(link.round_trip?))))
@@ -135,7 +135,7 @@ impl StatusReporter {
     }
 
     /// This node's status in the form that was asked for.
-    pub fn status_in(&self, form: u32) -> NodeStatus {
+    pub fn status_in_form(&self, form: u32) -> NodeStatus {
         let read = || Box::new(self.activity.read(now_ms(), self.disk.status().level));
         NodeStatus {
             activity: (form == wire::STATUS_FORM_ACTIVITY).then(read),
@@ -145,7 +145,7 @@ impl StatusReporter {
 
     /// See [`crate::Cluster::cluster_activity`].
     pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        self.statuses_in(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members())
+        self.statuses_in_form(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members())
             .await
     }
 
@@ -159,10 +159,10 @@ impl StatusReporter {
         &self,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        self.statuses_in(wire::STATUS_FORM, members).await
+        self.statuses_in_form(wire::STATUS_FORM, members).await
     }
 
-    async fn statuses_in(
+    async fn statuses_in_form(
         &self,
         form: u32,
         members: impl IntoIterator<Item = (u64, Member)>,
@@ -170,7 +170,7 @@ impl StatusReporter {
         let calls = members.into_iter().map(|(id, member)| async move {
             (
                 id,
-                self.ask_status(form, (id, &member), STATUS_DEADLINE).await,
+                self.ask_status(form, (id, &member), STATUS_TIMEOUT).await,
             )
         });
         let mut answers: BTreeMap<_, _> =
@@ -178,7 +178,7 @@ impl StatusReporter {
 
         answers
             .entry(self.consensus.node_id)
-            .or_insert_with(|| Ok(self.status_in(form)));
+            .or_insert_with(|| Ok(self.status_in_form(form)));
         answers
     }
 
@@ -200,7 +200,7 @@ impl StatusReporter {
         timeout: Duration,
     ) -> Result<NodeStatus, String> {
         if member.0 == self.consensus.node_id {
-            return Ok(self.status_in(form));
+            return Ok(self.status_in_form(form));
         }
 
         let response = self
@@ -214,13 +214,13 @@ impl StatusReporter {
 
 /// Records the leader of each term after `known_term` in the activity log. Runs until it is
 /// cancelled.
-pub async fn note_elections(consensus: Consensus, activity: Arc<ActivityLog>, known_term: u64) {
+pub async fn record_elections(consensus: Consensus, activity: Arc<ActivityLog>, known_term: u64) {
     let mut server_metrics = consensus.raft.server_metrics();
     loop {
         let vote = server_metrics.borrow_and_update().vote;
         let leader = vote.leader_id();
         if vote.is_committed() && leader.term > known_term {
-            activity.elected(Elected {
+            activity.record_election(Elected {
                 time_ms: now_ms(),
                 term: leader.term,
                 leader: leader.node_id,

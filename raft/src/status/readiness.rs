@@ -9,7 +9,7 @@ use crate::peer::Peers;
 use crate::proposals::authorization::awaited_resume;
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
-use crate::status::time::open_gap;
+use crate::status::time::possible_gap_reason;
 use crate::types::Unavailable;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl Readiness {
             return Err(Unavailable::because("the cluster is not initialised"));
         }
 
-        self.network.signs_for_its_network(&self.consensus)?;
+        self.network.check_applied_network(&self.consensus)?;
         if let Some(reason) = self.rejoin.guard.waits_for() {
             return Err(Unavailable::because(reason));
         }
@@ -63,16 +63,15 @@ impl Readiness {
             )));
         }
 
-        self.disk.takes_proposals()
+        self.disk.check_room_for_proposals()
     }
 
     /// See [`crate::Cluster::ready_to_sign`].
     pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
         self.ready()?;
-        let reason_to_wait = self
-            .consensus
-            .read(awaited_resume)
-            .or_else(|| open_gap(&self.local, &self.consensus).map(Unavailable::because));
+        let reason_to_wait = self.consensus.read(awaited_resume).or_else(|| {
+            possible_gap_reason(&self.local, &self.consensus).map(Unavailable::because)
+        });
         reason_to_wait.map_or(Ok(()), Err)
     }
 

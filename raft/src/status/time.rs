@@ -60,7 +60,7 @@ fn floor_alert(local: &LocalNode, state: &State) -> Option<String> {
 
 /// The reason not to sign while the newest log entry is so old that the next one may reveal a
 /// gap, which would set a floor or pause the cluster.
-pub fn open_gap(local: &LocalNode, consensus: &Consensus) -> Option<&'static str> {
+pub fn possible_gap_reason(local: &LocalNode, consensus: &Consensus) -> Option<&'static str> {
     let is_gap = consensus.read(|state| {
         local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)
     });

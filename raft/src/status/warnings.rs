@@ -26,7 +26,7 @@ const PROBE_EVERY: Duration = Duration::from_millis(500);
 const PROBE_EVERY_WHILE_STABLE: Duration = Duration::from_millis(1_500);
 
 /// Far beyond any usable latency, so that a warning shows the true figure.
-const PROBE_DEADLINE: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The longest round trip, and the longest write to a disk, that the default timers are made for.
 const DELAY_MAX: Duration = Duration::from_millis(300);
@@ -121,7 +121,7 @@ impl LinkProber {
             };
             tokio::select! {
                 Some(probe) = probes.next() => {
-                    self.note_probe(probe, &mut presence);
+                    self.record_probe(probe, &mut presence);
                     continue;
                 }
                 () = next_round => {}
@@ -156,11 +156,11 @@ impl LinkProber {
         let probe = async {
             if !links.is_connected(node) {
                 // The handshakes are not part of the round trip.
-                links.serving_boot((node, &member), PROBE_DEADLINE).await?;
+                links.serving_boot((node, &member), PROBE_TIMEOUT).await?;
             }
 
             let sent = Instant::now();
-            links.serving_boot((node, &member), PROBE_DEADLINE).await?;
+            links.serving_boot((node, &member), PROBE_TIMEOUT).await?;
             Ok(sent.elapsed())
         };
 
@@ -173,7 +173,7 @@ impl LinkProber {
         }
     }
 
-    fn note_probe(&self, probe: Probe, presence: &mut Presence) {
+    fn record_probe(&self, probe: Probe, presence: &mut Presence) {
         let Probe {
             node,
             member: Member { name, .. },
@@ -215,7 +215,10 @@ pub fn current_warnings(
 ) -> BTreeMap<WarningKind, String> {
     let mut all = warnings(
         &peers.link_qualities(consensus),
-        peers.links.latencies.usual(consensus.node_id, Work::Write),
+        peers
+            .links
+            .latencies
+            .mean_latency(consensus.node_id, Work::Write),
     );
 
     all.extend(

@@ -172,7 +172,7 @@ impl Records {
     /// Call this before merging the records into the history, because merging discards the roots
     /// that they contradict.
     #[must_use]
-    pub fn contradict(&self, history: &History) -> bool {
+    pub fn conflicts_with(&self, history: &History) -> bool {
         self.blocks
             .iter()
             .any(|block| block_conflicts(block, history) == Some(true))

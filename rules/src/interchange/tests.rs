@@ -546,7 +546,7 @@ fn only_a_slashable_record_with_a_root_contradicts_our_own() {
             blocks: vec![SignedBlock { slot, signing_root }],
             ..Records::default()
         };
-        assert_eq!(records.contradict(&own), is_rival, "{records:?}");
+        assert_eq!(records.conflicts_with(&own), is_rival, "{records:?}");
     }
 
     for (other_vote, is_rival) in [
@@ -563,7 +563,7 @@ fn only_a_slashable_record_with_a_root_contradicts_our_own() {
             attestations: vec![other_vote, vote(8, 9, Some(B))],
             ..Records::default()
         };
-        assert_eq!(records.contradict(&own), is_rival, "{records:?}");
+        assert_eq!(records.conflicts_with(&own), is_rival, "{records:?}");
     }
 }
 

@@ -132,7 +132,7 @@ impl NetworkSpec {
     /// Like [`Self::check`], but every fork that has begun must have the same date, as earlier
     /// releases of Consigner require.
     #[must_use]
-    pub fn shares_past_with(&self, expected: &Self, now_ms: u64) -> bool {
+    pub fn agrees_on_past_forks(&self, expected: &Self, now_ms: u64) -> bool {
         self.compare(expected, now_ms, |_| true).is_ok()
     }
 
@@ -327,7 +327,7 @@ mod tests {
 
         for corrected in [devnet("", true), with_gloas("0x07000009", 200)] {
             assert_eq!(corrected.check(&outdated, NOW_MS), Ok(()));
-            assert!(!corrected.shares_past_with(&outdated, NOW_MS));
+            assert!(!corrected.agrees_on_past_forks(&outdated, NOW_MS));
         }
 
         assert_eq!(

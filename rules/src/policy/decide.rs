@@ -204,7 +204,7 @@ impl Rights<'_> {
 
     /// Whether [`Self::decide`] would allow this key; for checking many keys.
     #[must_use]
-    pub fn reaches(&self, operation: Operation, key: &PublicKey) -> bool {
+    pub fn allows_key(&self, operation: Operation, key: &PublicKey) -> bool {
         self.roles_granting(operation, Some(key))
             .is_ok_and(|mut granting_roles| granting_roles.next().is_some())
     }

@@ -32,7 +32,7 @@ pub use floor::RestoreInput;
 pub use nodes::NodeRecord;
 pub use records::CorruptRecord;
 use rules::INITIAL_RULES_VERSION;
-pub use rules::{RULES_VERSION, TooNew, play_next_release, supported_rules};
+pub use rules::{RULES_VERSION, TooNew, simulate_next_release, supported_rules};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -233,9 +233,9 @@ impl State {
 
     /// Every history raised to its floor: what another signer must import to be safe.
     pub fn covered_histories(&self) -> impl Iterator<Item = HistoryImport> {
-        self.validators
-            .iter()
-            .map(|(public_key, validator)| history_as_import(public_key, &self.covered(validator)))
+        self.validators.iter().map(|(public_key, validator)| {
+            history_as_import(public_key, &self.history_with_floor(validator))
+        })
     }
 
     /// As [`State::covered_histories`], of the chosen validators only, whether or not their keys
@@ -247,7 +247,7 @@ impl State {
         chosen.iter().filter_map(|public_key| {
             self.validators
                 .get(public_key)
-                .map(|validator| history_as_import(public_key, &self.covered(validator)))
+                .map(|validator| history_as_import(public_key, &self.history_with_floor(validator)))
         })
     }
 }

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// | 5 | the ceiling, the gap rule, and floors beside the histories |
 pub const RULES_VERSION: u32 = 5;
 
-static PLAYS_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
+static SIMULATES_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 
 /// The newest rules version that this process supports. It must not apply commands to a state with
 /// a higher one.
@@ -27,13 +27,14 @@ static PLAYS_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 /// In a release build this is always [`RULES_VERSION`].
 #[must_use]
 pub fn supported_rules() -> u32 {
-    RULES_VERSION + u32::from(cfg!(debug_assertions) && PLAYS_NEXT_RELEASE.load(Ordering::Relaxed))
+    RULES_VERSION
+        + u32::from(cfg!(debug_assertions) && SIMULATES_NEXT_RELEASE.load(Ordering::Relaxed))
 }
 
 /// For tests of upgrades: makes a debug build support one more rules version, which changes no
 /// rule.
-pub fn play_next_release() {
-    PLAYS_NEXT_RELEASE.store(true, Ordering::Relaxed);
+pub fn simulate_next_release() {
+    SIMULATES_NEXT_RELEASE.store(true, Ordering::Relaxed);
 }
 
 /// The rules version of every new cluster; never raised along with [`RULES_VERSION`].
@@ -72,7 +73,7 @@ impl State {
     ///
     /// # Errors
     /// [`TooNew`]: the node must stop with the batch unapplied.
-    pub fn knows(batch: &CommandBatch) -> Result<(), TooNew> {
+    pub fn check_rules_supported(batch: &CommandBatch) -> Result<(), TooNew> {
         let requested_versions = batch.commands.iter().filter_map(|command| {
             let Command::RaiseRules { version } = command else {
                 return None;

@@ -28,7 +28,7 @@ impl State {
 
     /// The validator's history, raised to its floor.
     #[must_use]
-    pub fn covered(&self, validator: &Validator) -> History {
+    pub fn history_with_floor(&self, validator: &Validator) -> History {
         let mut history = validator.history;
         if let Some(floor) = self.floor_of(validator) {
             // `merge` ignores the public key, so a placeholder is enough.
@@ -185,7 +185,7 @@ impl BatchApplier<'_> {
         let below_floor = state
             .validators
             .values()
-            .filter(|validator| state.covered(validator) != validator.history);
+            .filter(|validator| state.history_with_floor(validator) != validator.history);
         Outcome::Resumed {
             raised: below_floor.count() as u64,
         }

@@ -264,14 +264,14 @@ impl Timeline {
 
     /// The id of the gap after which the cluster waits for all voters to return, if any. Once they
     /// all follow this log, [`Self::voters_returned`] lowers the floor's source.
-    pub fn awaited_return(&self) -> Option<u64> {
+    pub fn gap_awaiting_voters(&self) -> Option<u64> {
         self.fallback_source.and(self.lineage.last_branch())
     }
 
     /// Lowers the floor's source to its fallback. Called once every voter has followed this log
     /// past the `gap`, which shows that no voter had a committed record that the log lacks.
     pub fn voters_returned(&mut self, gap: u64) {
-        if self.awaited_return() == Some(gap)
+        if self.gap_awaiting_voters() == Some(gap)
             && let Some((floor, source)) = self.floor.as_mut().zip(self.fallback_source.take())
         {
             floor.marks.source = floor.marks.source.min(source);

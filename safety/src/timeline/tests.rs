@@ -201,7 +201,7 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
         .resume(now_ms, &correction(now_ms - GAP_MS, None), false)
         .unwrap();
     assert_eq!(
-        (marks(&timeline), timeline.awaited_return()),
+        (marks(&timeline), timeline.gap_awaiting_voters()),
         (Some([3_841, 119, 120]), None)
     );
     assert_eq!(
@@ -238,19 +238,19 @@ fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
 #[test]
 fn returning_voters_end_only_the_bounds_that_a_stalled_chain_got() {
     let mut timeline = after_gap(13_000, false);
-    assert_eq!(timeline.awaited_return(), None);
+    assert_eq!(timeline.gap_awaiting_voters(), None);
 
     timeline.advance(105 * EPOCH_MS, None, |_| Some(50));
-    let first_gap = timeline.awaited_return().unwrap();
+    let first_gap = timeline.gap_awaiting_voters().unwrap();
     timeline.advance(110 * EPOCH_MS, None, |_| Some(50));
     timeline.voters_returned(first_gap);
     assert_eq!(marks(&timeline), Some([3_521, 109, 110]));
 
     let mut replaced = timeline.clone();
     replaced.member_left();
-    assert_eq!(replaced.awaited_return(), None);
+    assert_eq!(replaced.gap_awaiting_voters(), None);
 
-    timeline.voters_returned(timeline.awaited_return().unwrap());
+    timeline.voters_returned(timeline.gap_awaiting_voters().unwrap());
     assert_eq!(marks(&timeline), Some([3_521, 99, 110]));
 }
 
@@ -294,7 +294,7 @@ fn one_current_source_disproves_a_stall() {
 #[test]
 fn a_key_without_a_record_of_the_stall_cannot_surround_a_vote_of_it() {
     let mut timeline = after_gap(13_000, true);
-    timeline.voters_returned(timeline.awaited_return().unwrap());
+    timeline.voters_returned(timeline.gap_awaiting_voters().unwrap());
 
     assert_ne!(
         judge(&mut timeline, START + EPOCH_MS, vote(49, 101)),

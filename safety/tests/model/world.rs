@@ -8,7 +8,7 @@
 use crate::{Fault, Limit, OldRule, Scenario};
 use consigner_safety::admission::{self, Admission, LogStatus, Responses};
 use consigner_safety::clock::{SlotClock, clocks_agree};
-use consigner_safety::lineage::must_believe;
+use consigner_safety::lineage::must_trust_rollback_claim;
 use consigner_safety::primitives::{Epoch, Root};
 use consigner_safety::proposal::{Delay, LeaderView, Proposer, VOTERS_WAIT};
 use consigner_safety::quorum::is_quorum;
@@ -226,7 +226,7 @@ impl World {
 
         if let Some(gap) = log
             .timeline
-            .awaited_return()
+            .gap_awaiting_voters()
             .filter(|_| group == log.voters)
         {
             log.timeline.voters_returned(gap);
@@ -278,7 +278,7 @@ impl World {
 
             if peer_log.entries.iter().any(has_forgotten)
                 && (!are_forks_ranked
-                    || must_believe(
+                    || must_trust_rollback_claim(
                         own_log.rank().0,
                         self.nodes[node].vote.0,
                         self.nodes[peer].log.rank().0,

@@ -47,7 +47,7 @@ const SUCCESSOR: &str = "SELECT c.cluster_id FROM consigner.clusters c CROSS JOI
 
 impl Archive {
     /// Finds this cluster's registration, and creates it if the archive is empty.
-    pub async fn enter(
+    pub async fn register_cluster(
         &mut self,
         identity: &ClusterIdentity,
     ) -> Result<ArchivedCluster, ArchiveError> {

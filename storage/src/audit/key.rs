@@ -32,8 +32,9 @@ impl AuditKey {
         let (key, new_key_reason) = match Self::read(dir) {
             Ok(Some(key)) => (key, None),
             Ok(None) => {
-                let saved_as = dir
-                    .free_name((1..=DAMAGED_MAX).map(|number| format!("{KEY}.damaged-{number}")))?;
+                let saved_as = dir.first_unused_name(
+                    (1..=DAMAGED_MAX).map(|number| format!("{KEY}.damaged-{number}")),
+                )?;
                 dir.rename(KEY, &saved_as)?;
                 let why = "64 lower-case hexadecimal digits expected";
                 tracing::error!(

@@ -292,7 +292,7 @@ fn torn_tail_record(
     torn_bytes: &[u8],
 ) -> Result<(String, Body), FileError> {
     let file = name(number);
-    let saved_as = dir.free_name(numbered(&format!("{file}.torn-{before}"), ""))?;
+    let saved_as = dir.first_unused_name(numbered(&format!("{file}.torn-{before}"), ""))?;
     let bytes = torn_bytes.len() as u64;
 
     tracing::warn!(

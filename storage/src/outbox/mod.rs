@@ -277,7 +277,7 @@ impl Outbox {
             && first.info.after >= floor
             && first.info.entries > 0
         {
-            return Ok(Some((first.block_first(0), first.info.oldest_ms)));
+            return Ok(Some((first.first_index_of_block(0), first.info.oldest_ms)));
         }
 
         let mut page = Page::new(floor, u64::MAX, 1);

@@ -47,7 +47,7 @@ impl Outbox {
                 let info = segment.info.clone();
                 self.add_to_catalog(Arc::new(segment));
                 self.store
-                    .outbox_take_spilled(info.after, info.upto, &BTreeSet::new())?;
+                    .outbox_remove_spilled(info.after, info.upto, &BTreeSet::new())?;
                 return Ok(info.entries);
             }
         }
@@ -119,7 +119,7 @@ impl Outbox {
     pub(super) fn begin_segment(&self, after: u64) -> Result<SegmentWriter<'_>, SegmentError> {
         // Without a durable base, a segment that follows it would seem to follow a hole.
         self.save_base()?;
-        let cursor = self.catalog().mark_before(after, &self.cluster_id);
+        let cursor = self.catalog().cursor_before(after, &self.cluster_id);
         SegmentWriter::begin(&*self.disk, &self.dir, self.cluster_id, cursor, after)
     }
 
@@ -213,7 +213,7 @@ impl Outbox {
             }
         }
 
-        self.store.outbox_take_spilled(after, end, &conflicting)?;
+        self.store.outbox_remove_spilled(after, end, &conflicting)?;
         self.damaged
             .lock()
             .retain(|index| *index <= after || *index > end);

@@ -79,7 +79,7 @@ impl<'a> Directory<'a> {
 
     /// The first of `names` that is not taken. Damaged files are evidence, so none is ever
     /// overwritten.
-    pub(crate) fn free_name(
+    pub(crate) fn first_unused_name(
         self,
         names: impl Iterator<Item = String>,
     ) -> Result<String, FileError> {

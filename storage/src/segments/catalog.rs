@@ -84,7 +84,7 @@ impl Catalog {
 
     /// The chain state that a segment starting after `after` continues. It ends at `after`, or
     /// earlier if a gap comes in between.
-    pub(crate) fn mark_before(&self, after: u64, cluster_id: &ClusterId) -> ArchiveCursor {
+    pub(crate) fn cursor_before(&self, after: u64, cluster_id: &ClusterId) -> ArchiveCursor {
         let ends = self
             .segments
             .iter()

@@ -94,7 +94,7 @@ impl Page {
 
             let file = segment.file(disk)?;
             for block in segment.blocks_after(after) {
-                if segment.block_first(block) > self.bound {
+                if segment.first_index_of_block(block) > self.bound {
                     break;
                 }
                 for (index, row) in segment.read_block(&*file, block)?.unwrap_or_default() {

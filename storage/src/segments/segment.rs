@@ -192,7 +192,7 @@ impl Segment {
     }
 
     /// The index of a block's first entry.
-    pub(crate) fn block_first(&self, block: usize) -> u64 {
+    pub(crate) fn first_index_of_block(&self, block: usize) -> u64 {
         self.directory
             .get(block)
             .map_or(u64::MAX, |entry| entry.extent.first)

@@ -146,7 +146,7 @@ impl<'a> SegmentWriter<'a> {
     fn publish(&self, upto: u64) -> Result<String, SegmentError> {
         let name = self
             .dir
-            .free_name(numbered(&name_stem(self.info.after, upto), SUFFIX))?;
+            .first_unused_name(numbered(&name_stem(self.info.after, upto), SUFFIX))?;
         if let Err(error) = self.dir.rename(&self.temporary, &name) {
             // The name may not survive a power cut, so nothing may rely on it.
             let _removed = self.dir.remove(&name);

@@ -85,7 +85,7 @@ impl StateStore {
 
     /// Removes the rows of the entries `(after, upto]`, except `kept`, once a segment holds them
     /// durably. The coverage shrinks with the first batch.
-    pub fn outbox_take_spilled(
+    pub fn outbox_remove_spilled(
         &self,
         after: u64,
         upto: u64,

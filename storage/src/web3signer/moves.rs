@@ -144,7 +144,7 @@ pub enum Way {
 }
 
 /// The recorded moves. Fails if the role lacks a right that moving this way needs.
-pub async fn known(
+pub async fn recorded_moves(
     db: &Web3SignerDb,
     way: Way,
 ) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
@@ -250,7 +250,7 @@ pub async fn switch_off(
 
 /// Records that the cluster is about to be asked to import these validators. Only the returned
 /// validators may be sent to the cluster; the others have been switched on again in the meantime.
-pub async fn ask(
+pub async fn record_import_request(
     db: &Web3SignerDb,
     cluster: &str,
     keys: &[PublicKey],
@@ -312,7 +312,7 @@ pub async fn finish(
 /// Records that validators are about to leave the cluster, and restricts Web3Signer to signing
 /// above their history so far. Doing this first proves that the database accepts them before they
 /// leave the cluster.
-pub async fn leave(
+pub async fn prepare_move_back(
     db: &Web3SignerDb,
     cluster: &str,
     keys: &[PublicKey],

@@ -75,7 +75,7 @@ impl Servers {
     pub async fn entered(&self, route: Route, database: &str) -> (Archive, ArchivedCluster) {
         let mut archive = self.writer(route, database).connect().await.unwrap();
         archive.check_schema().await.unwrap();
-        let cluster = archive.enter(&identity(1)).await.unwrap();
+        let cluster = archive.register_cluster(&identity(1)).await.unwrap();
         (archive, cluster)
     }
 

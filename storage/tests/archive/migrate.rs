@@ -205,7 +205,8 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
         let mut one = servers.writer(route, database).connect().await.unwrap();
         let mut two = servers.writer(route, database).connect().await.unwrap();
         let (own, foreign) = (identity(1), identity(2));
-        let (left, right) = tokio::join!(one.enter(&own), two.enter(&foreign));
+        let (left, right) =
+            tokio::join!(one.register_cluster(&own), two.register_cluster(&foreign));
         let (first, late, refused) = match (left, right) {
             (Ok(first), Err(refused)) => (first, foreign, refused),
             (Err(refused), Ok(first)) => (first, own, refused),
@@ -225,7 +226,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
 
         let adopted = migrate::adopt(&mut owner, &late.cluster_id).await.unwrap();
         assert!(adopted.adopted && !first.adopted);
-        assert_eq!(two.enter(&late).await.unwrap(), adopted);
+        assert_eq!(two.register_cluster(&late).await.unwrap(), adopted);
         assert_eq!(
             two.clusters().await.unwrap(),
             [first.clone(), adopted.clone()]
@@ -239,7 +240,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
         // Another chain never does, adopted or not.
         let mut other = late.clone();
         other.genesis_validators_root = consigner_rules::Root([1; 32]);
-        let refused = one.enter(&other).await.unwrap_err();
+        let refused = one.register_cluster(&other).await.unwrap_err();
         assert!(
             refused.kind == ErrorKind::OtherNetwork && refused.class() == "foreign",
             "{refused}"

@@ -90,7 +90,10 @@ impl Case<'_> {
     /// On a connection of its own.
     async fn fresh(&self) -> (Archive, ArchivedCluster) {
         let mut archive = self.db.connect().await.unwrap();
-        let cluster = archive.enter(&crate::common::identity(1)).await.unwrap();
+        let cluster = archive
+            .register_cluster(&crate::common::identity(1))
+            .await
+            .unwrap();
         (archive, cluster)
     }
 }
@@ -248,7 +251,7 @@ async fn reached(case: &Case<'_>) -> (Archive, ArchivedCluster) {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         let refused = match case.db.connect().await {
-            Ok(mut archive) => match archive.enter(&crate::common::identity(1)).await {
+            Ok(mut archive) => match archive.register_cluster(&crate::common::identity(1)).await {
                 Ok(cluster) => return (archive, cluster),
                 Err(error) => error,
             },

@@ -15,7 +15,10 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
         servers.migrated(database).await;
         let (mut archive, cluster) = servers.entered(route, database).await;
         assert_eq!(archive.head(&cluster).await.unwrap(), None, "{route:?}");
-        assert_eq!(archive.enter(&identity(1)).await.unwrap(), cluster);
+        assert_eq!(
+            archive.register_cluster(&identity(1)).await.unwrap(),
+            cluster
+        );
 
         let (rows, first) = batch(
             &begin(),

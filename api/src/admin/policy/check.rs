@@ -106,7 +106,7 @@ fn evaluate(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiErr
         || policy.rights(&caller).is_ok_and(|rights| {
             state
                 .validators()
-                .all(|(key, _)| rights.reaches(*operation, key))
+                .all(|(key, _)| rights.allows_key(*operation, key))
         });
     if *operation == Operation::Admin(AdminVerb::KeysRewrap)
         && !covers_requested_keys

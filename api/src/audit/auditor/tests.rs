@@ -72,7 +72,8 @@ async fn every_key_of_a_change_has_its_line_in_order() {
     let keys: Vec<PublicKey> = (0..WRITE_BATCH_MAX + 1)
         .map(|number| PublicKey([(number % 251) as u8; 48]))
         .collect();
-    let event = |key| Event::new(&actor, Operation::KeyDelete, Outcome::Done, "").about(Some(key));
+    let event =
+        |key| Event::new(&actor, Operation::KeyDelete, Outcome::Done, "").with_key(Some(key));
 
     auditor
         .record_intents(keys.iter().map(event))

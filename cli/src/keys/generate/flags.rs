@@ -209,7 +209,7 @@ impl GenerateArgs {
     fn read_password(&self) -> Result<Password> {
         let content = read_secret(&self.password_file)?;
         let file = self.password_file.display();
-        let text = content.typed().with_context(|| file.to_string())?;
+        let text = content.single_line().with_context(|| file.to_string())?;
 
         if text.chars().count() < PASSWORD_CHARS_MIN {
             bail!(

@@ -60,7 +60,7 @@ impl Passphrase {
             .ok()
             .map(|text| text.trim_end_matches(['\r', '\n']));
 
-        let text = match (chosen, content.typed(), verbatim) {
+        let text = match (chosen, content.single_line(), verbatim) {
             (Some(ReadAs::Saved), _, Some(text))
             | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
@@ -196,7 +196,9 @@ impl EarlierKeys<'_> {
             .flatten()
             .map(|entry| entry.path());
         let public_key_of = |path: PathBuf| {
-            Keystore::named_in(&consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?)
+            Keystore::declared_public_key(
+                &consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?,
+            )
         };
         paths
             .filter(|path| path.is_file())

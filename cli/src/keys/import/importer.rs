@@ -272,7 +272,7 @@ impl Importer {
                 };
 
                 match call_result {
-                    Some(Err(error)) if node.gives_way(&error) => {
+                    Some(Err(error)) if node.should_try_next_endpoint(&error) => {
                         if matches!(
                             error,
                             CallError::Status {

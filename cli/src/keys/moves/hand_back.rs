@@ -157,7 +157,7 @@ async fn move_batch(
         let history = fetch_cluster_history(client, &held, None)
             .await
             .map_err(|error| not_moved_error(&error.to_string()))?;
-        moves::leave(database, cluster, &held, &history)
+        moves::prepare_move_back(database, cluster, &held, &history)
             .await
             .map_err(|error| not_moved_error(&one_line(&error)))?;
     }

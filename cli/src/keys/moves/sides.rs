@@ -61,7 +61,7 @@ impl SidesArgs {
         let client = self.access.admin_client()?;
 
         let web3signer_records = web3signer::read(&database).await?;
-        let moves = moves::known(&database, way).await?;
+        let moves = moves::recorded_moves(&database, way).await?;
         let cluster_keys = keys::list(&client).await?;
         let cluster = client.instance().unwrap_or_default().to_owned();
 

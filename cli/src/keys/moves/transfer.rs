@@ -175,7 +175,7 @@ impl Transfer<'_> {
         import_may_arrive: bool,
     ) -> Result<Vec<AttemptResult>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|opened| opened.public_key).collect();
-        let still_disabled = moves::ask(self.database, self.cluster, &keys)
+        let still_disabled = moves::record_import_request(self.database, self.cluster, &keys)
             .await
             .map_err(|error| one_line(&error))?;
 

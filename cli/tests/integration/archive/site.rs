@@ -53,9 +53,14 @@ impl<'p> Site<'p> {
         let mut dev = start_dev(&cluster, &arguments);
         dev.until_ready();
 
-        let keys = public_keys(&deployment(&cluster).signer(2).unwrap().following(true))
-            .await
-            .unwrap();
+        let keys = public_keys(
+            &deployment(&cluster)
+                .signer(2)
+                .unwrap()
+                .following_redirects(true),
+        )
+        .await
+        .unwrap();
         Self {
             postgres,
             dir,
@@ -107,7 +112,10 @@ impl<'p> Site<'p> {
 
     /// Signs `count` attestations; each must succeed, with or without a database.
     pub async fn sign(&mut self, count: u64) {
-        let signer = deployment(&self.dir()).signer(2).unwrap().following(true);
+        let signer = deployment(&self.dir())
+            .signer(2)
+            .unwrap()
+            .following_redirects(true);
         for _ in 0..count {
             let duty = attestation(&self.chain, self.key, self.signed, 1);
             let until = Instant::now() + START;

@@ -63,7 +63,7 @@ async fn write(
         .connect()
         .await
         .unwrap();
-    let archived = writer.enter(cluster).await.unwrap();
+    let archived = writer.register_cluster(cluster).await.unwrap();
 
     let entries = (1..).zip(changes);
     let rows: Vec<_> = entries

@@ -113,7 +113,7 @@ async fn histories_leave_come_back_and_are_limited() {
     let _dev = dev(dir);
     let (chain, signer) = (
         mainnet(),
-        deployment(dir).signer(1).unwrap().following(true),
+        deployment(dir).signer(1).unwrap().following_redirects(true),
     );
     let keys = public_keys(&signer).await.unwrap();
 

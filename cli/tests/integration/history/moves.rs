@@ -120,7 +120,7 @@ impl Site {
             );
         }
 
-        let signer = deployment(dir).signer(1).unwrap().following(true);
+        let signer = deployment(dir).signer(1).unwrap().following_redirects(true);
         let text = |path: &Path| path.to_str().unwrap().to_owned();
         let from = text(&files.join("keys"));
         let password = text(&files.join("password"));

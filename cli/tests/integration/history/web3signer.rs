@@ -174,7 +174,7 @@ async fn a_thousand_validators_move_over_in_one_command() {
     let _dev = dev(dir);
     let (chain, signer) = (
         mainnet(),
-        deployment(dir).signer(1).unwrap().following(true),
+        deployment(dir).signer(1).unwrap().following_redirects(true),
     );
     let keys = public_keys(&signer).await.unwrap();
     let epoch = chain.newest_fork_epoch() + 10;

@@ -14,7 +14,7 @@ mod table;
 pub use table::Comparison;
 
 use super::report::{self, Kills};
-use super::slot::{Cluster, Measured, Shape};
+use super::slot::{Cluster, Measurements, Shape};
 use super::{BenchOptions, cpu};
 use crate::deployment::Deployment;
 use consigner_base::bail;
@@ -35,21 +35,21 @@ const NODES: usize = 3;
 
 /// How often to kill the leader of a cluster that the comparison started. An existing cluster's
 /// leader is killed only on request.
-const KILLS: usize = 10;
+const DEFAULT_KILLS: usize = 10;
 
 /// Keys per batch request. With [`VALIDATORS`] validators, a slot then needs one request to each
 /// node.
-const BATCH: usize = 128;
+const DEFAULT_BATCH_SIZE: usize = 128;
 
 /// Unmeasured slots of each side. Postgres plans a statement anew for its first five uses on a
 /// connection.
 const WARM_UP_SLOTS: u64 = 2;
 
 /// A cluster on loopback that takes longer than this to answer is considered down.
-const PROBE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The index of the cluster that the others are compared with.
-const OURS: usize = 0;
+const OUR_CLUSTER: usize = 0;
 
 /// What the cluster is compared with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,12 +69,12 @@ struct Side {
     name: String,
     title: String,
     target: Target,
-    measured: Measured,
+    measured: Measurements,
     slot_cost: Option<SlotCost>,
 }
 
 enum Target {
-    /// The cluster of this number; [`OURS`] is the first.
+    /// The cluster of this number; [`OUR_CLUSTER`] is the first.
     Cluster(usize, Shape),
     #[cfg(feature = "postgres")]
     Postgres(postgres::Database),
@@ -86,7 +86,7 @@ impl Side {
             name: name.into(),
             title: title.into(),
             target,
-            measured: Measured::default(),
+            measured: Measurements::default(),
             slot_cost: None,
         }
     }
@@ -102,7 +102,11 @@ impl Target {
         }
     }
 
-    async fn run_slot(&mut self, clusters: &mut [Cluster], measured: &mut Measured) -> Result<()> {
+    async fn run_slot(
+        &mut self,
+        clusters: &mut [Cluster],
+        measured: &mut Measurements,
+    ) -> Result<()> {
         match self {
             Self::Cluster(number, shape) => clusters[*number].run_slot(*shape, measured).await,
             #[cfg(feature = "postgres")]
@@ -143,7 +147,7 @@ async fn compare(
     scratch: &mut Scratch,
     say: fn(&str),
 ) -> Result<Comparison> {
-    let running = running(&options.dir).await;
+    let running = running_deployment(&options.dir).await;
     let mut setup = Setup {
         options,
         scratch,
@@ -177,14 +181,14 @@ async fn compare(
     let validators = our_cluster.keys().len();
     let mut clusters = vec![our_cluster];
     if others.keyholder {
-        let with_keyholders = !clusters[OURS].has_keyholders();
+        let with_keyholders = !clusters[OUR_CLUSTER].has_keyholders();
         let twin = setup
             .cluster(&program, "twin", validators, with_keyholders)
             .await?;
         clusters.push(twin);
     }
 
-    let loads = loads(options);
+    let loads = request_patterns(options);
     let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
     for cluster in &clusters {
         cluster
@@ -217,7 +221,7 @@ async fn compare(
     let postgres = match &installation {
         Some(installation) => Some(
             setup
-                .databases(installation, validators, &mut sides)
+                .start_databases(installation, validators, &mut sides)
                 .await?,
         ),
         None => None,
@@ -230,13 +234,13 @@ async fn compare(
         options.slots,
         sides.len()
     ));
-    take_turns(&mut clusters, &mut sides, WARM_UP_SLOTS).await?;
+    run_slots_in_turn(&mut clusters, &mut sides, WARM_UP_SLOTS).await?;
     sides
         .iter_mut()
-        .for_each(|side| side.measured = Measured::default());
+        .for_each(|side| side.measured = Measurements::default());
 
     let core_time_before = cpu::CoreTime::now();
-    let plain_us = take_turns(&mut clusters, &mut sides, options.slots).await?;
+    let plain_us = run_slots_in_turn(&mut clusters, &mut sides, options.slots).await?;
     let steal_percent = cpu::CoreTime::now().steal_percent(core_time_before);
 
     if let Some(slots) = others.real_slots {
@@ -248,11 +252,11 @@ async fn compare(
 
     let kills = options
         .kills
-        .unwrap_or(if running.is_some() { 0 } else { KILLS });
+        .unwrap_or(if running.is_some() { 0 } else { DEFAULT_KILLS });
     if kills > 0 {
         say(&format!("killing the leader {kills} times"));
     }
-    let kills = Kills::of(clusters[OURS].kill_leaders(kills).await?);
+    let kills = Kills::of(clusters[OUR_CLUSTER].kill_leaders(kills).await?);
 
     let unbatched_options = BenchOptions {
         batch: None,
@@ -296,13 +300,13 @@ async fn compare(
 }
 
 /// A request pattern.
-struct Load {
+struct RequestPattern {
     name: &'static str,
     title: String,
     shape: Shape,
 }
 
-impl Load {
+impl RequestPattern {
     /// This load's column on our cluster, followed by its column on the cluster with the opposite
     /// keyholder setting, if there is one.
     fn sides(&self, clusters: &[Cluster]) -> Vec<Side> {
@@ -310,7 +314,7 @@ impl Load {
         let side = |(number, cluster): (usize, &Cluster)| {
             let target = Target::Cluster(number, *shape);
             match (number, cluster.has_keyholders()) {
-                (OURS, _) => Side::new(*name, title, target),
+                (OUR_CLUSTER, _) => Side::new(*name, title, target),
                 (_, true) => Side::new(
                     format!("{name}_keyholder"),
                     format!("{title}, keyholder"),
@@ -328,8 +332,8 @@ impl Load {
 }
 
 /// The request patterns for our cluster. The program of `--against` gets only the first.
-fn loads(options: &BenchOptions) -> Vec<Load> {
-    let load = |name, title: &str, distinct_roots, batch| Load {
+fn request_patterns(options: &BenchOptions) -> Vec<RequestPattern> {
+    let load = |name, title: &str, distinct_roots, batch| RequestPattern {
         name,
         title: title.to_owned(),
         shape: Shape {
@@ -346,7 +350,7 @@ fn loads(options: &BenchOptions) -> Vec<Load> {
         loads.reverse();
     }
 
-    let size = options.batch.unwrap_or(BATCH);
+    let size = options.batch.unwrap_or(DEFAULT_BATCH_SIZE);
     loads.push(load(
         "batches",
         &format!("batches of {size}"),
@@ -357,7 +361,11 @@ fn loads(options: &BenchOptions) -> Vec<Load> {
 }
 
 /// Runs `slots` slots on each side in turn, and returns the baseline timings taken between them.
-async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) -> Result<Vec<f64>> {
+async fn run_slots_in_turn(
+    clusters: &mut [Cluster],
+    sides: &mut [Side],
+    slots: u64,
+) -> Result<Vec<f64>> {
     let mut plain_us = Vec::new();
     for number in 0..slots {
         let mut order: Vec<&mut Side> = sides.iter_mut().collect();
@@ -369,11 +377,11 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
         for side in order {
             side.target.run_slot(clusters, &mut side.measured).await?;
         }
-        plain_us.extend(cpu::plain_signatures(number));
+        plain_us.extend(cpu::time_plain_signatures(number));
     }
 
     for (number, cluster) in clusters.iter_mut().enumerate() {
-        let flushes = cluster.flushes().await?;
+        let flushes = cluster.take_flush_times().await?;
         let uses_cluster = |side: &&mut Side| side.target.cluster() == Some(number);
         let cluster_sides: Vec<&mut Side> = sides.iter_mut().filter(uses_cluster).collect();
         let side_count = u32::try_from(cluster_sides.len())?;
@@ -386,9 +394,13 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
 }
 
 /// The cluster in `dir`, if a node of it answers.
-async fn running(dir: &Path) -> Option<Deployment> {
+async fn running_deployment(dir: &Path) -> Option<Deployment> {
     let deployment = Deployment::read(dir).ok()?;
-    deployment.admin().ok()?.probe("/upcheck", PROBE).await?;
+    deployment
+        .admin()
+        .ok()?
+        .probe("/upcheck", PROBE_TIMEOUT)
+        .await?;
     Some(deployment)
 }
 
@@ -431,14 +443,16 @@ impl Setup<'_> {
         dev.args(keyholder.then_some("--keyholder"));
 
         let dev = self.scratch.spawn(dev, Signal::TERM)?;
-        dev.until(async |dev| dev.output().lines().any(|line| line.starts_with("ready")))
-            .await?;
+        dev.wait_until_ready(async |dev| {
+            dev.output().lines().any(|line| line.starts_with("ready"))
+        })
+        .await?;
         Cluster::open(&dir, Some(validators), self.options.connections).await
     }
 
     /// Adds the sides of Postgres, with as many requests in flight as the cluster gets.
     #[cfg(feature = "postgres")]
-    async fn databases(
+    async fn start_databases(
         &mut self,
         installation: &server::Installation,
         validators: usize,

@@ -2,9 +2,9 @@
 
 use super::scratch::Scratch;
 use super::server::Installation;
-use crate::bench::cpu::{Meter, laps, settle, total};
-use crate::bench::load::{Tally, Timed, concurrently};
-use crate::bench::slot::{Measured, SLOTS_PER_ROUND, share};
+use crate::bench::cpu::{Meter, cpu_times_once_idle, lap_all, total_cpu_time};
+use crate::bench::load::{Tally, Timed, run_concurrently};
+use crate::bench::slot::{Measurements, SLOTS_PER_ROUND, positions_on_duty};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_storage::web3signer::protection::{self, Attestation, Protection, Verdict};
@@ -62,7 +62,7 @@ impl Database {
 
         let mut pool = Vec::new();
         // Limit the pool to the size of a burst, so that no connection stays cold.
-        let burst_size = share(validators, 0, SLOTS_PER_ROUND).count();
+        let burst_size = positions_on_duty(validators, 0, SLOTS_PER_ROUND).count();
         for _ in 0..in_flight.min(POOL_MAX).min(burst_size) {
             pool.push(Mutex::new(Protection::connect(&primary.db).await?));
         }
@@ -83,15 +83,15 @@ impl Database {
 
     /// All CPU time of its servers so far.
     pub fn cpu_time(&mut self) -> Result<Duration> {
-        total(&mut self.meters)
+        total_cpu_time(&mut self.meters)
     }
 
     /// Runs the attestations of the next slot. Any failure ends the comparison.
-    pub async fn run_slot(&mut self, measured: &mut Measured) -> Result<()> {
+    pub async fn run_slot(&mut self, measured: &mut Measurements) -> Result<()> {
         let target = HISTORY.end + i64::try_from(self.slots_run / SLOTS_PER_ROUND)?;
         let root = [self.slots_run.to_le_bytes()[0]; 32];
         let mut votes = Vec::new();
-        for position in share(self.validators, self.slots_run, SLOTS_PER_ROUND) {
+        for position in positions_on_duty(self.validators, self.slots_run, SLOTS_PER_ROUND) {
             votes.push(Attestation {
                 validator: i32::try_from(position)?,
                 source: target - 1,
@@ -110,11 +110,14 @@ impl Database {
         };
 
         // As for the cluster, the time between slots does not count.
-        laps(&mut self.meters)?;
-        let burst =
-            tokio::time::timeout(BURST_TIMEOUT, concurrently(self.in_flight, count, attest)).await;
+        lap_all(&mut self.meters)?;
+        let burst = tokio::time::timeout(
+            BURST_TIMEOUT,
+            run_concurrently(self.in_flight, count, attest),
+        )
+        .await;
         let (answers, elapsed) = burst.context("Postgres does not answer")?;
-        let cpu = settle(&mut self.meters).await?;
+        let cpu = cpu_times_once_idle(&mut self.meters).await?;
 
         let mut tally = Tally {
             elapsed,

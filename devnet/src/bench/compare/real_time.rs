@@ -2,7 +2,7 @@
 //! wait.
 
 use super::{Side, Target};
-use crate::bench::slot::{Cluster, Measured};
+use crate::bench::slot::{Cluster, Measurements};
 use consigner_base::error::Result;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) struct SlotCost {
     pub idle: Duration,
     pub with_duties: Duration,
     /// The answers in the slots with duties.
-    pub measured: Measured,
+    pub measured: Measurements,
 }
 
 /// Measures `slots` idle slots, then as many with duties. All sides run at the same time.

@@ -155,15 +155,15 @@ impl Process {
     }
 
     /// Waits until a server is ready. Fails if it ends first.
-    pub async fn until(&mut self, is_ready: impl AsyncFn(&Self) -> bool) -> Result<()> {
+    pub async fn wait_until_ready(&mut self, is_ready: impl AsyncFn(&Self) -> bool) -> Result<()> {
         let started = Instant::now();
         while !is_ready(self).await {
             if self.child.try_wait()?.is_some() {
                 let status = self.wait().await?;
-                return Err(self.failure(&format!("ended with {status}")));
+                return Err(self.error_with_output(&format!("ended with {status}")));
             }
             if started.elapsed() > START_TIMEOUT {
-                return Err(self.failure(&format!(
+                return Err(self.error_with_output(&format!(
                     "was not ready within {} s",
                     START_TIMEOUT.as_secs()
                 )));
@@ -174,7 +174,7 @@ impl Process {
     }
 
     /// An error that quotes the last lines of the process's output.
-    pub fn failure(&self, what: &str) -> Error {
+    pub fn error_with_output(&self, what: &str) -> Error {
         let output = self.output();
         let lines: Vec<&str> = output
             .lines()

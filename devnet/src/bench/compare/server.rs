@@ -46,8 +46,8 @@ impl Installation {
     pub fn find() -> Result<Self> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut search_dirs = std::env::split_paths(&path)
-            .chain(versions("/usr/lib/postgresql", ""))
-            .chain(versions("/usr", "pgsql-"));
+            .chain(versioned_bin_dirs("/usr/lib/postgresql", ""))
+            .chain(versioned_bin_dirs("/usr", "pgsql-"));
         let bin = search_dirs.find(|bin| PROGRAMS.iter().all(|program| bin.join(program).is_file())).context(
             "--compare-postgres needs initdb, postgres and pg_basebackup: install the Postgres server (Debian: \
              postgresql), or add their directory to PATH",
@@ -114,10 +114,10 @@ impl Installation {
             "--pwfile",
         ]);
         initdb.arg(&password_file);
-        run(scratch, initdb).await?;
+        run_tool(scratch, initdb).await?;
 
         let port = free_ports(1)?;
-        let server = self.serve(scratch, &data, port, if synchronous { "*" } else { "" })?;
+        let server = self.spawn_server(scratch, &data, port, if synchronous { "*" } else { "" })?;
         let db = Web3SignerDb {
             url: format!("postgres://{ROLE}@127.0.0.1:{port}/postgres"),
             password: PasswordSource::File(our_password_file),
@@ -128,7 +128,9 @@ impl Installation {
         // Judge readiness by its own log: if another process took the port in the meantime, we must
         // not connect to it.
         server
-            .until(async |server| server.output().contains("ready to accept connections"))
+            .wait_until_ready(async |server| {
+                server.output().contains("ready to accept connections")
+            })
             .await?;
 
         Ok(Primary {
@@ -156,16 +158,16 @@ impl Installation {
             ])
             .env("PGPASSWORD", &primary.password);
         basebackup.args(["--write-recovery-conf", "--checkpoint=fast"]);
-        run(scratch, basebackup).await?;
+        run_tool(scratch, basebackup).await?;
 
-        let standby = self.serve(scratch, &data, free_ports(1)?, "")?;
+        let standby = self.spawn_server(scratch, &data, free_ports(1)?, "")?;
         standby
-            .until(async |_| has_synchronous_standby(&primary.db).await.unwrap_or(false))
+            .wait_until_ready(async |_| has_synchronous_standby(&primary.db).await.unwrap_or(false))
             .await?;
         standby.pid().context("the Postgres standby exited")
     }
 
-    fn serve<'s>(
+    fn spawn_server<'s>(
         &self,
         scratch: &'s mut Scratch,
         data: &Path,
@@ -206,18 +208,18 @@ impl Installation {
 }
 
 /// Runs a tool to its end.
-async fn run(scratch: &mut Scratch, tool: Command) -> Result<()> {
+async fn run_tool(scratch: &mut Scratch, tool: Command) -> Result<()> {
     let tool = scratch.spawn(tool, Signal::TERM)?;
     let status = tool.wait().await?;
     if status.success() {
         Ok(())
     } else {
-        Err(tool.failure(&format!("ended with {status}")))
+        Err(tool.error_with_output(&format!("ended with {status}")))
     }
 }
 
 /// `PARENT/PREFIX<version>/bin`, newest first.
-fn versions(parent: &str, prefix: &str) -> Vec<PathBuf> {
+fn versioned_bin_dirs(parent: &str, prefix: &str) -> Vec<PathBuf> {
     let versioned = |entry: std::fs::DirEntry| {
         let version: u32 = entry
             .file_name()
@@ -238,7 +240,7 @@ fn versions(parent: &str, prefix: &str) -> Vec<PathBuf> {
     found.into_iter().rev().map(|(_, bin)| bin).collect()
 }
 
-fn unprivileged() -> Result<(u32, u32)> {
+fn unprivileged_user() -> Result<(u32, u32)> {
     let user = ["postgres", "nobody"]
         .into_iter()
         .find_map(|name| User::parse(name).ok());

@@ -6,7 +6,7 @@
 
 use super::real_time::SlotCost;
 use crate::bench::report::{Duty, Kills, Report, median};
-use crate::bench::slot::Measured;
+use crate::bench::slot::Measurements;
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
@@ -147,7 +147,7 @@ const ROWS: [Row; 11] = [
 ];
 
 impl Column {
-    pub(super) fn new(name: &str, title: &str, report: &Report, measured: &Measured) -> Self {
+    pub(super) fn new(name: &str, title: &str, report: &Report, measured: &Measurements) -> Self {
         Self {
             name: name.to_owned(),
             title: title.to_owned(),

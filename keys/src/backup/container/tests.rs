@@ -225,7 +225,7 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
 
     let two_lines = format!("{typed}\nsince May");
     let unclear = passphrase(&format!("{two_lines}\n"));
-    assert!(good().is_as_typed() && !unclear.is_as_typed());
+    assert!(good().uses_single_line() && !unclear.uses_single_line());
     assert_eq!(
         variant_of(
             &BackupPassphrase::verbatim(two_lines.as_bytes()),
@@ -245,7 +245,7 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
         Ok(SecretVariant::AllLines)
     );
 
-    assert!(!of(&utf16("\u{feff}too short".to_owned())).is_as_typed());
+    assert!(!of(&utf16("\u{feff}too short".to_owned())).uses_single_line());
 
     let random = b"\x93\xc1\n\xfe random bytes are no text";
     assert_eq!(

@@ -61,7 +61,7 @@ impl<T> Type<T> {
     ) -> Self {
         // It is safe to quote the value, because no setting holds a secret.
         Self::new(form, move |texts, directories| {
-            parse(texts, directories).ok_or_else(|| form.mismatch(&texts.join(",")))
+            parse(texts, directories).ok_or_else(|| form.mismatch_message(&texts.join(",")))
         })
     }
 

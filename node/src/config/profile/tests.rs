@@ -175,7 +175,10 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
 
 #[test]
 fn what_is_no_endpoint_is_refused() {
-    assert_eq!(endpoint("HTTPS://node_1/"), Ok("https://node_1".to_owned()));
+    assert_eq!(
+        parse_endpoint("HTTPS://node_1/"),
+        Ok("https://node_1".to_owned())
+    );
 
     for text in [
         "http://a:1",
@@ -188,11 +191,11 @@ fn what_is_no_endpoint_is_refused() {
         "a:1/?q",
         "https:/a:1",
     ] {
-        assert!(endpoint(text).is_err(), "{text}");
+        assert!(parse_endpoint(text).is_err(), "{text}");
     }
 
     assert!(
-        !endpoint("http://user:secret@a:1")
+        !parse_endpoint("http://user:secret@a:1")
             .unwrap_err()
             .contains("secret")
     );

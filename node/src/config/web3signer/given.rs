@@ -145,7 +145,7 @@ impl CommandLine {
                     }
                     (None, _) => next_if(&|next| {
                         split_flag(next)
-                            .is_none_or(|(name, _)| !is_known(name, &our_flag_takes_value))
+                            .is_none_or(|(name, _)| !is_known_flag(name, &our_flag_takes_value))
                     }),
                 };
                 let next_word = next_word.map(|next| next.to_string_lossy());
@@ -164,7 +164,7 @@ impl CommandLine {
                 line.problems.push(Problem::new(
                     Origin::Flag(flag_text.clone()),
                     "",
-                    unknown_flag(name),
+                    unknown_flag_message(name),
                 ));
             }
 
@@ -231,11 +231,11 @@ pub(super) fn config_file(options: &[OptionValue]) -> Option<PathBuf> {
         .map(|value| PathBuf::from(value.text.as_str()))
 }
 
-fn is_known(name: &str, our_flag_takes_value: impl Fn(&str) -> Option<bool>) -> bool {
+fn is_known_flag(name: &str, our_flag_takes_value: impl Fn(&str) -> Option<bool>) -> bool {
     name.len() > 1 && (options::find(name).is_some() || our_flag_takes_value(name).is_some())
 }
 
-fn unknown_flag(name: &str) -> String {
+fn unknown_flag_message(name: &str) -> String {
     let our_flags: Vec<String> = KEYS
         .iter()
         .map(keys::Key::flag)
@@ -303,7 +303,7 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<OptionValue>, 
     (values, remarks)
 }
 
-fn top_keys(tree: &Tree) -> impl Iterator<Item = &str> {
+fn top_level_keys(tree: &Tree) -> impl Iterator<Item = &str> {
     let entries = if let Value::Map(entries) = &tree.value {
         entries.as_slice()
     } else {
@@ -314,7 +314,7 @@ fn top_keys(tree: &Tree) -> impl Iterator<Item = &str> {
 
 /// Whether a file has a key that exists only in Consigner's configuration.
 pub(super) fn has_our_keys(tree: &Tree) -> bool {
-    top_keys(tree)
+    top_level_keys(tree)
         .any(|name| name != "network" && (keys::is_section(name) || keys::find(name).is_some()))
 }
 
@@ -324,7 +324,7 @@ pub(super) fn is_web3signers(tree: &Tree) -> bool {
         matches!(name.split('.').next(), Some(MODE | "eth1"))
             || (name != "network" && options::find(name).is_some())
     };
-    !has_our_keys(tree) && top_keys(tree).any(is_web3signer_key)
+    !has_our_keys(tree) && top_level_keys(tree).any(is_web3signer_key)
 }
 
 /// The options in Web3Signer's file. Like Web3Signer, it ignores those of other commands.
@@ -352,7 +352,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
     }
 
     let mut values = Vec::new();
-    for (name, entry) in flattened(entries) {
+    for (name, entry) in flatten_eth2_section(entries) {
         let is_for_other_command = name
             .split('.')
             .take(2)
@@ -367,7 +367,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             .escape_debug()
             .to_string();
 
-        match option.map(|option| (option, text(&entry.value, option.shape))) {
+        match option.map(|option| (option, option_text(&entry.value, option.shape))) {
             _ if is_for_other_command || (option.is_some() && entry.value == Value::Null) => {}
             Some((option, Some(text))) => values.push(OptionValue {
                 option,
@@ -382,7 +382,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             None => problems.push(Problem::new(
                 origin_at(entry.line),
                 &display_name,
-                unknown_key(&display_name),
+                unknown_key_message(&display_name),
             )),
         }
     }
@@ -391,7 +391,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
 }
 
 /// Flattens the keys below `eth2:` to names like `eth2.network`.
-fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
+fn flatten_eth2_section(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
     let mut flat = Vec::new();
     for (name, entry) in entries {
         if let (MODE, Value::Map(below)) = (name.as_str(), &entry.value) {
@@ -407,7 +407,7 @@ fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
     flat
 }
 
-fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
+fn option_text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
     let scalar_text = |tree: &Tree| {
         if let Value::Text(text) = &tree.value {
             Some(text.clone())
@@ -434,7 +434,7 @@ fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
     Some(Zeroizing::new(text))
 }
 
-fn unknown_key(name: &str) -> String {
+fn unknown_key_message(name: &str) -> String {
     if matches!(name, "services" | "apiVersion") {
         return "this looks like a compose file or manifest: convert it with `consigner config \
              from-web3signer --from FILE`"

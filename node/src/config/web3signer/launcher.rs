@@ -38,9 +38,9 @@ impl Launch {
         let mut launch = Self::default();
         match words {
             [line] if line.split_whitespace().any(|word| word == MODE) => {
-                launch.take_script(line, environment)
+                launch.parse_script(line, environment)
             }
-            _ => launch.take_command(words.to_vec()),
+            _ => launch.parse_command(words.to_vec()),
         }
         launch
     }
@@ -78,10 +78,10 @@ impl Launch {
                         .iter()
                         .any(|document| document.get("services").is_some()) =>
             {
-                let environment = [environment, &variables_file(&dir.join(".env"))].concat();
-                documents
-                    .iter()
-                    .for_each(|document| containers(document, dir, &environment, &mut launches));
+                let environment = [environment, &read_env_file(&dir.join(".env"))].concat();
+                documents.iter().for_each(|document| {
+                    collect_container_launches(document, dir, &environment, &mut launches)
+                });
                 launches
                     .iter_mut()
                     .for_each(|launch| launch.files = embedded_files(&documents));
@@ -99,7 +99,7 @@ impl Launch {
             Ok(_) | Err(_) => {
                 let mut launch = Self::default();
                 let script = service_lines(&text).unwrap_or_else(|| text.to_string());
-                launch.take_script(&script, environment);
+                launch.parse_script(&script, environment);
                 launches.push(launch);
             }
         }
@@ -168,15 +168,15 @@ impl Launch {
         (file, tree)
     }
 
-    fn take_script(&mut self, script: &str, environment: &[(String, String)]) {
+    fn parse_script(&mut self, script: &str, environment: &[(String, String)]) {
         let commands = shell::commands(script);
-        let constants = constants(&commands, environment);
+        let constants = script_constants(&commands, environment);
 
         for words in commands {
             let known_variables = [&constants, environment, &self.variables].concat();
             // Scripts collect the arguments in a variable: FLAGS=".. eth2 ..".
             let assigned_words =
-                assignment(&words).map(|(_, value)| shell::commands(value).concat());
+                parse_assignment(&words).map(|(_, value)| shell::commands(value).concat());
             let words = assigned_words
                 .filter(|words| words.len() > 1 && starts_signer(words))
                 .unwrap_or(words);
@@ -186,21 +186,21 @@ impl Launch {
                 .collect();
 
             if starts_signer(&words) && self.words.is_empty() {
-                self.take_command(words);
+                self.parse_command(words);
             } else if words
                 .iter()
                 .any(|word| word.starts_with("EnvironmentFile="))
             {
-                self.remarks.push(not_read("EnvironmentFile="));
+                self.remarks.push(not_read_remark("EnvironmentFile="));
             } else {
-                self.take_assignments(&words);
+                self.add_assignments(&words);
             }
         }
     }
 
     /// Drops what precedes Web3Signer's arguments: variables, `exec`, `docker run` with its flags,
     /// the program.
-    fn take_command(&mut self, mut words: Vec<String>) {
+    fn parse_command(&mut self, mut words: Vec<String>) {
         let leading_words = words
             .iter()
             .take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1")
@@ -212,16 +212,16 @@ impl Launch {
             .iter()
             .position(|word| is_web3signer_image(word))
             .filter(|_| runs_container)
-            .or_else(|| program(&words));
+            .or_else(|| program_position(&words));
 
         if runs_container && program.is_some() {
-            self.in_container();
+            self.add_container_defaults();
         }
 
         let first_argument =
             program.map_or(leading_words, |program| leading_words.max(program + 1));
         let arguments = words.split_off(first_argument);
-        self.take_assignments(&words);
+        self.add_assignments(&words);
 
         for word in arguments {
             let may_be_option_value = self
@@ -240,7 +240,7 @@ impl Launch {
         }
     }
 
-    fn take_assignments(&mut self, words: &[String]) {
+    fn add_assignments(&mut self, words: &[String]) {
         let assigned = words
             .iter()
             .filter_map(|word| word.trim_start_matches("Environment=").split_once('='));
@@ -251,7 +251,7 @@ impl Launch {
     }
 
     /// Adds the variables that Web3Signer's container image sets by default.
-    fn in_container(&mut self) {
+    fn add_container_defaults(&mut self) {
         for name in ["WEB3SIGNER_HTTP_LISTEN_HOST", "WEB3SIGNER_METRICS_HOST"] {
             self.defaults.push((name.to_owned(), "0.0.0.0".to_owned()));
         }
@@ -259,17 +259,19 @@ impl Launch {
 
     fn of_container(container: &Value, dir: &Path, environment: &[(String, String)]) -> Self {
         let mut launch = Self::default();
-        launch.in_container();
+        launch.add_container_defaults();
 
         for (name, value) in ["environment", "env"]
             .iter()
-            .flat_map(|key| pairs(&container[key]))
+            .flat_map(|key| name_value_pairs(&container[key]))
         {
             match value {
                 Some(value) => launch
                     .variables
                     .push((name, expand_variables(&value, environment))),
-                None if name.starts_with("WEB3SIGNER_") => launch.remarks.push(not_read(&name)),
+                None if name.starts_with("WEB3SIGNER_") => {
+                    launch.remarks.push(not_read_remark(&name))
+                }
                 None => {}
             }
         }
@@ -302,14 +304,14 @@ impl Launch {
         let known_variables = [&launch.variables, environment].concat();
         let words: Vec<String> = ["entrypoint", "command", "args"]
             .iter()
-            .flat_map(|key| words(&container[key]))
+            .flat_map(|key| command_words(&container[key]))
             .collect();
         match words
             .iter()
             .find(|word| word.split_whitespace().skip(1).any(|word| word == MODE))
         {
-            Some(script) => launch.take_script(script, &known_variables),
-            None => launch.take_command(
+            Some(script) => launch.parse_script(script, &known_variables),
+            None => launch.parse_command(
                 words
                     .iter()
                     .map(|word| expand_variables(word, &known_variables))
@@ -341,7 +343,7 @@ fn service_lines(text: &str) -> Option<String> {
 
 /// The position of the program, after any wrapper with flags of its own: `sudo -u web3signer`,
 /// `java -Xmx2g`.
-fn program(words: &[String]) -> Option<usize> {
+fn program_position(words: &[String]) -> Option<usize> {
     let first_argument = words
         .iter()
         .position(|word| is_web3signer_argument(word))
@@ -390,7 +392,7 @@ fn starts_signer(words: &[String]) -> bool {
 }
 
 /// Name and value, if a command only sets a variable.
-fn assignment(words: &[String]) -> Option<(&str, &str)> {
+fn parse_assignment(words: &[String]) -> Option<(&str, &str)> {
     match words {
         [word] => word.split_once('='),
         [first, word] if first == "export" => word.split_once('='),
@@ -400,10 +402,10 @@ fn assignment(words: &[String]) -> Option<(&str, &str)> {
 
 /// The variables that a script assigns exactly once. The value of a variable with several
 /// assignments cannot be known without running the script.
-fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Variables {
+fn script_constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Variables {
     let assigned: Vec<_> = commands
         .iter()
-        .filter_map(|words| assignment(words))
+        .filter_map(|words| parse_assignment(words))
         .collect();
 
     let mut constants = Variables::new();
@@ -418,7 +420,7 @@ fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Vari
     constants
 }
 
-fn not_read(what: &str) -> String {
+fn not_read_remark(what: &str) -> String {
     format!(
         "{} is not read: if it sets options of Web3Signer, export those variables and run this \
          command again",
@@ -436,7 +438,7 @@ fn expand_variables(text: &str, variables: &[(String, String)]) -> String {
 }
 
 /// The variables of a `.env` file; none if it does not exist.
-fn variables_file(file: &Path) -> Variables {
+fn read_env_file(file: &Path) -> Variables {
     let text = consigner_base::text::read(file, BYTES_MAX).unwrap_or_default();
     let words = text.lines().rev().flat_map(shell::commands).flatten();
     words
@@ -448,7 +450,7 @@ fn variables_file(file: &Path) -> Variables {
 }
 
 /// Adds a launch for every mapping, at any depth, that has an entrypoint, a command or arguments.
-fn containers(
+fn collect_container_launches(
     value: &Value,
     dir: &Path,
     environment: &[(String, String)],
@@ -466,15 +468,15 @@ fn containers(
         .into_iter()
         .flat_map(|map| map.values())
         .chain(items(value));
-    children.for_each(|value| containers(value, dir, environment, launches));
+    children.for_each(|value| collect_container_launches(value, dir, environment, launches));
 }
 
 fn embedded_files(documents: &[Value]) -> Variables {
     let files = documents
         .iter()
         .flat_map(|document| match document["kind"].as_str() {
-            Some("ConfigMap") => pairs(&document["data"]),
-            Some("Secret") => pairs(&document["stringData"]),
+            Some("ConfigMap") => name_value_pairs(&document["data"]),
+            Some("Secret") => name_value_pairs(&document["stringData"]),
             Some(_) | None => Vec::new(),
         });
     files
@@ -492,7 +494,7 @@ fn scalar(value: &Value) -> Option<String> {
 }
 
 /// A command as a list, or as one text, in which a line break is a space.
-fn words(value: &Value) -> Vec<String> {
+fn command_words(value: &Value) -> Vec<String> {
     match value.as_str() {
         Some(text) => shell::commands(text).concat(),
         None => items(value).filter_map(scalar).collect(),
@@ -501,7 +503,7 @@ fn words(value: &Value) -> Vec<String> {
 
 /// Names with their values, from a mapping, a list of `NAME=value`, or a list of `name` and
 /// `value`.
-fn pairs(value: &Value) -> Vec<(String, Option<String>)> {
+fn name_value_pairs(value: &Value) -> Vec<(String, Option<String>)> {
     let pair_of_item = |item: &Value| match item.as_str().map(|text| (text, text.split_once('='))) {
         Some((_, Some((name, value)))) => Some((name.to_owned(), Some(value.to_owned()))),
         Some((name, None)) => Some((name.to_owned(), None)),

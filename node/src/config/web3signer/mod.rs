@@ -57,7 +57,7 @@ pub fn gather(
         .take_if(is_ours)
         .or_else(|| config.map(Path::to_owned).map(read));
     if let Some((file, tree)) = our_file {
-        settings.take_read(&file, reject_web3signer_file(&file, tree));
+        settings.add_parsed_file(&file, reject_web3signer_file(&file, tree));
     }
 
     settings.take_environment(environment.iter().cloned());
@@ -76,7 +76,7 @@ pub fn gather(
     }
 
     settings.remarks.extend(remarks);
-    let given = merged(line, variables, web3signer_file, &mut settings.problems);
+    let given = merge_by_precedence(line, variables, web3signer_file, &mut settings.problems);
     translate::apply(&mut settings, &given, Purpose::Start);
 
     // Default to not pausing: Web3Signer resumes signing by itself after any outage, and its
@@ -173,7 +173,7 @@ pub fn convert(
     settings.remarks = [remarks, launch.remarks].concat();
     settings.problems.clone_from(&line.problems);
     let is_yaml = file.as_ref().is_some_and(|(_, tree)| tree.is_ok());
-    let mut given = merged(&line, variables, file, &mut settings.problems);
+    let mut given = merge_by_precedence(&line, variables, file, &mut settings.problems);
 
     if config_file.is_some() && is_yaml && given.is_empty() && !settings.problems.is_empty() {
         settings
@@ -182,7 +182,7 @@ pub fn convert(
     }
 
     let (defaults, _remarks) = given::variables(&launch.defaults);
-    add(&mut given, defaults);
+    add_missing_options(&mut given, defaults);
     translate::apply(&mut settings, &given, Purpose::Conversion);
     let database = translate::import_url(&given).filter(|_| settings.has_slashing_database);
 
@@ -195,14 +195,14 @@ fn read(file: PathBuf) -> File {
 }
 
 /// Each option once, with Web3Signer's precedence: flag, then variable, then file.
-fn merged(
+fn merge_by_precedence(
     line: &CommandLine,
     variables: Vec<OptionValue>,
     file: Option<File>,
     problems: &mut Vec<Problem>,
 ) -> Vec<OptionValue> {
     let mut given = line.given.clone();
-    add(&mut given, variables);
+    add_missing_options(&mut given, variables);
     match file {
         Some((file, Ok(tree))) if given::has_our_keys(&tree) => {
             let message = "contains Consigner settings, but Web3Signer's configuration file is expected \
@@ -213,14 +213,16 @@ fn merged(
                 message.to_owned(),
             ));
         }
-        Some((file, Ok(tree))) => add(&mut given, given::file(&file, &tree, problems)),
+        Some((file, Ok(tree))) => {
+            add_missing_options(&mut given, given::file(&file, &tree, problems))
+        }
         Some((_, Err(problem))) => problems.push(problem),
         None => {}
     }
     given
 }
 
-fn add(given: &mut Vec<OptionValue>, lower_precedence: Vec<OptionValue>) {
+fn add_missing_options(given: &mut Vec<OptionValue>, lower_precedence: Vec<OptionValue>) {
     for value in lower_precedence {
         if !given.iter().any(|known| known.option == value.option) {
             given.push(value);

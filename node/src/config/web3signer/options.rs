@@ -75,7 +75,7 @@ const fn opt(names: &'static str, shape: Shape, meaning: Meaning) -> Opt {
     }
 }
 
-const fn same(names: &'static str, shape: Shape, key: &'static keys::Key) -> Opt {
+const fn maps_to(names: &'static str, shape: Shape, key: &'static keys::Key) -> Opt {
     opt(names, shape, Key(key, Part::Whole))
 }
 
@@ -107,7 +107,7 @@ pub(super) static GLOBAL: LazyLock<Vec<Opt>> = LazyLock::new(|| {
     vec![
         opt("config-file", One, File),
         opt("data-path", One, DataPath),
-        same(
+        maps_to(
             "key-config-path key-store-path",
             One,
             &TABLE.keys.source.key_config_path,
@@ -117,11 +117,11 @@ pub(super) static GLOBAL: LazyLock<Vec<Opt>> = LazyLock::new(|| {
             One,
             Ignored("not needed: a key file may have up to 100 MiB"),
         ),
-        same("logging l", One, &TABLE.log.level),
-        same("logging-format", One, &TABLE.log.format),
+        maps_to("logging l", One, &TABLE.log.level),
+        maps_to("logging-format", One, &TABLE.log.format),
         opt("http-listen-host", One, Key(&TABLE.api.listen, Part::Host)),
         opt("http-listen-port", One, Key(&TABLE.api.listen, Part::Port)),
-        same(
+        maps_to(
             "http-host-allowlist",
             List(","),
             &TABLE.api.access.allowlists.host_allowlist,
@@ -156,10 +156,10 @@ pub(super) static GLOBAL: LazyLock<Vec<Opt>> = LazyLock::new(|| {
         opt("signer-load-batch-size", One, Ignored(LOADER)),
         opt("signer-load-sequential-threshold", One, Ignored(LOADER)),
         opt("signer-load-parallel", Switch, Ignored(LOADER)),
-        same("metrics-enabled", Switch, &TABLE.metrics.enabled),
+        maps_to("metrics-enabled", Switch, &TABLE.metrics.enabled),
         opt("metrics-host", One, Key(&TABLE.metrics.listen, Part::Host)),
         opt("metrics-port", One, Key(&TABLE.metrics.listen, Part::Port)),
-        same(
+        maps_to(
             "metrics-host-allowlist",
             List(","),
             &TABLE.metrics.allowlists.host_allowlist,
@@ -174,13 +174,13 @@ pub(super) static GLOBAL: LazyLock<Vec<Opt>> = LazyLock::new(|| {
         opt("metrics-push-port", One, Ignored(PUSH)),
         opt("metrics-push-interval", One, Ignored(PUSH)),
         opt("metrics-push-prometheus-job", One, Ignored(PUSH)),
-        same("tls-keystore-file", One, &TABLE.api.tls.pkcs12),
-        same(
+        maps_to("tls-keystore-file", One, &TABLE.api.tls.pkcs12),
+        maps_to(
             "tls-keystore-password-file",
             One,
             &TABLE.api.tls.pkcs12_password_file,
         ),
-        same("tls-known-clients-file", One, &TABLE.api.tls.known_clients),
+        maps_to("tls-known-clients-file", One, &TABLE.api.tls.known_clients),
         opt("tls-allow-any-client", Switch, Refused(ANY_CLIENT)),
         opt("tls-allow-ca-clients", Switch, Refused(CA_CLIENTS)),
     ]
@@ -189,7 +189,7 @@ pub(super) static GLOBAL: LazyLock<Vec<Opt>> = LazyLock::new(|| {
 /// The options of `eth2`.
 pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
     vec![
-        same("network", One, &TABLE.network),
+        maps_to("network", One, &TABLE.network),
         opt("Xnetwork-altair-fork-epoch", One, Refused(FORK)),
         opt("Xnetwork-bellatrix-fork-epoch", One, Refused(FORK)),
         opt("Xnetwork-capella-fork-epoch", One, Refused(FORK)),
@@ -264,7 +264,7 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
             One,
             Ignored(PRUNING),
         ),
-        same(
+        maps_to(
             "key-manager-api-enabled enable-key-manager-api",
             Switch,
             &TABLE.keymanager.enabled,
@@ -276,40 +276,40 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
                 "no keystore is written, but imported keys stay in the cluster, sealed, until they are deleted",
             ),
         ),
-        same("keystores-path", One, &TABLE.keys.source.keystores_path),
-        same(
+        maps_to("keystores-path", One, &TABLE.keys.source.keystores_path),
+        maps_to(
             "keystores-passwords-path",
             One,
             &TABLE.keys.source.keystores_passwords_path,
         ),
-        same(
+        maps_to(
             "keystores-password-file",
             One,
             &TABLE.keys.source.keystores_password_file,
         ),
-        same(
+        maps_to(
             "aws-secrets-enabled",
             Switch,
             &TABLE.keys.source.aws_secrets.enabled,
         ),
-        same(
+        maps_to(
             "aws-secrets-region",
             One,
             &TABLE.keys.source.aws_secrets.aws.region,
         ),
-        same(
+        maps_to(
             "aws-secrets-prefixes-filter",
             List(","),
             &TABLE.keys.source.aws_secrets.prefixes_filter,
         ),
-        same(
+        maps_to(
             "aws-secrets-tag",
             List("|"),
             &TABLE.keys.source.aws_secrets.tags,
         ),
         opt("aws-secrets-tag-names-filter", List(","), Replaced(TAGS)),
         opt("aws-secrets-tag-values-filter", List(","), Replaced(TAGS)),
-        same(
+        maps_to(
             "aws-endpoint-override",
             One,
             &TABLE.keys.source.aws_secrets.aws.endpoint,
@@ -330,29 +330,29 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
             One,
             Ignored("not needed: connections to AWS are reused"),
         ),
-        same(
+        maps_to(
             "azure-vault-enabled",
             Switch,
             &TABLE.keys.source.azure_vault.enabled,
         ),
-        same("azure-vault-name", One, &TABLE.keys.source.azure_vault.name),
-        same(
+        maps_to("azure-vault-name", One, &TABLE.keys.source.azure_vault.name),
+        maps_to(
             "azure-vault-auth-mode",
             One,
             &TABLE.keys.source.azure_vault.auth_mode,
         ),
-        same(
+        maps_to(
             "azure-tenant-id",
             One,
             &TABLE.keys.source.azure_vault.tenant_id,
         ),
-        same(
+        maps_to(
             "azure-client-id",
             One,
             &TABLE.keys.source.azure_vault.client_id,
         ),
         opt("azure-client-secret", One, Credential(Login::AzureSecret)),
-        same(
+        maps_to(
             "azure-tags azure-secrets-tags",
             List("|"),
             &TABLE.keys.source.azure_vault.tags,
@@ -362,17 +362,17 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
             One,
             Key(&TABLE.keys.source.azure_vault.timeout, Part::Seconds),
         ),
-        same(
+        maps_to(
             "gcp-secrets-enabled",
             Switch,
             &TABLE.keys.source.gcp_secrets.enabled,
         ),
-        same(
+        maps_to(
             "gcp-project-id",
             One,
             &TABLE.keys.source.gcp_secrets.project_id,
         ),
-        same(
+        maps_to(
             "gcp-secrets-filter",
             One,
             &TABLE.keys.source.gcp_secrets.filter,

@@ -73,7 +73,7 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
         // Compose writes `$$` for a variable that the container's shell fills in.
         let after = after.trim_start_matches('$');
         let (inner, remainder) =
-            bracketed(after).unwrap_or_else(|| after.split_at(name_length(after)));
+            split_bracketed(after).unwrap_or_else(|| after.split_at(name_length(after)));
         let (name, operator) = inner.split_at(name_length(inner));
 
         let default = operator
@@ -97,7 +97,7 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
 }
 
 /// Splits into the content of the leading brackets and the text after them.
-fn bracketed(text: &str) -> Option<(&str, &str)> {
+fn split_bracketed(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix(['{', '('])?;
     let mut open_brackets = 1;
     let end = text.find(|character| {

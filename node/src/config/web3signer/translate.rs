@@ -51,10 +51,12 @@ pub(super) fn apply(settings: &mut Settings, given: &[OptionValue], purpose: Pur
         pending_remarks: Vec::new(),
     };
 
-    given.iter().for_each(|given| translation.take(given));
+    given
+        .iter()
+        .for_each(|given| translation.apply_option(given));
     translation.apply_credentials();
     if purpose != Purpose::Flags {
-        translation.keep_metrics_port();
+        translation.keep_web3signer_metrics_port();
     }
 
     let pending_remarks = translation
@@ -65,7 +67,7 @@ pub(super) fn apply(settings: &mut Settings, given: &[OptionValue], purpose: Pur
 }
 
 impl<'s> Translation<'s> {
-    fn take(&mut self, given: &OptionValue) {
+    fn apply_option(&mut self, given: &OptionValue) {
         let switch = given::switch(&given.text).filter(|_| given.option.shape == Shape::Switch);
         if given.option.shape == Shape::Switch && switch.is_none() {
             return self.report_problem(given, "must be true or false");
@@ -79,11 +81,13 @@ impl<'s> Translation<'s> {
             }
             Meaning::Ignored(_) | Meaning::Refused(_) if switch == Some(false) => {}
             Meaning::Off(_) if switch == Some(true) => {}
-            Meaning::Ignored(note) => self.note(given, note),
-            Meaning::Refused(reason) | Meaning::Off(reason) => self.refuse(given, reason),
+            Meaning::Ignored(note) => self.add_remark(given, note),
+            Meaning::Refused(reason) | Meaning::Off(reason) => {
+                self.refuse_unless_converting(given, reason)
+            }
             Meaning::Replaced(reason) => self.report_problem(given, reason),
-            Meaning::DataPath => self.data_path(given),
-            Meaning::Database => self.database(given),
+            Meaning::DataPath => self.apply_data_path(given),
+            Meaning::Database => self.apply_database(given),
             Meaning::Credential(_) | Meaning::File => {}
         }
     }
@@ -130,7 +134,7 @@ impl<'s> Translation<'s> {
             && key.form == Form::Path
             && Path::new(&text).is_relative()
         {
-            self.note(
+            self.add_remark(
                 given,
                 "a relative path is resolved against this command's working directory: check the \
                  path in the generated file",
@@ -147,7 +151,7 @@ impl<'s> Translation<'s> {
         let address = effective.text(path).unwrap_or_default();
         let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
         let text = match part {
-            Part::Whole => self.located(key, text),
+            Part::Whole => self.make_path_absolute(key, text),
             Part::Host => format!("{}:{port}", consigner_base::host::bracketed(&text)),
             Part::Port => format!("{host}:{text}"),
             Part::Seconds => format!("{}s", if text == "0" { DAY_IN_SECONDS } else { &text }),
@@ -160,7 +164,7 @@ impl<'s> Translation<'s> {
         let mut web3signer_settings = Settings::default();
         web3signer_settings.set(key, &text, given.origin.clone());
         if web3signer_settings.texts(path) != self.own_settings.texts(path) {
-            self.note(
+            self.add_remark(
                 given,
                 &format!(
                     "not used, because {} sets {path}",
@@ -171,7 +175,7 @@ impl<'s> Translation<'s> {
     }
 
     /// Makes a path absolute, so that it does not start at the directory of our file.
-    fn located(&self, key: &Key, text: String) -> String {
+    fn make_path_absolute(&self, key: &Key, text: String) -> String {
         let is_builtin_network = keys::NETWORKS
             .iter()
             .any(|name| text.eq_ignore_ascii_case(name));
@@ -185,13 +189,16 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn data_path(&mut self, given: &OptionValue) {
+    fn apply_data_path(&mut self, given: &OptionValue) {
         const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the \
              slashing protection history and must be persistent";
 
         let key: &Key = &TABLE.node.data_dir;
         let text = given.text.trim().to_owned();
-        let dir = self.settings.base().join(self.located(key, text.clone()));
+        let dir = self
+            .settings
+            .base()
+            .join(self.make_path_absolute(key, text.clone()));
 
         // An unreadable directory is left to the checks of the data directory, which report the
         // reason.
@@ -201,7 +208,7 @@ impl<'s> Translation<'s> {
                 "{WHY}. Remove this option, and set a directory on persistent storage in {key} \
                  (--node-data-dir)"
             );
-            return self.refuse(given, &message);
+            return self.refuse_unless_converting(given, &message);
         }
 
         self.set(given, key, Part::Whole, text);
@@ -217,9 +224,9 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn database(&mut self, given: &OptionValue) {
-        if !is_protected(self.given) {
-            return self.note(
+    fn apply_database(&mut self, given: &OptionValue) {
+        if !has_slashing_protection(self.given) {
+            return self.add_remark(
                 given,
                 "not used, because Web3Signer's slashing protection is off",
             );
@@ -263,13 +270,13 @@ impl<'s> Translation<'s> {
             _ if is_mode("environment") => {}
             (Some(id), Some(key)) => {
                 self.settings.logins.aws = Some((secret_text(id), secret_text(key)));
-                self.note_secret(
+                self.remark_on_secret(
                     key,
                     "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or keys.source.aws-secrets.profile",
                 );
             }
             (Some(half), None) | (None, Some(half)) => {
-                self.refuse(
+                self.refuse_unless_converting(
                     half,
                     "give both --aws-secrets-access-key-id and --aws-secrets-secret-access-key, or \
                                    neither and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
@@ -280,21 +287,21 @@ impl<'s> Translation<'s> {
 
         if let Some(given) = self.credential(Login::AzureSecret) {
             self.settings.logins.azure = Some(secret_text(given));
-            self.note_secret(
+            self.remark_on_secret(
                 given,
                 "AZURE_CLIENT_SECRET or keys.source.azure-vault.client-secret-file",
             );
         }
     }
 
-    fn note_secret(&mut self, given: &OptionValue, alternative: &str) {
+    fn remark_on_secret(&mut self, given: &OptionValue, alternative: &str) {
         if self.purpose == Purpose::Conversion {
-            self.note(
+            self.add_remark(
                 given,
                 &format!("secrets are not written into the file: give the node {alternative}"),
             );
         } else if matches!(given.origin, Origin::Flag(_)) {
-            self.note(
+            self.add_remark(
                 given,
                 &format!("this secret is visible in the process list: prefer {alternative}"),
             );
@@ -302,7 +309,7 @@ impl<'s> Translation<'s> {
     }
 
     /// If metrics are enabled without a port, the scrape job expects Web3Signer's default.
-    fn keep_metrics_port(&mut self) {
+    fn keep_web3signer_metrics_port(&mut self) {
         let key: &Key = &TABLE.metrics.listen;
         let enabled = self.find_option(Meaning::Key(&TABLE.metrics.enabled, Part::Whole));
         let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true))
@@ -331,7 +338,7 @@ impl<'s> Translation<'s> {
         match listeners.into_iter().find(uses_port) {
             Some(other) => {
                 let metrics_address = self.settings.text(key.path).unwrap_or_default();
-                self.note(
+                self.add_remark(
                     enabled,
                     &format!(
                         "metrics are served at {metrics_address}, because {other} already uses port \
@@ -343,41 +350,41 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn note(&mut self, given: &OptionValue, note: &str) {
+    fn add_remark(&mut self, given: &OptionValue, note: &str) {
         match self
             .pending_remarks
             .iter_mut()
             .find(|(known, _)| known == note)
         {
-            Some((_, option_names)) => option_names.push(named(given)),
+            Some((_, option_names)) => option_names.push(describe_option(given)),
             None => self
                 .pending_remarks
-                .push((note.to_owned(), vec![named(given)])),
+                .push((note.to_owned(), vec![describe_option(given)])),
         }
     }
 
     fn warn(&mut self, given: &OptionValue, message: &str) {
         self.settings
             .warnings
-            .push(format!("{}: {message}", named(given)));
+            .push(format!("{}: {message}", describe_option(given)));
     }
 
-    fn refuse(&mut self, given: &OptionValue, reason: &str) {
+    fn refuse_unless_converting(&mut self, given: &OptionValue, reason: &str) {
         if self.purpose == Purpose::Conversion {
-            self.note(given, reason)
+            self.add_remark(given, reason)
         } else {
             self.report_problem(given, reason)
         }
     }
 
     fn report_problem(&mut self, given: &OptionValue, message: &str) {
-        self.settings.problems.push(problem(given, message));
+        self.settings.problems.push(option_problem(given, message));
     }
 }
 
 /// Whether Web3Signer's slashing protection is enabled. If not, Web3Signer does not consult its
 /// database, so disabling a validator there does not stop it from signing.
-fn is_protected(given: &[OptionValue]) -> bool {
+fn has_slashing_protection(given: &[OptionValue]) -> bool {
     !given.iter().any(|given| {
         given
             .option
@@ -388,7 +395,7 @@ fn is_protected(given: &[OptionValue]) -> bool {
 }
 
 /// Builds a problem about an option. If the option came from a file, the problem names its key.
-fn problem(given: &OptionValue, message: &str) -> Problem {
+fn option_problem(given: &OptionValue, message: &str) -> Problem {
     let key = given
         .option
         .file_keys()
@@ -401,8 +408,8 @@ fn problem(given: &OptionValue, message: &str) -> Problem {
     )
 }
 
-fn named(given: &OptionValue) -> String {
-    problem(given, "")
+fn describe_option(given: &OptionValue) -> String {
+    option_problem(given, "")
         .to_string()
         .trim_end_matches(": ")
         .to_owned()

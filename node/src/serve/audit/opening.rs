@@ -73,7 +73,7 @@ impl LazyLog {
     }
 
     /// The log, or why it is not open.
-    pub(super) fn log(&self) -> Result<&AuditLog, String> {
+    pub(super) fn opened(&self) -> Result<&AuditLog, String> {
         if let Some(log) = self.log.get() {
             return Ok(log);
         }
@@ -85,7 +85,7 @@ impl LazyLog {
     }
 
     /// Counts a line that cannot be written.
-    pub(super) fn leave_out(&self) {
+    pub(super) fn count_dropped_line(&self) {
         self.left_out.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -211,17 +211,17 @@ mod tests {
 
         let slot = slot(&record).unwrap();
         assert!(
-            slot.log()
+            slot.opened()
                 .is_err_and(|reason| reason.contains("creating the directory"))
         );
-        slot.leave_out();
+        slot.count_dropped_line();
         assert!(slot.stats().left_out == 1 && slot.stats().write_errors >= 1);
 
         std::fs::remove_file(&volume).unwrap();
         std::fs::create_dir(&volume).unwrap();
         let started = Instant::now();
         let (_never_sends, pause) = channel::<()>();
-        while slot.log().is_err() {
+        while slot.opened().is_err() {
             assert!(started.elapsed() < DEADLINE, "it is never opened");
             let _timeout = pause.recv_timeout(Duration::from_millis(5));
         }
@@ -263,6 +263,6 @@ mod tests {
         let slot = slot(&dir.path().join("volume/audit")).unwrap();
 
         slot.close();
-        assert_eq!(slot.log().err(), Some(AuditError::Closed.to_string()));
+        assert_eq!(slot.opened().err(), Some(AuditError::Closed.to_string()));
     }
 }

@@ -33,18 +33,18 @@ pub(in crate::serve) fn request_handler(
         let keyholder = Arc::clone(&keyholder);
         let audit = audit.clone();
         Box::pin(async move {
-            let secrets = give(&keyholder, document)
+            let secrets = export_keys(&keyholder, document)
                 .await
                 .map_err(|error| error.to_string())?;
-            let summary = count(&secrets);
+            let summary = describe_key_counts(&secrets);
             let reason = format!("{summary} handed over to the enclave of node {caller}");
-            record(&audit, &reason);
+            audit_transfer(&audit, &reason);
             Ok(codec::encode(&secrets))
         })
     })
 }
 
-async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
+async fn export_keys(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
     if !keyholder.is_enclave()? {
         bail!("its keyholder is not an enclave");
     }
@@ -92,11 +92,11 @@ pub(super) async fn request_missing_keys(
             if !lacks_keys(key_loader, keyholder) {
                 break;
             }
-            let result = take(cluster, (node, &member), key_loader, keyholder)
+            let result = fetch_keys_from(cluster, (node, &member), key_loader, keyholder)
                 .await
                 .map_err(|error| error.to_string());
             match result {
-                Ok(summary) => record(
+                Ok(summary) => audit_transfer(
                     audit,
                     &format!("{summary} taken over from the enclave of node {node}"),
                 ),
@@ -146,7 +146,7 @@ fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
         || (lacks_master_key && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
 }
 
-async fn take(
+async fn fetch_keys_from(
     cluster: &Cluster,
     source_member: (u64, &Member),
     key_loader: &KeyLoader,
@@ -163,12 +163,12 @@ async fn take(
         .map_err(Error::new)?;
     let secrets = codec::decode(&response)?;
 
-    let summary = count(&secrets);
-    key_loader.take_over(secrets).await?;
+    let summary = describe_key_counts(&secrets);
+    key_loader.import_hand_over(secrets).await?;
     Ok(summary)
 }
 
-fn count(secrets: &HandOver) -> String {
+fn describe_key_counts(secrets: &HandOver) -> String {
     format!(
         "{} master keys and {} data keys",
         secrets.master_keys.len(),
@@ -176,7 +176,7 @@ fn count(secrets: &HandOver) -> String {
     )
 }
 
-fn record(audit: &Auditor, reason: &str) {
+fn audit_transfer(audit: &Auditor, reason: &str) {
     let actor = Actor::node();
     audit.record_rate_limited(
         AuditRateLimit::Keyholder,

@@ -23,7 +23,7 @@ pub(super) async fn transfer_leadership_without_keys(cluster: &Cluster, key_load
         tokio::time::sleep(CHECK_INTERVAL).await;
 
         let leads_without_keys =
-            cluster.leadership() == Leadership::This && key_loader.not_ready().is_some();
+            cluster.leadership() == Leadership::This && key_loader.not_ready_reason().is_some();
         failed_checks = if leads_without_keys {
             failed_checks + 1
         } else {

@@ -47,13 +47,13 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 const STDERR_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A keyholder's configuration, as loaded by the preflight check.
-pub(super) struct Configured {
+pub(super) struct ConfiguredKeyholder {
     pub(super) keyholder: Arc<Keyholder>,
     address: KeyholderAddress,
     expected: Option<Expected>,
 }
 
-impl Configured {
+impl ConfiguredKeyholder {
     pub(super) fn load(config: &KeyholderConfig) -> Result<Self> {
         let expected = config
             .enclave
@@ -69,25 +69,25 @@ impl Configured {
 }
 
 /// The task that maintains the connection to the keyholder.
-pub(super) struct Link {
-    configured: Configured,
+pub(super) struct KeyholderLink {
+    configured: ConfiguredKeyholder,
     key_loader: Arc<KeyLoader>,
     node_key: TlsKey,
     watermarks: PathBuf,
-    reporter: Arc<Reporter>,
+    reporter: Arc<RefusalReporter>,
 }
 
-impl Link {
+impl KeyholderLink {
     /// Call this only after the node has locked its data directory, because it may create a key
     /// file there.
     pub(super) fn new(
-        configured: Configured,
+        configured: ConfiguredKeyholder,
         key_loader: Arc<KeyLoader>,
         data_dir: &Path,
         audit: Auditor,
     ) -> Result<Self> {
         let file = data_dir.join(NODE_KEY_FILE);
-        let node_key = node_key(&file).with_context(|| {
+        let node_key = load_or_create_node_key(&file).with_context(|| {
             format!(
                 "cannot use {}, which holds the key that identifies this node to its keyholder \
                  (remove the file and restart the keyholder)",
@@ -95,14 +95,14 @@ impl Link {
             )
         })?;
 
-        let reporter = Arc::new(Reporter {
+        let reporter = Arc::new(RefusalReporter {
             audit,
             log: LogThrottle::new("refusals of and by the keyholder"),
         });
         let callback_reporter = Arc::clone(&reporter);
         configured
             .keyholder
-            .report_to(Box::new(move |refusal, times| {
+            .set_refusal_callback(Box::new(move |refusal, times| {
                 refusal.label().into_iter().for_each(|label| {
                     callback_reporter.report(label, &refusal.to_string(), refusal.key(), times)
                 });
@@ -187,8 +187,12 @@ impl Link {
             )))
         };
         let expected = self.configured.expected.as_ref();
-        let (stream, identity) =
-            connection::begin(stream.map_err(unreachable_error)?, &self.node_key, expected).await?;
+        let (stream, identity) = connection::secure_and_attest(
+            stream.map_err(unreachable_error)?,
+            &self.node_key,
+            expected,
+        )
+        .await?;
 
         counter!(CONNECTIONS).increment(1);
         let address = self.configured.address.to_string();
@@ -240,19 +244,19 @@ async fn kill_and_read_stderr(child: Option<Child>) -> Option<String> {
 
 /// Loads or creates the key that identifies this node to its keyholder. The key is kept in a file,
 /// so that the node can restart without restarting the keyholder.
-fn node_key(file: &Path) -> Result<TlsKey> {
+fn load_or_create_node_key(file: &Path) -> Result<TlsKey> {
     if !file.try_exists()? {
         durable::replace(file, &TlsKey::generate_pkcs8()?, durable::SECRET)?;
     }
     TlsKey::from_pkcs8(&consigner_base::file::read(file, 1024)?)
 }
 
-struct Reporter {
+struct RefusalReporter {
     audit: Auditor,
     log: LogThrottle,
 }
 
-impl Reporter {
+impl RefusalReporter {
     fn report(&self, label: &'static str, why: &str, key: Option<&PublicKey>, times: u64) {
         counter!(REFUSALS, "reason" => label).increment(times);
         if self.log.may_write() {
@@ -270,7 +274,8 @@ impl Reporter {
         } else {
             format!("{label}: {why} ({times} times)")
         };
-        let event = Event::new(&actor, Operation::Keyholder, Outcome::Refused, &reason).about(key);
+        let event =
+            Event::new(&actor, Operation::Keyholder, Outcome::Refused, &reason).with_key(key);
         self.audit
             .record_rate_limited(AuditRateLimit::Keyholder, &event);
     }

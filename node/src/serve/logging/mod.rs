@@ -5,7 +5,7 @@ mod noise;
 mod queue;
 
 use crate::config::{LogConfig, LogFormat};
-use noise::Noise;
+use noise::NoiseFilter;
 use queue::Queue;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Write as _;
@@ -26,13 +26,13 @@ static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 /// process.
 const PANIC_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// These libraries log their internals at INFO. [`Noise`] filters openraft further.
-const QUIET: [&str; 3] = ["openraft=warn", "sled=warn", "hyper_util=warn"];
+/// These libraries log their internals at INFO. [`NoiseFilter`] filters openraft further.
+const VERBOSE_LIBRARIES: [&str; 3] = ["openraft=warn", "sled=warn", "hyper_util=warn"];
 
 /// Libraries that log requests and responses at DEBUG and TRACE, including tokens and secrets. Each
 /// name is a module prefix. Those set to OFF log failed calls that this program reports itself,
 /// with fewer details.
-const CAPPED: [(&str, LevelFilter); 9] = [
+const LEVEL_CAPS: [(&str, LevelFilter); 9] = [
     ("aws_", LevelFilter::INFO),
     ("rustify", LevelFilter::OFF),
     ("vaultrs", LevelFilter::OFF),
@@ -66,11 +66,11 @@ pub fn start(config: &LogConfig) {
 
     // The subscriber would report its own errors straight to stderr.
     let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(directives(&config.level)))
+        .with_env_filter(EnvFilter::new(filter_directives(&config.level)))
         .with_writer(writer)
         .with_ansi(false)
         .log_internal_errors(false);
-    let noise = noise(&config.level);
+    let noise = noise_filter(&config.level);
     let _already_initialized = match config.format {
         LogFormat::Text => subscriber.finish().with(noise).try_init(),
         LogFormat::Json => subscriber
@@ -133,17 +133,17 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
 
 /// The filter for repetitive lines; `None` at debug and trace level, where every failed call should
 /// be logged.
-fn noise(level: &str) -> Option<Noise> {
-    (!matches!(level, "debug" | "trace")).then(Noise::default)
+fn noise_filter(level: &str) -> Option<NoiseFilter> {
+    (!matches!(level, "debug" | "trace")).then(NoiseFilter::default)
 }
 
 /// The filter directives for a level. A cap lowers a library's level and never raises it.
-fn directives(level: &str) -> String {
+fn filter_directives(level: &str) -> String {
     let requested: LevelFilter = level.parse().unwrap_or(LevelFilter::INFO);
-    let capped = CAPPED
+    let capped = LEVEL_CAPS
         .iter()
         .map(|(target, cap)| format!("{target}={}", requested.min(*cap)));
-    let quiet = QUIET
+    let quiet = VERBOSE_LIBRARIES
         .iter()
         .filter(|_| matches!(level, "info" | "debug"))
         .map(|directive| (*directive).to_owned());
@@ -176,9 +176,9 @@ mod tests {
     fn seen_of(level: &str, log: impl FnOnce()) -> Vec<String> {
         let seen = Seen::default();
         let subscriber = tracing_subscriber::registry()
-            .with(EnvFilter::new(directives(level)))
+            .with(EnvFilter::new(filter_directives(level)))
             .with(seen.clone());
-        tracing::subscriber::with_default(subscriber.with(noise(level)), log);
+        tracing::subscriber::with_default(subscriber.with(noise_filter(level)), log);
         let lines = seen.0.lock();
         lines.clone()
     }

@@ -11,22 +11,22 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// Modules that log each failed call between nodes.
-const REPEATING: [&str; 2] = ["consigner_raft::peer", "consigner_raft::rejoin"];
+const PEER_MODULES: [&str; 2] = ["consigner_raft::peer", "consigner_raft::rejoin"];
 
 /// How often the same message is logged.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How many distinct messages are remembered; further ones are logged each time.
 const REMEMBERED_MAX: usize = 256;
 
 /// Drops openraft's lines about single calls, and repeats of our own messages about a peer.
 #[derive(Default)]
-pub struct Noise(Mutex<HashMap<String, Instant>>);
+pub struct NoiseFilter(Mutex<HashMap<String, Instant>>);
 
-impl Noise {
-    fn is_news(&self, line: String, now: Instant) -> bool {
+impl NoiseFilter {
+    fn record_if_new(&self, line: String, now: Instant) -> bool {
         let mut last_logged = self.0.lock();
-        last_logged.retain(|_, at| now.duration_since(*at) < REPEAT_EVERY);
+        last_logged.retain(|_, at| now.duration_since(*at) < REPEAT_INTERVAL);
 
         let is_new = !last_logged.contains_key(&line);
         if is_new && last_logged.len() < REMEMBERED_MAX {
@@ -36,7 +36,7 @@ impl Noise {
     }
 }
 
-impl<S: Subscriber> Layer<S> for Noise {
+impl<S: Subscriber> Layer<S> for NoiseFilter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
         if metadata.target().starts_with("openraft") {
@@ -44,7 +44,7 @@ impl<S: Subscriber> Layer<S> for Noise {
         }
 
         let is_warning_or_error = *metadata.level() <= Level::WARN;
-        let is_about_peer = REPEATING
+        let is_about_peer = PEER_MODULES
             .iter()
             .any(|module| metadata.target().starts_with(module));
         if !is_warning_or_error || !is_about_peer {
@@ -59,7 +59,7 @@ impl<S: Subscriber> Layer<S> for Noise {
             }
         });
 
-        self.is_news(line, Instant::now())
+        self.record_if_new(line, Instant::now())
     }
 }
 
@@ -80,16 +80,19 @@ mod tests {
 
     #[test]
     fn a_complaint_comes_again_after_a_minute_and_memory_is_bounded() {
-        let noise = Noise::default();
+        let noise = NoiseFilter::default();
         let start = Instant::now();
-        let news = |after| noise.is_news("refused".to_owned(), start + after);
+        let news = |after| noise.record_if_new("refused".to_owned(), start + after);
 
         assert_eq!(
-            [Duration::ZERO, REPEAT_EVERY / 2, REPEAT_EVERY].map(news),
+            [Duration::ZERO, REPEAT_INTERVAL / 2, REPEAT_INTERVAL].map(news),
             [true, false, true]
         );
 
-        assert!((0..1_000).all(|number| noise.is_news(number.to_string(), start + REPEAT_EVERY)));
+        assert!(
+            (0..1_000)
+                .all(|number| noise.record_if_new(number.to_string(), start + REPEAT_INTERVAL))
+        );
         assert_eq!(noise.0.lock().len(), REMEMBERED_MAX);
     }
 }

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 const BYTES_MAX: usize = 4 << 20;
 
 /// How much of a backlog is kept when the process exits.
-const LAST_BYTES: usize = 16 << 10;
+const EXIT_BACKLOG_BYTES: usize = 16 << 10;
 
 /// A write that has taken this long is stalled; nobody waits for it.
-const STALLED: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lines waiting to be written. The oldest are dropped first, so that the last lines of a process
 /// survive.
@@ -39,7 +39,7 @@ impl State {
             .inspect(|line| self.bytes -= line.len())
     }
 
-    fn trim(&mut self, bytes_max: usize) {
+    fn drop_oldest_down_to(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max && self.lines.len() > 1 {
             self.pop();
             self.dropped += 1;
@@ -57,7 +57,7 @@ impl Queue {
         let mut state = self.lock();
         state.bytes += line.len();
         state.lines.push_back(line);
-        state.trim(BYTES_MAX);
+        state.drop_oldest_down_to(BYTES_MAX);
         drop(state);
 
         self.filled.notify_one();
@@ -110,18 +110,18 @@ impl Queue {
             .writing_since
             .map(|since| since.elapsed())
             .unwrap_or_default();
-        let remaining = STALLED.saturating_sub(writing_for);
+        let remaining = STALL_TIMEOUT.saturating_sub(writing_for);
 
         self.emptied
             .wait_while_for(&mut state, |state| state.is_busy(), timeout.min(remaining));
     }
 
     /// Before the process ends: writes everything if that is quick, else the last lines. Takes
-    /// [`STALLED`] at most.
+    /// [`STALL_TIMEOUT`] at most.
     pub fn finish(&self) {
-        self.wait(STALLED / 2);
-        self.lock().trim(LAST_BYTES);
-        self.wait(STALLED / 2);
+        self.wait(STALL_TIMEOUT / 2);
+        self.lock().drop_oldest_down_to(EXIT_BACKLOG_BYTES);
+        self.wait(STALL_TIMEOUT / 2);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -162,7 +162,7 @@ mod tests {
         assert!(queue.dropped() > 0 && queue.lock().bytes <= BYTES_MAX);
         queue.finish();
         assert!(
-            queue.lock().bytes <= LAST_BYTES,
+            queue.lock().bytes <= EXIT_BACKLOG_BYTES,
             "nobody reads, and the end comes all the same"
         );
 

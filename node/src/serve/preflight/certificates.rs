@@ -20,7 +20,7 @@ pub(in crate::serve) struct Certificates {
 impl Certificates {
     /// Returns `None` if a problem was added to `diagnostics`.
     pub(super) fn load(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Self> {
-        let api = listener(&config.api.listener, diagnostics);
+        let api = load_listener_tls(&config.api.listener, diagnostics);
         if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
             let consequence = "clients that are redirected here cannot connect";
             check_host(
@@ -41,12 +41,12 @@ impl Certificates {
             let tls = if is_reported {
                 None
             } else {
-                listener(client_listener, diagnostics)
+                load_listener_tls(client_listener, diagnostics)
             };
             listeners.push((client_listener.section, tls));
         }
 
-        let (peer, outgoing) = peers(config, diagnostics)?;
+        let (peer, outgoing) = load_peer_tls(config, diagnostics)?;
         listeners.push((ListenerName::Peer, Some(peer)));
 
         let listeners = listeners
@@ -62,10 +62,13 @@ impl Certificates {
     }
 }
 
-fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Arc<ReloadableTls>> {
+fn load_listener_tls(
+    listener: &Listener,
+    diagnostics: &mut Diagnostics<'_>,
+) -> Option<Arc<ReloadableTls>> {
     let section = listener.section;
     let files = listener.tls_files();
-    let tls = loaded(section, &files, diagnostics, || {
+    let tls = load_or_report(section, &files, diagnostics, || {
         ReloadableTls::load(listener.tls.clone(), ALPN_API)
     })?;
 
@@ -87,12 +90,12 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
 
 /// Loads the TLS files for peer connections. A single-node cluster works with any certificate, so
 /// anything that other nodes would reject is only a warning.
-fn peers(
+fn load_peer_tls(
     config: &Config,
     diagnostics: &mut Diagnostics<'_>,
 ) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
     let peer = &config.peer;
-    let (tls, outgoing) = loaded(
+    let (tls, outgoing) = load_or_report(
         ListenerName::Peer,
         &peer.listener.tls_files(),
         diagnostics,
@@ -275,7 +278,7 @@ fn check_host(
 
 /// Loads the TLS files of a section. A failure is reported under the setting that names the
 /// offending file.
-fn loaded<T>(
+fn load_or_report<T>(
     section: ListenerName,
     files: &[(&'static str, &Path)],
     diagnostics: &mut Diagnostics<'_>,
@@ -298,7 +301,7 @@ fn loaded<T>(
     if error.is_outside_validity() {
         diagnostics.refuse_transient(&key, one_line(&error));
     } else {
-        diagnostics.failed(&key, &error);
+        diagnostics.refuse_with_error(&key, &error);
     }
     None
 }

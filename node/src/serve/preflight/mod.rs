@@ -41,7 +41,7 @@ pub struct Prepared {
 pub(super) struct Secrets {
     pub(super) certificates: Certificates,
     pub(super) sealers: Sealers,
-    pub(super) keyholder: Option<keyholder::Configured>,
+    pub(super) keyholder: Option<keyholder::ConfiguredKeyholder>,
     pub(super) token: Option<TokenFile>,
     pub(super) oauth: Option<Arc<TokenVerifier>>,
     pub(super) collector: Option<Collector>,
@@ -75,7 +75,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
         diagnostics.warn(key, warning);
     }
 
-    let secrets = secrets(&config, user, &mut diagnostics).await;
+    let secrets = load_secrets(&config, user, &mut diagnostics).await;
     places::check(&config, user, &mut diagnostics);
     allowlists::check(&config, &mut diagnostics);
     warn_of_limitations(&config, user, &mut diagnostics);
@@ -173,7 +173,7 @@ fn warn_of_limitations(config: &Config, user: &User, diagnostics: &mut Diagnosti
 }
 
 /// Loads the node's credentials. Returns `None` if a problem was added to `diagnostics`.
-async fn secrets(
+async fn load_secrets(
     config: &Config,
     user: &User,
     diagnostics: &mut Diagnostics<'_>,
@@ -187,9 +187,10 @@ async fn secrets(
     let token = token
         .map(|file| TokenFile::open(file, &user.reader))
         .transpose();
-    let token = token.inspect_err(|error| diagnostics.failed("keymanager.token-file", error));
+    let token =
+        token.inspect_err(|error| diagnostics.refuse_with_error("keymanager.token-file", error));
 
-    let oauth = oauth(config, diagnostics);
+    let oauth = load_token_verifier(config, diagnostics);
     let collector = match &config.traces {
         Some(traces) => Collector::load(traces, &user.reader, diagnostics).map(Some),
         None => Some(None),
@@ -199,7 +200,7 @@ async fn secrets(
         .keys
         .keyholder
         .as_ref()
-        .map(keyholder::Configured::load)
+        .map(keyholder::ConfiguredKeyholder::load)
         .transpose();
     let keyholder = keyholder
         .inspect_err(|error| diagnostics.refuse("keys.keyholder.root-ca", error.to_string()))
@@ -216,14 +217,14 @@ async fn secrets(
             diagnostics.refuse_transient(&format!("keys.sealer.local.{key}"), one_line(source));
         }
         SealersError::Local { key, source } => {
-            diagnostics.failed(&format!("keys.sealer.local.{key}"), source)
+            diagnostics.refuse_with_error(&format!("keys.sealer.local.{key}"), source)
         }
         // Region and credentials may come from a service in the machine's environment, which may
         // not be up yet.
         SealersError::Remote { kind, source } => {
             diagnostics.refuse_transient(&format!("keys.sealer.{kind}"), one_line(source));
         }
-        SealersError::NotSetUp(_) => diagnostics.failed("keys.sealer", error),
+        SealersError::NotSetUp(_) => diagnostics.refuse_with_error("keys.sealer", error),
     });
 
     Some(Secrets {
@@ -238,7 +239,10 @@ async fn secrets(
 
 /// Builds the token verifier. Returns `Some(None)` if OAuth is not configured, and `None` if a
 /// problem was added to `diagnostics`.
-fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Arc<TokenVerifier>>> {
+fn load_token_verifier(
+    config: &Config,
+    diagnostics: &mut Diagnostics<'_>,
+) -> Option<Option<Arc<TokenVerifier>>> {
     let Some(oauth) = &config.oauth else {
         return Some(None);
     };

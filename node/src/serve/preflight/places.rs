@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// Where systemd makes the `RuntimeDirectory=` and `StateDirectory=` of a service when it starts
 /// it.
-const MADE_BY_SYSTEMD: [&str; 3] = ["/run", "/var/run", "/var/lib"];
+const SYSTEMD_PARENT_DIRS: [&str; 3] = ["/run", "/var/run", "/var/lib"];
 
 /// The paths below the data directory that startup opens for writing.
 const WRITTEN_PATHS: [&str; 5] = ["lock", "log", "snapshots", "state", "state/db"];
@@ -23,7 +23,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     };
 
     if let Some(problem) = data_dir_problem(data_dir, identity, user) {
-        refuse("node.data-dir", data_dir, problem, diagnostics);
+        report_dir_problem("node.data-dir", data_dir, problem, diagnostics);
         if !diagnostics.problems.is_empty() {
             return;
         }
@@ -42,7 +42,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         let options = AuditOptions::new(dir.clone(), identity.node_id, identity.cluster_id);
         if let Err(error) = audit::check_owner(&RealDisk, &options) {
             diagnostics.refuse_transient("audit.dir", one_line(&error));
-        } else if let Some(problem) = unusable(dir, user) {
+        } else if let Some(problem) = why_unusable(dir, user) {
             diagnostics.warn(
                 "audit.dir",
                 format!("{problem}; the node signs, but refuses changes of keys and policy"),
@@ -70,7 +70,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
             file.display()
         ))
     } else if dir.try_exists().unwrap_or(true) {
-        unusable(dir, user)
+        why_unusable(dir, user)
     } else {
         (!is_created_at_startup).then(|| {
             format!(
@@ -81,18 +81,18 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     };
 
     if let Some(problem) = problem {
-        refuse("node.pid-file", dir, problem, diagnostics);
+        report_dir_problem("node.pid-file", dir, problem, diagnostics);
     }
 }
 
 /// Why the node cannot use its data directory: the directory or its content is not writable, or it
 /// fails the inspection for this node's identity.
 fn data_dir_problem(data_dir: &Path, identity: NodeIdentity, user: &User) -> Option<String> {
-    if let Some(problem) = unusable(data_dir, user) {
+    if let Some(problem) = why_unusable(data_dir, user) {
         return Some(problem);
     }
     for name in WRITTEN_PATHS {
-        if let Some(problem) = unwritable(&data_dir.join(name), user) {
+        if let Some(problem) = why_unwritable(&data_dir.join(name), user) {
             return Some(problem);
         }
     }
@@ -103,10 +103,10 @@ fn data_dir_problem(data_dir: &Path, identity: NodeIdentity, user: &User) -> Opt
 
 /// Reports a problem with `dir`. It is only a warning if the directory may be missing just because
 /// systemd has not started the service yet.
-fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<'_>) {
-    let ancestor = nearest(dir);
+fn report_dir_problem(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<'_>) {
+    let ancestor = nearest_existing(dir);
     let systemd_may_create_it = ancestor != dir
-        && MADE_BY_SYSTEMD
+        && SYSTEMD_PARENT_DIRS
             .iter()
             .any(|parent| ancestor == Path::new(parent));
     if systemd_may_create_it {
@@ -126,12 +126,12 @@ fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<
 #[must_use]
 pub fn is_in_memory(path: &Path) -> bool {
     // `TMPFS_MAGIC` and `RAMFS_MAGIC` of statfs(2).
-    rustix::fs::statfs(nearest(path))
+    rustix::fs::statfs(nearest_existing(path))
         .is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
 }
 
 /// The path itself or its nearest ancestor that exists.
-fn nearest(path: &Path) -> &Path {
+fn nearest_existing(path: &Path) -> &Path {
     path.ancestors()
         .find(|path| path.symlink_metadata().is_ok())
         .unwrap_or_else(|| Path::new("."))
@@ -139,10 +139,10 @@ fn nearest(path: &Path) -> &Path {
 
 /// The reason, if any, why files cannot be created in `dir`. If `dir` is missing, checks that it
 /// can be created.
-fn unusable(dir: &Path, user: &User) -> Option<String> {
-    let existing = nearest(dir);
+fn why_unusable(dir: &Path, user: &User) -> Option<String> {
+    let existing = nearest_existing(dir);
     let problem = if existing.is_dir() {
-        unwritable(existing, user)?
+        why_unwritable(existing, user)?
     } else {
         format!("{} is not a directory", existing.display())
     };
@@ -155,7 +155,7 @@ fn unusable(dir: &Path, user: &User) -> Option<String> {
 }
 
 /// The reason, if any, why an existing file or directory cannot be written.
-fn unwritable(path: &Path, user: &User) -> Option<String> {
+fn why_unwritable(path: &Path, user: &User) -> Option<String> {
     let required_access = if path.metadata().ok()?.is_dir() {
         user::LIST_AND_CREATE
     } else {

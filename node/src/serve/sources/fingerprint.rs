@@ -21,14 +21,14 @@ pub fn of(paths: &[PathBuf]) -> [u8; 32] {
     let mut hash = Sha256::new();
     let mut remaining = ENTRIES_MAX;
     for path in paths {
-        add(path, 0, &mut remaining, &mut hash);
+        hash_path(path, 0, &mut remaining, &mut hash);
     }
     hash.finalize().into()
 }
 
 /// Hashes a path and everything below it. An unreadable path contributes only its name, so the hash
 /// changes when it becomes readable.
-fn add(path: &Path, depth: usize, remaining: &mut usize, hash: &mut Sha256) {
+fn hash_path(path: &Path, depth: usize, remaining: &mut usize, hash: &mut Sha256) {
     if *remaining == 0 {
         return;
     }
@@ -56,14 +56,14 @@ fn add(path: &Path, depth: usize, remaining: &mut usize, hash: &mut Sha256) {
         if depth < DEPTH_MAX {
             entries
                 .iter()
-                .for_each(|entry| add(entry, depth + 1, remaining, hash));
+                .for_each(|entry| hash_path(entry, depth + 1, remaining, hash));
         }
     } else {
-        add_file(&metadata, hash);
+        hash_file_metadata(&metadata, hash);
     }
 }
 
-fn add_file(metadata: &Metadata, hash: &mut Sha256) {
+fn hash_file_metadata(metadata: &Metadata, hash: &mut Sha256) {
     for number in [metadata.mtime(), metadata.mtime_nsec()] {
         hash.update(number.to_le_bytes());
     }

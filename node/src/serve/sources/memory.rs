@@ -18,10 +18,10 @@ pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
         return Vec::new();
     };
 
-    let mut shortages = of_sources(&config.keys.source, &memory_limit);
+    let mut shortages = source_shortages(&config.keys.source, &memory_limit);
     if config.keymanager.is_some()
         && let Err(shortage) = with_usage_at_least(&memory_limit, BUSY_NODE_BYTES)
-            .admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
+            .check_fits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
     {
         shortages.push((
             "keymanager.enabled",
@@ -32,11 +32,14 @@ pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
     shortages
 }
 
-fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'static str, String)> {
+fn source_shortages(
+    sources: &SourceConfig,
+    memory_limit: &MemoryLimit,
+) -> Vec<(&'static str, String)> {
     let memory_limit = with_usage_at_least(memory_limit, FRESH_NODE_BYTES);
     if memory_limit
         .clone()
-        .admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES)
+        .check_fits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES)
         .is_ok()
     {
         return Vec::new();
@@ -68,7 +71,7 @@ fn describe_shortage(candidates: &[Candidate], memory_limit: &MemoryLimit) -> Op
         .filter_map(|candidate| {
             memory_limit
                 .clone()
-                .admits(needed(candidate), SPARE_BYTES)
+                .check_fits(decryption_memory(candidate), SPARE_BYTES)
                 .err()
         })
         .filter(|error| error.needed > 0)
@@ -88,7 +91,7 @@ fn with_usage_at_least(memory_limit: &MemoryLimit, node_bytes: u64) -> MemoryLim
     }
 }
 
-fn needed(candidate: &Candidate) -> u64 {
+fn decryption_memory(candidate: &Candidate) -> u64 {
     match &candidate.material {
         Material::Keystore { keystore, .. } | Material::Wallet { keystore, .. } => {
             keystore.memory_bytes()
@@ -139,7 +142,7 @@ mod tests {
         };
 
         let shortages_at = |limit: u64| {
-            of_sources(
+            source_shortages(
                 &sources,
                 &MemoryLimit {
                     limit: limit << 20,

@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 
 /// How often to check whether the cluster is initialised and the keyholder is connected. No key can
 /// be imported before that.
-const POLL_CLUSTER: Duration = Duration::from_millis(100);
+const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sources of a node.
 pub struct Sources {
@@ -77,12 +77,12 @@ impl Sources {
         }
 
         while !self.cluster.read(|state| state.identity().is_some())
-            || self.key_loader.keyholder_trouble().is_some()
+            || self.key_loader.keyholder_unavailable_reason().is_some()
         {
-            tokio::time::sleep(POLL_CLUSTER).await;
+            tokio::time::sleep(CLUSTER_POLL_INTERVAL).await;
         }
 
-        let mut sources = SourceState::of_each(&self.config);
+        let mut sources = SourceState::for_each_source(&self.config);
         let mut watched: Arc<[PathBuf]> = Arc::default();
         let mut fingerprint_before = [0; 32];
         let mut is_retry = false;
@@ -92,13 +92,15 @@ impl Sources {
             // triggers another run. A retry keeps the old fingerprint, because it does not read all
             // files.
             if !is_retry {
-                watched = self.watched().await;
+                watched = self.watched_paths().await;
                 fingerprint_before = fingerprint_of(&watched).await;
             }
 
             self.import_new(&mut sources).await;
             *self.last_run() = state::status(&sources);
-            is_retry = self.wait(&mut sources, &watched, fingerprint_before).await;
+            is_retry = self
+                .wait_until_due(&mut sources, &watched, fingerprint_before)
+                .await;
         }
     }
 
@@ -115,7 +117,7 @@ impl Sources {
     }
 
     /// Waits until a source is due. Returns whether that is only for a retry.
-    async fn wait(
+    async fn wait_until_due(
         &self,
         sources: &mut [SourceState],
         watched: &Arc<[PathBuf]>,
@@ -148,7 +150,7 @@ impl Sources {
     }
 
     /// Every file and directory that a run reads.
-    async fn watched(&self) -> Arc<[PathBuf]> {
+    async fn watched_paths(&self) -> Arc<[PathBuf]> {
         let mut paths: Vec<PathBuf> = self.config.key_config.iter().cloned().collect();
         if let Some(keystores) = &self.config.keystores {
             paths.push(keystores.keystores.clone());

@@ -53,9 +53,12 @@ impl Sources {
     }
 
     async fn import_from(self: &Arc<Self>, state: &SourceState, summary: &mut Summary) {
-        let gathered =
-            source::gather_except(&state.config, state.config.loose_files(), &state.settled())
-                .await;
+        let gathered = source::gather_except(
+            &state.config,
+            state.config.loose_files(),
+            &state.settled_origins(),
+        )
+        .await;
 
         for read in &gathered.reads {
             access::record_source_read(&self.audit, read);
@@ -74,13 +77,13 @@ impl Sources {
             // Secret stores are not watched, so nothing signals that a store or its credentials
             // were fixed. Keep retrying them.
             let is_transient = !state.is_watched() || matches!(error, SourceError::Read(..));
-            summary.source_failed(source, &one_line(error), is_transient);
+            summary.record_source_failure(source, &one_line(error), is_transient);
         }
 
         let skips_decryption = {
             let sources = self.clone();
             move |public_key: &PublicKey| {
-                sources.is_held(public_key)
+                sources.cluster_has_key(public_key)
                     || sources.was_deleted(public_key)
                     || sources.config.awaits_history
             }
@@ -94,9 +97,9 @@ impl Sources {
 
         let mut batch: Vec<PendingImport> = Vec::new();
         while let Some(loaded) = loading.next().await {
-            batch.extend(self.select(loaded, summary));
+            batch.extend(self.select_for_import(loaded, summary));
             if batch.len() >= IMPORT_BATCH_SIZE {
-                self.import(std::mem::take(&mut batch), summary).await;
+                self.import_batch(std::mem::take(&mut batch), summary).await;
                 let Progress { done, total, .. } = loading.progress();
                 tracing::info!(
                     done,
@@ -107,12 +110,12 @@ impl Sources {
             }
         }
 
-        self.import(batch, summary).await;
+        self.import_batch(batch, summary).await;
     }
 
     /// Returns the secret if it should be imported. Otherwise records in `summary` why it was
     /// skipped.
-    fn select(&self, loaded: Loaded, summary: &mut Summary) -> Option<PendingImport> {
+    fn select_for_import(&self, loaded: Loaded, summary: &mut Summary) -> Option<PendingImport> {
         let Loaded {
             origin,
             public_key,
@@ -126,7 +129,7 @@ impl Sources {
 
         match (outcome, public_key) {
             // A keystore without a public key is identified only after decryption.
-            (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.is_held(&key) => {
+            (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.cluster_has_key(&key) => {
                 summary.held += 1;
             }
             (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.was_deleted(&key) => {
@@ -143,7 +146,7 @@ impl Sources {
                 let why = "its history is still in Web3Signer's database: migrate the key and its \
                      history with `consigner keys take-over`. Once all keys are migrated, remove \
                      --slashing-protection-db-url";
-                summary.key_failed(&origin, why, true);
+                summary.record_key_failure(&origin, why, true);
                 return None;
             }
             (Outcome::Secret(secret), _) => {
@@ -168,16 +171,16 @@ impl Sources {
                     } | SourceError::InUse { .. }
                         | SourceError::Keystore(KeystoreError::InsufficientMemory(_))
                 );
-                summary.key_failed(&origin, &one_line(&error), is_transient);
+                summary.record_key_failure(&origin, &one_line(&error), is_transient);
                 return None;
             }
         }
 
-        summary.key_done(origin);
+        summary.record_key_done(origin);
         None
     }
 
-    async fn import(self: &Arc<Self>, batch: Vec<PendingImport>, summary: &mut Summary) {
+    async fn import_batch(self: &Arc<Self>, batch: Vec<PendingImport>, summary: &mut Summary) {
         if batch.is_empty() {
             return;
         }
@@ -202,9 +205,9 @@ impl Sources {
         let results = match imported.await {
             Ok(results) => results,
             Err(error) => {
-                return origins
-                    .iter()
-                    .for_each(|origin| summary.key_failed(origin, &one_line(&error), true));
+                return origins.iter().for_each(|origin| {
+                    summary.record_key_failure(origin, &one_line(&error), true)
+                });
             }
         };
         let _logged_already = self.audit_results(&actor, &origins, &results).await;
@@ -214,11 +217,11 @@ impl Sources {
                 ImportStatus::Imported => summary.imported += 1,
                 ImportStatus::Duplicate => summary.held += 1,
                 ImportStatus::Failed(error) => {
-                    summary.key_failed(&origin, &error, true);
+                    summary.record_key_failure(&origin, &error, true);
                     continue;
                 }
             }
-            summary.key_done(origin);
+            summary.record_key_done(origin);
         }
     }
 
@@ -243,7 +246,7 @@ impl Sources {
             let event = audit::Event::new(actor, audit::Operation::KeyImport, outcome, reason);
             audit::Event {
                 log_index: result.log_index,
-                ..event.about(Some(&result.public_key))
+                ..event.with_key(Some(&result.public_key))
             }
         });
 
@@ -254,7 +257,7 @@ impl Sources {
         self.cluster.read(|state| state.deletions(public_key) > 0)
     }
 
-    fn is_held(&self, public_key: &PublicKey) -> bool {
+    fn cluster_has_key(&self, public_key: &PublicKey) -> bool {
         self.cluster.read(|state| {
             state
                 .validator(public_key)
@@ -264,26 +267,26 @@ impl Sources {
 }
 
 impl Summary {
-    fn key_done(&mut self, origin: String) {
+    fn record_key_done(&mut self, origin: String) {
         self.reading.keys.push(Entry {
             origin,
             failure: None,
         });
     }
 
-    fn key_failed(&mut self, origin: &str, reason: &str, is_transient: bool) {
+    fn record_key_failure(&mut self, origin: &str, reason: &str, is_transient: bool) {
         self.keys_failed += 1;
         self.reading
             .keys
-            .push(self.failed(origin, reason, is_transient));
+            .push(self.log_failure(origin, reason, is_transient));
     }
 
-    fn source_failed(&mut self, source: &str, reason: &str, is_transient: bool) {
+    fn record_source_failure(&mut self, source: &str, reason: &str, is_transient: bool) {
         self.sources_failed += 1;
-        self.reading.unreadable = Some(self.failed(source, reason, is_transient));
+        self.reading.unreadable = Some(self.log_failure(source, reason, is_transient));
     }
 
-    fn failed(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
+    fn log_failure(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
         if self.sources_failed + self.keys_failed <= NAMED_MAX {
             tracing::error!(origin, why, "cannot import a key source or one of its keys");
         }

@@ -90,7 +90,7 @@ pub(super) struct SourceState {
 
 impl SourceState {
     /// One for each configured source, all due.
-    pub(super) fn of_each(all: &SourceConfig) -> Vec<Self> {
+    pub(super) fn for_each_source(all: &SourceConfig) -> Vec<Self> {
         let SourceConfig {
             key_config,
             keystores,
@@ -168,7 +168,7 @@ impl SourceState {
     }
 
     /// The keys, files and secrets that a retry skips, because nothing in them failed transiently.
-    pub(super) fn settled(&self) -> HashSet<String> {
+    pub(super) fn settled_origins(&self) -> HashSet<String> {
         let keys = &self.reading.keys;
         let unsettled: HashSet<&str> = keys
             .iter()
@@ -277,7 +277,7 @@ mod tests {
         ]));
 
         for pause in [1, 2, 4, 8, 16, 16] {
-            let settled = source.settled();
+            let settled = source.settled_origins();
             let wanted = ["v1", "v10", "junk", "a.yaml", "new"]
                 .into_iter()
                 .filter(|name| !settled.contains(*name));
@@ -306,6 +306,6 @@ mod tests {
         );
 
         source.reset();
-        assert!(source.is_due() && source.settled().is_empty());
+        assert!(source.is_due() && source.settled_origins().is_empty());
     }
 }

@@ -21,7 +21,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 const HEADERS_BYTES_MAX: u64 = 16 << 10;
 
 /// The headers that describe the body.
-const RESERVED: [HeaderName; 4] = [
+const RESERVED_HEADERS: [HeaderName; 4] = [
     CONTENT_TYPE,
     CONTENT_LENGTH,
     CONTENT_ENCODING,
@@ -62,9 +62,9 @@ impl Collector {
             );
         }
 
-        let client =
-            client(config).inspect_err(|error| diagnostics.refuse("traces.ca", error.to_string()));
-        let headers = headers(config, reader)
+        let client = build_client(config)
+            .inspect_err(|error| diagnostics.refuse("traces.ca", error.to_string()));
+        let headers = load_headers(config, reader)
             .inspect_err(|error| diagnostics.refuse("traces.headers-file", error.to_string()));
 
         Some(Self {
@@ -78,9 +78,9 @@ impl Collector {
     /// stays in effect.
     pub(super) fn reload(&mut self) -> Result<()> {
         self.headers =
-            headers(&self.config, &FileUser::this_process()).context("traces.headers-file")?;
+            load_headers(&self.config, &FileUser::this_process()).context("traces.headers-file")?;
         if self.config.ca.is_some() {
-            self.client = client(&self.config).context("traces.ca")?;
+            self.client = build_client(&self.config).context("traces.ca")?;
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Collector {
     }
 }
 
-fn client(config: &TracesConfig) -> Result<HttpsClient> {
+fn build_client(config: &TracesConfig) -> Result<HttpsClient> {
     let client = if config.is_tls() {
         HttpsClient::new(tls::anonymous_client(config.ca.as_deref())?, 1)
     } else {
@@ -107,11 +107,11 @@ fn client(config: &TracesConfig) -> Result<HttpsClient> {
     Ok(client.answer_bytes_max(ANSWER_BYTES_MAX))
 }
 
-fn headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
+fn load_headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
     let mut headers = config
         .headers_file
         .as_deref()
-        .map(|file| read(file, reader))
+        .map(|file| read_headers_file(file, reader))
         .transpose()?
         .unwrap_or_default();
 
@@ -126,7 +126,7 @@ fn headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
     Ok(headers)
 }
 
-fn read(path: &Path, reader: &FileUser) -> Result<Headers> {
+fn read_headers_file(path: &Path, reader: &FileUser) -> Result<Headers> {
     let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
     let text = text::read_open(&file, HEADERS_BYTES_MAX).map_err(Error::from);
     text.and_then(|text| parse_headers(&text))
@@ -147,8 +147,8 @@ fn parse_headers(text: &str) -> Result<Headers> {
                  TOKEN`"
             )
         };
-        let (name, value) = header(line).with_context(not_a_header)?;
-        if RESERVED.contains(&name) {
+        let (name, value) = parse_header(line).with_context(not_a_header)?;
+        if RESERVED_HEADERS.contains(&name) {
             bail!("line {number} sets {name}, which the node sets itself; remove it");
         }
 
@@ -161,7 +161,7 @@ fn parse_headers(text: &str) -> Result<Headers> {
     Ok(headers)
 }
 
-fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
+fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line
         .split_once(':')
         .filter(|(_, value)| !value.is_empty())?;

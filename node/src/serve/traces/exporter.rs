@@ -37,7 +37,7 @@ const BATCH_MAX: usize = 1_024;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-const LOG_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why a batch of spans was not delivered.
 struct Failure {
@@ -147,13 +147,13 @@ impl Exporter {
                 self.export(batch).await;
             }
             let overflowed = self.overflow.swap(0, Ordering::Relaxed);
-            self.log(overflowed, "the queue is full; lower traces.sample-ratio");
+            self.log_dropped(overflowed, "the queue is full; lower traces.sample-ratio");
 
             if is_queue_drained && is_stopping {
                 return;
             }
             if is_queue_drained {
-                self.pause(INTERVAL).await;
+                self.sleep_unless_stopped(INTERVAL).await;
             }
         }
     }
@@ -167,14 +167,14 @@ impl Exporter {
         if let Err(failure) = &sent
             && failure.may_retry
         {
-            self.recover(failure).await;
+            self.back_off_and_reload(failure).await;
             sent = self.send(body, spans).await;
         }
 
         if let Err(failure) = sent {
             counter!(DROPPED, "reason" => failure.reason).increment(spans);
-            self.log(spans, &failure.description);
-            self.recover(&failure).await;
+            self.log_dropped(spans, &failure.description);
+            self.back_off_and_reload(&failure).await;
         }
     }
 
@@ -196,7 +196,7 @@ impl Exporter {
 
         counter!(EXPORTED).increment(spans - rejected);
         counter!(DROPPED, "reason" => REFUSED).increment(rejected);
-        self.log(
+        self.log_dropped(
             rejected,
             &format!(
                 "the collector rejected the spans: {:.200}",
@@ -207,12 +207,12 @@ impl Exporter {
     }
 
     /// Backs off, and then reads the files again: a token or a CA may have been renewed.
-    async fn recover(&mut self, failure: &Failure) {
+    async fn back_off_and_reload(&mut self, failure: &Failure) {
         let pause = jitter(self.backoff.next_pause()).max(failure.retry_after);
-        self.pause(pause).await;
+        self.sleep_unless_stopped(pause).await;
 
         if let Err(error) = self.collector.reload()
-            && self.may_log()
+            && self.claim_log_line()
         {
             tracing::warn!(
                 reason = failure.description,
@@ -223,16 +223,16 @@ impl Exporter {
     }
 
     /// Sleeps for `pause`, or until the exporter is cancelled.
-    async fn pause(&mut self, pause: Duration) {
+    async fn sleep_unless_stopped(&mut self, pause: Duration) {
         self.stop
             .run_until_cancelled(tokio::time::sleep(pause))
             .await;
     }
 
     /// Logs one line for all spans dropped since the previous line.
-    fn log(&mut self, dropped: u64, reason: &str) {
+    fn log_dropped(&mut self, dropped: u64, reason: &str) {
         self.not_logged += dropped;
-        if dropped > 0 && self.may_log() {
+        if dropped > 0 && self.claim_log_line() {
             let spans = std::mem::take(&mut self.not_logged);
             tracing::warn!(
                 spans,
@@ -243,10 +243,10 @@ impl Exporter {
         }
     }
 
-    fn may_log(&mut self) -> bool {
+    fn claim_log_line(&mut self) -> bool {
         let is_due = self
             .logged_at
-            .is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY);
+            .is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL);
         if is_due {
             self.logged_at = Some(Instant::now());
         }

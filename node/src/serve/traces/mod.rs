@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// How long a shutdown waits for the last spans to reach the collector.
-const FLUSH: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The running export; it ends when this is dropped.
 pub(super) struct Traces {
@@ -61,7 +61,10 @@ impl Traces {
     /// Sends the spans that are still queued.
     pub(super) async fn flush(self) {
         drop(self.stop);
-        if tokio::time::timeout(FLUSH, self.ended).await.is_err() {
+        if tokio::time::timeout(FLUSH_TIMEOUT, self.ended)
+            .await
+            .is_err()
+        {
             tracing::warn!("timed out sending the last spans to the collector");
         }
     }

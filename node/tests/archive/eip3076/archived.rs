@@ -78,7 +78,7 @@ async fn connect(postgres: &Postgres, role: &str, database: &str) -> Archive {
 async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
     archive.check_schema().await.unwrap();
     let identity = cluster.read(|state| state.identity().cloned()).unwrap();
-    let archived = archive.enter(&identity).await.unwrap();
+    let archived = archive.register_cluster(&identity).await.unwrap();
     assert_eq!(archive.head(&archived).await.unwrap(), None);
 
     let mut mark = ArchiveCursor::begin(&identity.cluster_id);

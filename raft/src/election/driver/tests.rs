@@ -283,7 +283,7 @@ fn the_longer_log_stands_and_the_others_defer_to_it_once() {
         .step(sim.now, Input::Retire);
 
     let elapsed = sim.until_led(&rest);
-    assert!(elapsed <= LEASE + DEFER * 2 + ms(60), "{elapsed:?}");
+    assert!(elapsed <= LEASE + HEAD_START * 2 + ms(60), "{elapsed:?}");
     assert!(sim.stood.len() <= 2, "{:?}", sim.stood);
 }
 

@@ -64,7 +64,7 @@ fn told(state: &mut State, commands: Vec<Command>) -> Vec<String> {
         });
     };
 
-    feed(&note, state, &applied.touched);
+    notify_keyring(&note, state, &applied.touched);
     told.into_inner().unwrap()
 }
 

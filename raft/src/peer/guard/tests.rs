@@ -316,7 +316,7 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
             wire::PRE_VOTE,
             wire::PING,
             wire::HELLO,
-            wire::WHO,
+            wire::SERVING_BOOT,
         ] {
             let refusal = guard
                 .admit("node2", &headers_of(boot, &[]), path)
@@ -357,7 +357,12 @@ fn a_later_start_only_says_hello_until_it_was_let_in() {
         assert_eq!(refusal.status(), StatusCode::TOO_EARLY, "{path}: {refusal}");
     }
 
-    for path in [wire::HELLO, wire::WHO, wire::STATUS, wire::IDENTIFY] {
+    for path in [
+        wire::HELLO,
+        wire::SERVING_BOOT,
+        wire::STATUS,
+        wire::IDENTIFY,
+    ] {
         assert!(guard.admit("node2", &later, path).is_ok(), "{path}");
     }
     assert!(
@@ -365,7 +370,10 @@ fn a_later_start_only_says_hello_until_it_was_let_in() {
         "nothing has taken its place yet"
     );
 
-    guard.incarnations.let_in(2, &boot(2, 4, 0xCC), "").unwrap();
+    guard
+        .incarnations
+        .admit_boot(2, &boot(2, 4, 0xCC), "")
+        .unwrap();
     assert!(guard.admit("node2", &later, wire::APPEND).is_ok());
 
     let thawed = guard
@@ -423,15 +431,15 @@ fn of_two_copies_that_start_together_one_is_let_in() {
         (BootOrder::Newer, BootOrder::Newer)
     );
 
-    incarnations.let_in(2, &one, "").unwrap();
+    incarnations.admit_boot(2, &one, "").unwrap();
     assert!(matches!(
-        incarnations.let_in(2, &other, ""),
+        incarnations.admit_boot(2, &other, ""),
         Err(BootRefusal::Copied {
             node: 2,
             counter: 2
         })
     ));
-    incarnations.let_in(2, &one, "").unwrap();
+    incarnations.admit_boot(2, &one, "").unwrap();
 }
 
 #[test]
@@ -905,7 +913,7 @@ fn entries_survive_their_encoding() {
 
 #[test]
 fn a_rewritten_entry_expels_only_its_author() {
-    use crate::peer::refusal::expels;
+    use crate::peer::refusal::is_expulsion;
     let refusal = Refusal::Rewritten {
         position: LogPosition {
             term: 3,
@@ -915,8 +923,8 @@ fn a_rewritten_entry_expels_only_its_author() {
         is_ours: false,
     };
 
-    assert!(expels(1, refusal.status(), &refusal.to_string()));
-    assert!(!expels(2, refusal.status(), &refusal.to_string()));
+    assert!(is_expulsion(1, refusal.status(), &refusal.to_string()));
+    assert!(!is_expulsion(2, refusal.status(), &refusal.to_string()));
 }
 
 #[test]

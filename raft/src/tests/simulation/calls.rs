@@ -9,7 +9,7 @@ use crate::consensus::raft_types::{LogId, Vote};
 use crate::election::messages::{Input, Now, PreVote};
 use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::wire::{self, Hello, Pong, Voted};
-use crate::rejoin::handshake::HELLO_DEADLINE;
+use crate::rejoin::handshake::HELLO_TIMEOUT;
 use crate::rejoin::incarnations::{self, BootOrder, BootRefusal, is_rolled_back};
 use consigner_rules::{SignIntent, Verdict};
 use consigner_safety::witness::Report;
@@ -44,7 +44,7 @@ impl Question {
             Self::Append(..) | Self::Vote(..) | Self::Watch => CALL_TIMEOUT_MIN,
             Self::Ping => X / 2,
             Self::Voted(..) | Self::Authorize(_) => X,
-            Self::Hello(_) => HELLO_DEADLINE,
+            Self::Hello(_) => HELLO_TIMEOUT,
         }
     }
 }

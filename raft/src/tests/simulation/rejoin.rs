@@ -9,12 +9,12 @@ use crate::clock::Instant;
 use crate::election::messages::Now;
 use crate::peer::wire::Hello;
 use crate::rejoin::completeness::{POLLS_PER_LEASE, voter_state};
-use crate::rejoin::handshake::{ANNOUNCE_EVERY, HELLO_DEADLINE, PAUSE_MAX, PAUSE_MIN};
-use crate::rejoin::incarnations::is_newer_start;
+use crate::rejoin::handshake::{ANNOUNCE_EVERY, HELLO_TIMEOUT, PAUSE_MAX, PAUSE_MIN};
+use crate::rejoin::incarnations::is_newer_boot;
 use consigner_safety::admission::LogStatus;
 use consigner_safety::admission::acked::Behind;
 use consigner_safety::admission::completeness::VoterState;
-use consigner_safety::admission::handshake::{Action, Answer, LocalView, Round, Terms};
+use consigner_safety::admission::handshake::{Action, Answer, EntryTerms, LocalView, Round};
 use consigner_storage::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Node {
             unanswered,
             round: Round::default(),
         });
-        self.after(HELLO_DEADLINE + self.pace * 2, Event::HelloOver(self.now));
+        self.after(HELLO_TIMEOUT + self.pace * 2, Event::HelloOver(self.now));
     }
 
     pub fn greet(&mut self, node: u64, boot: Boot, hello: &Hello) -> Reply {
@@ -141,7 +141,7 @@ impl Node {
     fn learn(&mut self, boots: [Option<Boot>; IDS]) -> Answer {
         for node in self.others() {
             let (reported, known) = (boots[node as usize], &mut self.disk.boots[node as usize]);
-            if reported.is_some_and(|reported| is_newer_start(node, &reported, known.as_ref())) {
+            if reported.is_some_and(|reported| is_newer_boot(node, &reported, known.as_ref())) {
                 *known = reported;
             }
         }
@@ -187,7 +187,7 @@ impl Node {
         }
     }
 
-    fn enter(&mut self, terms: &Terms) {
+    fn enter(&mut self, terms: &EntryTerms) {
         self.outputs
             .push(Output::Told(format!("enters on {terms:?}")));
 

@@ -5,7 +5,7 @@ use super::node::Node;
 use crate::clock::millis;
 use crate::election::messages::Now;
 use consigner_safety::clock::SlotClock;
-use consigner_safety::lineage::must_believe;
+use consigner_safety::lineage::must_trust_rollback_claim;
 use consigner_safety::proposal::{Delay, LeaderView};
 use consigner_safety::timeline::{TimeNote, TimeRules, Timeline};
 use consigner_safety::witness::Report;
@@ -66,7 +66,7 @@ impl Node {
     }
 
     pub fn believes(&self, node: u64) -> bool {
-        must_believe(
+        must_trust_rollback_claim(
             self.disk.log_term(),
             self.disk.term(),
             self.peers[node as usize].log_term,

@@ -3,7 +3,7 @@
 use crate::nearest::nearest;
 use crate::policy::is_valid_name;
 use crate::text::quoted;
-use crate::yaml::{At, Entry, Node, Value, YamlError};
+use crate::yaml::{Entry, Node, Position, Value, YamlError};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -15,7 +15,7 @@ const LISTED_MAX: usize = 40;
 
 /// A mapping whose keys are all known.
 pub(super) struct Fields<'n> {
-    at: At,
+    at: Position,
     what: &'static str,
     entries: &'n [Entry],
 }
@@ -69,7 +69,7 @@ impl<'n> Fields<'n> {
         })
     }
 
-    pub(super) const fn at(&self) -> At {
+    pub(super) const fn at(&self) -> Position {
         self.at
     }
 }

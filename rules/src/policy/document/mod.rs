@@ -17,7 +17,7 @@ mod write;
 
 use super::model::{POLICY_BYTES_MAX, Policy};
 use crate::codec;
-use crate::yaml::{At, Node, Value, YamlError};
+use crate::yaml::{Node, Position, Value, YamlError};
 use fields::Fields;
 
 /// Maximum size of a policy document in bytes; the policy must fit into one log command.
@@ -34,14 +34,14 @@ impl Policy {
     pub fn parse(yaml: &str) -> Result<Self, YamlError> {
         if yaml.len() > POLICY_TEXT_BYTES_MAX {
             let bytes = yaml.len();
-            return Err(At::TOP.error(format!(
+            return Err(Position::TOP.error(format!(
                 "the policy has {bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}"
             )));
         }
 
         let root = Node::parse(yaml, DEPTH_MAX)?;
         if matches!(root.value, Value::Null) {
-            return Err(At::TOP.error("the policy is empty"));
+            return Err(Position::TOP.error("the policy is empty"));
         }
 
         let policy = parse_policy(&root)?;
@@ -51,7 +51,7 @@ impl Policy {
         if bytes > POLICY_BYTES_MAX {
             let problem =
                 format!("the policy takes {bytes} bytes in the log, more than {POLICY_BYTES_MAX}");
-            return Err(At::TOP.error(problem));
+            return Err(Position::TOP.error(problem));
         }
         // The canonical text must fit too, so that it can be edited and applied again.
         if text_bytes > POLICY_TEXT_BYTES_MAX {
@@ -59,7 +59,7 @@ impl Policy {
                 "when formatted as YAML, the policy has {text_bytes} bytes, more than \
                  {POLICY_TEXT_BYTES_MAX}"
             );
-            return Err(At::TOP.error(problem));
+            return Err(Position::TOP.error(problem));
         }
 
         Ok(policy)

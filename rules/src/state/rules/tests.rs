@@ -196,7 +196,7 @@ fn a_batch_of_unknown_rules_is_not_to_be_applied() {
 
     for version in 0..=RULES_VERSION {
         assert_eq!(
-            State::knows(&batch(vec![Command::RaiseRules { version }])),
+            State::check_rules_supported(&batch(vec![Command::RaiseRules { version }])),
             Ok(())
         );
     }
@@ -207,13 +207,13 @@ fn a_batch_of_unknown_rules_is_not_to_be_applied() {
         command_of_version_4(),
     ]
     .concat();
-    assert_eq!(State::knows(&batch(known)), Ok(()));
+    assert_eq!(State::check_rules_supported(&batch(known)), Ok(()));
 
     // At any position in the batch; otherwise the commands before it would be applied on their own.
     let newer = Command::RaiseRules {
         version: RULES_VERSION + 1,
     };
-    let error = State::knows(&batch(vec![
+    let error = State::check_rules_supported(&batch(vec![
         Command::RenewPolicy,
         newer,
         Command::RenewPolicy,

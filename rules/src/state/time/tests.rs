@@ -189,7 +189,7 @@ fn a_voter_that_is_replaced_has_not_returned() {
     let mut log = Log::new(ready());
     assert_eq!(log.vote(KEY, 50, 100), Ruling::Safe);
     log.apply(101, Command::RenewPolicy);
-    let gap = log.state.timeline().awaited_return().unwrap();
+    let gap = log.state.timeline().gap_awaiting_voters().unwrap();
 
     log.apply(101, Command::RetireNode { node: 3 });
     log.apply(101, Command::VotersReturned { gap });
@@ -222,7 +222,7 @@ fn a_future_vote_from_before_the_ceiling_neither_feigns_nor_hides_a_stall() {
             assert_eq!(log.vote(KEY, justified, 100), Ruling::Safe);
             log.apply(110, Command::RenewPolicy);
             assert_eq!(
-                log.state.timeline().awaited_return().is_some(),
+                log.state.timeline().gap_awaiting_voters().is_some(),
                 is_stalled,
                 "{duty:?}"
             );

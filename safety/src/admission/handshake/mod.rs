@@ -91,7 +91,7 @@ pub enum Action {
     /// Ask again now, and have the members store this boot.
     Register,
     /// Take part.
-    Enter(Terms),
+    Enter(EntryTerms),
 }
 
 /// What a node waits for.
@@ -111,7 +111,7 @@ pub enum Wait {
 
 /// The terms on which a node takes part.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Terms {
+pub struct EntryTerms {
     /// If set, the node must first record that a floor is due, on its own disk and on a quorum
     /// drawn from these members. A quorum must know, because any member may become leader, even one
     /// that never restarted.
@@ -169,7 +169,7 @@ impl Handshake {
         }
     }
 
-    /// Returns whether an admitted node has waited too long for its log to get to [`Terms::reach`],
+    /// Returns whether an admitted node has waited too long for its log to get to [`EntryTerms::reach`],
     /// with no leader to catch up from. The nodes that held that position may be gone for good. If
     /// so, the caller must poll the members and pass the round to [`Self::give_up_reach`].
     ///
@@ -182,7 +182,7 @@ impl Handshake {
 
     /// The terms on which a stranded node continues without the entries that it was waiting for: it
     /// sets a floor and starts a branch.
-    pub fn give_up_reach(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
+    pub fn give_up_reach(&mut self, local: &LocalView, round: &Round) -> Result<EntryTerms, Wait> {
         if !is_quorum_with(&local.voters, self.me, &round.welcomed) {
             // This node may be the one that is cut off.
             self.stranded_since = None;
@@ -193,7 +193,7 @@ impl Handshake {
         self.terms_for_branch(local, &responses)
     }
 
-    fn decide_terms(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
+    fn decide_terms(&mut self, local: &LocalView, round: &Round) -> Result<EntryTerms, Wait> {
         let responses = self.merge_reports(local, round);
         // A few lost answers do not restart the countdown.
         self.unknown_period
@@ -212,7 +212,7 @@ impl Handshake {
                 } else {
                     None
                 };
-                Ok(Terms {
+                Ok(EntryTerms {
                     floor_with,
                     starts_branch: false,
                     reach,
@@ -237,11 +237,15 @@ impl Handshake {
         }
     }
 
-    fn terms_for_branch(&self, local: &LocalView, responses: &Responses) -> Result<Terms, Wait> {
-        Ok(Terms {
+    fn terms_for_branch(
+        &self,
+        local: &LocalView,
+        responses: &Responses,
+    ) -> Result<EntryTerms, Wait> {
+        Ok(EntryTerms {
             floor_with: Some(self.floor_quorum(local, responses)?),
             starts_branch: true,
-            ..Terms::default()
+            ..EntryTerms::default()
         })
     }
 

@@ -49,26 +49,26 @@ fn round(holdings: &[LogStatus]) -> Round {
     round
 }
 
-fn first_terms(local: &LocalView, holdings: &[LogStatus]) -> Result<Terms, Wait> {
+fn first_terms(local: &LocalView, holdings: &[LogStatus]) -> Result<EntryTerms, Wait> {
     Handshake::new(1, local.is_floor_due).terms(local, &round(holdings))
 }
 
-fn catching_up() -> Terms {
-    Terms {
+fn catching_up() -> EntryTerms {
+    EntryTerms {
         reach: AHEAD,
-        ..Terms::default()
+        ..EntryTerms::default()
     }
 }
 
-fn branching() -> Terms {
-    Terms {
+fn branching() -> EntryTerms {
+    EntryTerms {
         floor_with: Some([2].into()),
         starts_branch: true,
-        ..Terms::default()
+        ..EntryTerms::default()
     }
 }
 
-fn countdown(seconds: u64) -> Result<Terms, Wait> {
+fn countdown(seconds: u64) -> Result<EntryTerms, Wait> {
     Err(Wait::Countdown(Duration::from_secs(seconds)))
 }
 
@@ -141,11 +141,11 @@ fn a_due_floor_is_renewed_unless_a_peer_held_every_record() {
         is_floor_due: true,
         ..at(0)
     };
-    let complete = Terms {
+    let complete = EntryTerms {
         is_complete: true,
-        ..Terms::default()
+        ..EntryTerms::default()
     };
-    let with_floor = Ok(Terms {
+    let with_floor = Ok(EntryTerms {
         floor_with: Some([2, 3].into()),
         ..complete
     });
