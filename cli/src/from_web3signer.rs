@@ -9,7 +9,7 @@ use clap::Args;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error};
 use consigner_net::HostAllowlist;
-use consigner_node::batch::{Batch, write_failed};
+use consigner_node::batch::{Batch, write_error_context};
 use consigner_node::certs::{CertificateDir, Names};
 use consigner_node::config::keys::{self, KEYS};
 use consigner_node::config::tree::Tree;
@@ -118,7 +118,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
 
     let notes = node.notes(dir);
     let yaml = serde_saphyr::to_string(&settings_tree(&node.settings))
-        .with_context(|| write_failed(&file))?;
+        .with_context(|| write_error_context(&file))?;
     let comments: String = notes
         .iter()
         .map(|note| format!("# {}\n", note.replace(char::is_control, " ")))
@@ -422,11 +422,11 @@ impl Node {
             )));
         }
 
-        std::fs::create_dir_all(dir).with_context(|| write_failed(dir))?;
+        std::fs::create_dir_all(dir).with_context(|| write_error_context(dir))?;
         let certs = dir.join(CERTS);
         if !certs.exists() {
             self.create_certificates(&certs)
-                .with_context(|| write_failed(&certs))?;
+                .with_context(|| write_error_context(&certs))?;
         }
 
         let endpoint = self.admin;

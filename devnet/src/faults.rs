@@ -120,7 +120,7 @@ pub(crate) async fn kill_keyholders(deployment: &Deployment) -> Result<Duration>
 }
 
 /// Waits until node `id` runs with a process id other than `pid` and every node is ready.
-pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
+pub async fn wait_until_restarted(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
     let started = Instant::now();
     let admin = Deployment::read(dir)?.admin()?;
 

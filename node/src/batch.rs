@@ -158,16 +158,17 @@ impl Batch {
     fn write_and_track_created(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
         for entry in &self.ensured {
             durable::create_atomically(&entry.path, &entry.content, entry.mode)
-                .with_context(|| write_failed(&entry.path))?;
+                .with_context(|| write_error_context(&entry.path))?;
         }
 
         for entry in &self.created {
-            create_with_folders(entry, created_paths).with_context(|| write_failed(&entry.path))?;
+            create_with_folders(entry, created_paths)
+                .with_context(|| write_error_context(&entry.path))?;
         }
 
         for entry in &self.replaced {
             durable::replace(&entry.path, &entry.content, entry.mode)
-                .with_context(|| write_failed(&entry.path))?;
+                .with_context(|| write_error_context(&entry.path))?;
         }
 
         Ok(())
@@ -201,7 +202,7 @@ pub fn list(folder: &Path) -> Result<Vec<String>> {
 }
 
 /// The context for an error in writing `path`.
-pub fn write_failed(path: &Path) -> String {
+pub fn write_error_context(path: &Path) -> String {
     format!("{} cannot be written", path.display())
 }
 

@@ -137,7 +137,7 @@ impl User {
     /// Returns `None` if access is allowed, if the file does not exist, or for the user of this
     /// process, which can simply try to open it.
     #[must_use]
-    pub fn obstacle(&self, path: &Path, required_access: u32) -> Option<String> {
+    pub fn why_inaccessible(&self, path: &Path, required_access: u32) -> Option<String> {
         let found_by = self.found_by.as_ref()?;
         if self.reader.uid == 0 {
             return None;

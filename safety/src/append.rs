@@ -67,7 +67,10 @@ impl<C: PartialEq> Append<'_, C> {
     }
 
     /// The positions at which [`Self::check`] needs the follower's entries, in log order.
-    pub fn compared(&self, log: FollowerLog) -> impl Iterator<Item = (LogPosition, Option<&C>)> {
+    pub fn positions_to_compare(
+        &self,
+        log: FollowerLog,
+    ) -> impl Iterator<Item = (LogPosition, Option<&C>)> {
         // Past the committed entries, Raft's own comparison of the previous position is enough.
         let needs_comparison = |position: &LogPosition| {
             log.committed_at_or_after(*position)
@@ -125,7 +128,7 @@ impl<C: PartialEq> Append<'_, C> {
             return Err(Conflict::LacksCommitted(committed));
         }
 
-        for (position, content) in self.compared(log) {
+        for (position, content) in self.positions_to_compare(log) {
             let Some((stored_position, stored_content)) = stored
                 .iter()
                 .find(|(stored_position, _)| stored_position.index == position.index)

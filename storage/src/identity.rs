@@ -205,7 +205,7 @@ impl DataDir {
     }
 
     /// The marker that shows whether the log ever held a record.
-    pub fn past(&self) -> Result<PastMarker, Error> {
+    pub fn past_marker(&self) -> Result<PastMarker, Error> {
         let path = self.dir.join(PAST);
         let written = self
             .disk

@@ -74,7 +74,9 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         // Two clusters that sign with the same keys get the validators slashed, so warn about the
         // other cluster that last wrote to this archive.
         match archive.other_writer(cluster, None).await {
-            Ok(Some(other)) => output::stderr_line(&consigner_node::archive::one_must_stop(&other)),
+            Ok(Some(other)) => {
+                output::stderr_line(&consigner_node::archive::describe_other_writer(&other))
+            }
             Ok(None)
             | Err(ArchiveError {
                 kind: ErrorKind::Schema,

@@ -1,6 +1,6 @@
 //! Finds validators whose history from before a restore is not in the rows of a database.
 
-use consigner_node::archive::first_few;
+use consigner_node::archive::list_first_keys;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, PublicKey};
 use std::collections::BTreeSet;
@@ -58,7 +58,7 @@ impl Origins {
             0 => String::new(),
             count => format!(
                 ", and for some validators with rows: {count} ({})",
-                first_few(unknown)
+                list_first_keys(unknown)
             ),
         };
 

@@ -12,7 +12,9 @@ use super::sink::{CANNOT_WRITE, Sink};
 use consigner_api::client::records::KeySelection;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::{self, FORMAT_VERSION, Floors, Interchange, for_other_signers};
+use consigner_rules::interchange::{
+    self, FORMAT_VERSION, Floors, Interchange, adjust_for_other_signers,
+};
 use consigner_rules::{Change, PublicKey, Root, State};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -126,12 +128,13 @@ impl Exporter {
 
         let uncovered = self.uncovered(history);
         self.maxima.add_history(&uncovered);
-        self.buffered += interchange::add_history(&mut self.buffer, &for_other_signers(uncovered));
+        self.buffered +=
+            interchange::add_history(&mut self.buffer, &adjust_for_other_signers(uncovered));
         self.flush_if_full()
     }
 
     /// Like [`Self::cover`], for a node's minimal export. The node has already applied
-    /// [`for_other_signers`], and applying it again would raise the records a second time.
+    /// [`adjust_for_other_signers`], and applying it again would raise the records a second time.
     pub(super) fn cover_with_minimal(&mut self, minimal: &Interchange) -> Result<()> {
         let histories = minimal.reduce();
         let uncovered = histories.iter().map(|history| self.uncovered(history));

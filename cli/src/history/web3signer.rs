@@ -18,7 +18,7 @@ use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::{Data, HighMark, ImportedHistory};
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
-use consigner_node::archive::first_few;
+use consigner_node::archive::list_first_keys;
 use consigner_node::files;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
@@ -220,7 +220,7 @@ fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
 
 /// Describes validators for a message: their number and the first few keys.
 pub(crate) fn describe_validators(keys: &[PublicKey]) -> String {
-    format!("{} validators ({})", keys.len(), first_few(keys))
+    format!("{} validators ({})", keys.len(), list_first_keys(keys))
 }
 
 /// Imports the histories, and returns a result for each validator in the database.

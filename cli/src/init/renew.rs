@@ -278,7 +278,12 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
             holder.subject.name
         );
     }
-    if let Some(host) = holder.subject.hosts.iter().find(|host| !leaf.is_for(host)) {
+    if let Some(host) = holder
+        .subject
+        .hosts
+        .iter()
+        .find(|host| !leaf.is_valid_for_host(host))
+    {
         bail!(
             "{file} is not valid for {host}: {advice}, with its extensions (openssl: -copy_extensions copy)"
         );

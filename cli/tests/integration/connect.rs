@@ -270,7 +270,9 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let pid = cluster.node(leader).unwrap().pid;
     signal_pid(pid, Signal::KILL);
     load.goes_on(20).await;
-    faults::until_back(dir.path(), leader, pid).await.unwrap();
+    faults::wait_until_restarted(dir.path(), leader, pid)
+        .await
+        .unwrap();
 
     let (signed, longest) = load.end().await;
     eprintln!("leader killed: {signed} signed, none lost, the longest wait {longest} ms");

@@ -59,7 +59,7 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
         attestation(&chain, keys[1], step, 1)
     });
     let kill = kill.await.unwrap();
-    faults::until_back(dir.path(), kill.leader, kill.pid)
+    faults::wait_until_restarted(dir.path(), kill.leader, kill.pid)
         .await
         .unwrap();
     assert!(

@@ -276,7 +276,7 @@ impl Cluster {
 
             let kill = faults::kill_leader(&self.dir, next_duty).await?;
             gaps.push(kill.gap);
-            faults::until_back(&self.dir, kill.leader, kill.pid).await?;
+            faults::wait_until_restarted(&self.dir, kill.leader, kill.pid).await?;
         }
         Ok(gaps)
     }

@@ -266,7 +266,7 @@ impl Tour {
     }
 
     async fn wait_for_restart(&self, kill: &Kill) -> StepResult {
-        let elapsed = faults::until_back(&self.dir, kill.leader, kill.pid).await?;
+        let elapsed = faults::wait_until_restarted(&self.dir, kill.leader, kill.pid).await?;
         Ok(format!(
             "node {} runs again and every node is ready, {:.1} s later",
             kill.leader,

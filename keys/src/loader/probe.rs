@@ -16,7 +16,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
 impl KeyLoader {
     /// Probes every sealer in an endless loop. A failed probe does not unload any keys.
-    pub async fn watch(self: Arc<Self>) {
+    pub async fn probe_loop(self: Arc<Self>) {
         // One loop per sealer, so that a hung sealer does not delay the others.
         let probe_repeatedly = async |sealer| loop {
             let mut due = self.probe_due.subscribe();

@@ -383,7 +383,7 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
     let lab = lab();
     let node = &lab.loader;
     let file = lab.folder.path().join("key");
-    tokio::spawn(node.clone().watch());
+    tokio::spawn(node.clone().probe_loop());
     assert_eq!(after_a_probe(node).await, None);
 
     lab.sealer.down.send_replace(true);

@@ -68,12 +68,12 @@ impl CertificateInfo {
 
     /// Whether a client that connects to this name or address accepts it.
     #[must_use]
-    pub fn is_for(&self, host: &str) -> bool {
-        is_for(&self.der.as_slice().into(), host)
+    pub fn is_valid_for_host(&self, host: &str) -> bool {
+        is_valid_for_host(&self.der.as_slice().into(), host)
     }
 }
 
-pub(super) fn is_for(leaf: &CertificateDer<'_>, host: &str) -> bool {
+pub(super) fn is_valid_for_host(leaf: &CertificateDer<'_>, host: &str) -> bool {
     let name = ServerName::try_from(consigner_base::host::unbracketed(host)).ok();
     ParsedCertificate::try_from(leaf)
         .ok()
@@ -133,11 +133,11 @@ mod tests {
             "127.0.0.1",
             "[::1]",
         ] {
-            assert!(info.is_for(host), "{host}");
+            assert!(info.is_valid_for_host(host), "{host}");
         }
 
         for host in ["a.b.nodes.example", "nodes.example", "127.0.0.2", "node1"] {
-            assert!(!info.is_for(host), "{host}");
+            assert!(!info.is_valid_for_host(host), "{host}");
         }
         assert_eq!(CertificateInfo::parse(&certificate.der()[..100]), None);
     }

@@ -81,9 +81,9 @@ impl OwnCertificate {
     }
 
     /// Whether a client that connects to this name or address accepts it.
-    pub fn is_for(&self, host: &str) -> bool {
+    pub fn is_valid_for_host(&self, host: &str) -> bool {
         self.chain
             .first()
-            .is_some_and(|leaf| info::is_for(leaf, host))
+            .is_some_and(|leaf| info::is_valid_for_host(leaf, host))
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn backfill(
     if head != cursor || accept_gap.is_some() {
         check_not_ahead(&head, cluster.applied_index())?;
         let plan = plan_recovery(writer, &head, &cursor, &gaps, accept_gap == Some(true)).await?;
-        report.unheard = plan.answers.unheard();
+        report.unheard = plan.answers.excluded_members();
 
         let compare_after = head
             .index
@@ -216,7 +216,7 @@ async fn execute_plan(
         report,
     )
     .await?;
-    report.unheard.extend(plan.answers.unheard());
+    report.unheard.extend(plan.answers.excluded_members());
     // The rows were checked for the plan and fetched again for writing. The cursor may advance only
     // if both passes produced the same chain.
     if position == plan.reached {

@@ -18,4 +18,4 @@ mod status;
 mod writer;
 
 pub use access::{DatabaseArchive, start};
-pub use other_cluster::{SUCCESSOR_SILENT, first_few, one_must_stop};
+pub use other_cluster::{SUCCESSOR_SILENT, describe_other_writer, list_first_keys};

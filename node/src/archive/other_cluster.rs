@@ -21,7 +21,7 @@ pub(super) fn superseded_error(newer: &ClusterId) -> ArchiveError {
 }
 
 /// Describes the cluster that wrote last, and the risk of running both.
-pub fn one_must_stop(other: &OtherWriter) -> String {
+pub fn describe_other_writer(other: &OtherWriter) -> String {
     let OtherWriter {
         cluster_id,
         written_ms,
@@ -39,12 +39,12 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
         "{last_write}; keys that both clusters may sign with: {} ({}). One of the two clusters must \
          be stopped permanently first, or these validators risk being slashed",
         keys.len(),
-        first_few(keys)
+        list_first_keys(keys)
     )
 }
 
 /// Lists the first three keys.
-pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
+pub fn list_first_keys<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
     const NAMED_MAX: usize = 3;
 
     let mut listed: Vec<String> = keys

@@ -32,7 +32,7 @@ impl RecoveryPlan {
             plan.add_page(page, upto);
         }
 
-        plan.unheard = plan.answers.unheard();
+        plan.unheard = plan.answers.excluded_members();
         plan
     }
 

@@ -2,7 +2,7 @@
 //! cursor after them.
 
 use super::batch::{Batch, BatchSize};
-use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded_error};
+use super::other_cluster::{SUCCESSOR_SILENT, describe_other_writer, superseded_error};
 use super::status::SharedStatus;
 use consigner_base::error::one_line;
 use consigner_raft::{AdvanceError, Cluster, ProposeError};
@@ -192,7 +192,7 @@ async fn enter_archive(
         .other_writer(&identity.cluster_id, Some(&keys))
         .await
     {
-        error.message += &format!("; {}", one_must_stop(&other));
+        error.message += &format!("; {}", describe_other_writer(&other));
     }
 
     Err(error)

@@ -354,7 +354,7 @@ fn check_file(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fi
     } else {
         user::READ
     };
-    if let Some(reason) = user.obstacle(path, required_access) {
+    if let Some(reason) = user.why_inaccessible(path, required_access) {
         return Err(unreadable(format!("read {reason}")));
     }
 

@@ -324,7 +324,7 @@ fn start_key_and_oauth_tasks(parts: &Parts, background: &CancellationToken, on_f
     );
     spawn_essential(
         "checks the sealers",
-        parts.key_loader.clone().watch(),
+        parts.key_loader.clone().probe_loop(),
         background,
         on_fatal,
     );

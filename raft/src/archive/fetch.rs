@@ -30,7 +30,7 @@ pub struct PeerAnswers(pub(super) BTreeMap<u64, MemberRows>);
 impl PeerAnswers {
     /// The members that gave no usable answer, and why.
     #[must_use]
-    pub fn unheard(&self) -> BTreeMap<u64, String> {
+    pub fn excluded_members(&self) -> BTreeMap<u64, String> {
         let reason = |answer: &MemberRows| match answer {
             MemberRows::Since(_) => None,
             MemberRows::Silent(reason) => Some(reason.clone()),
@@ -144,7 +144,7 @@ impl RowFetcher {
         request: AskRows,
         answers: &mut PeerAnswers,
     ) -> BTreeMap<u64, Rows> {
-        let excluded = answers.unheard();
+        let excluded = answers.excluded_members();
         let others = self
             .consensus
             .other_members()
@@ -369,7 +369,7 @@ mod tests {
             }
             Outcome::Retry(next) => Err(next),
         };
-        (outcome, answers.unheard().into_keys().collect())
+        (outcome, answers.excluded_members().into_keys().collect())
     }
 
     #[test]
@@ -437,7 +437,7 @@ mod tests {
             &mut answers,
         );
         assert!(
-            answers.unheard()[&3].contains("log index 30"),
+            answers.excluded_members()[&3].contains("log index 30"),
             "{answers:?}"
         );
     }

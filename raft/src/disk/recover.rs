@@ -105,7 +105,7 @@ pub fn recover(
     }
 
     let wal = dir.open_wal(options).context(LOG)?;
-    let past_marker = dir.past().context(DATA_DIR)?;
+    let past_marker = dir.past_marker().context(DATA_DIR)?;
     let is_log_empty = wal.vote().is_none() && wal.last().is_none();
     if past_marker.is_written() && is_log_empty {
         bail!("{VOTE_MISSING}");

@@ -407,7 +407,9 @@ impl Appends {
         }
 
         let is_overtaken = !self.record_sequence_if_newest(from);
-        let mut indexes = append.compared(log).map(|(position, _)| position.index);
+        let mut indexes = append
+            .positions_to_compare(log)
+            .map(|(position, _)| position.index);
         let stored = match indexes.next() {
             Some(first) => read_entries(first..=indexes.last().unwrap_or(first))?,
             None => StoredEntries::new(),

@@ -39,12 +39,16 @@ impl AckedPositions {
             .lock()
             .entry(node)
             .or_default()
-            .acknowledged(term, matched, committed);
+            .record_ack(term, matched, committed);
     }
 
     /// Records that `node` voted for this node in `term`.
     pub fn record_vote(&self, node: u64, term: u64) {
-        self.by_peer.lock().entry(node).or_default().voted(term);
+        self.by_peer
+            .lock()
+            .entry(node)
+            .or_default()
+            .record_vote(term);
     }
 
     /// The newest committed position that a peer acknowledged to this process.

@@ -153,7 +153,7 @@ fn write_initial_files(dir: &Path, node: &NewNode, state: &State) -> Result<(), 
     let body = snapshot_body::encode(state.records());
     data.open_snapshots()?
         .write(Some(position), &codec::encode(&meta), &body)?;
-    data.past()?
+    data.past_marker()?
         .write()
         .with_context(failed(dir, "writing the file `past`"))?;
 

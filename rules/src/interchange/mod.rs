@@ -21,7 +21,7 @@ pub use complete::{Floors, add_change, add_history};
 pub use report::{ValidatorReport, Warning};
 use std::collections::BTreeMap;
 use std::fmt;
-pub use write::for_other_signers;
+pub use write::adjust_for_other_signers;
 
 /// The only supported format version. In version 4 and older the same fields had other meanings.
 pub const FORMAT_VERSION: &str = "5";

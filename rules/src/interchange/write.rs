@@ -74,7 +74,7 @@ impl Interchange {
 /// epoch later. This applies only if this cluster has signed something for the validator or raised
 /// its watermarks; otherwise the history is returned unchanged.
 #[must_use]
-pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
+pub fn adjust_for_other_signers(mut history: HistoryImport) -> HistoryImport {
     let has_block_root = history
         .block
         .is_some_and(|block| block.signing_root.is_some());

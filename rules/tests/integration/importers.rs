@@ -2,7 +2,7 @@
 //! conflicts with one signed before.
 
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::for_other_signers;
+use consigner_rules::interchange::adjust_for_other_signers;
 use consigner_rules::interchange::{Interchange, Records, SignedAttestation};
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
@@ -208,7 +208,7 @@ fn before(history: &HistoryImport) -> Known {
 #[test]
 fn every_importer_knows_afterwards_what_was_signed() {
     for history in histories() {
-        let file = Interchange::minimal(CHAIN, [for_other_signers(history.clone())]);
+        let file = Interchange::minimal(CHAIN, [adjust_for_other_signers(history.clone())]);
         let read = Interchange::parse(file.to_json()).unwrap();
         let Some(records) = read.validators().get(&KEY) else {
             assert_eq!((history.block, history.attestation), (None, None));
@@ -248,7 +248,7 @@ fn what_only_passed_through_leaves_as_it_came() {
                 votes.at_max_target.is_some() || votes.max_source_epoch >= votes.max_target_epoch
             });
         assert!(
-            is_known || for_other_signers(history.clone()) == history,
+            is_known || adjust_for_other_signers(history.clone()) == history,
             "{history:?}"
         );
     }

@@ -17,7 +17,7 @@ pub struct Acked {
 
 impl Acked {
     /// Records that the peer voted for this node in `term`.
-    pub const fn voted(&mut self, term: u64) {
+    pub const fn record_vote(&mut self, term: u64) {
         if term > self.term {
             self.term = term;
             self.in_term = None;
@@ -26,13 +26,13 @@ impl Acked {
 
     /// Records that the peer holds this node's log up to `matched`. This node leads in `term`, and
     /// has committed up to `committed`.
-    pub fn acknowledged(
+    pub fn record_ack(
         &mut self,
         term: u64,
         matched: Option<LogPosition>,
         committed: Option<LogPosition>,
     ) {
-        self.voted(term);
+        self.record_vote(term);
         if term == self.term {
             self.in_term = self.in_term.max(matched);
         }
@@ -145,17 +145,17 @@ mod tests {
             }
         );
 
-        acked.acknowledged(3, at(3, 20), at(3, 10));
+        acked.record_ack(3, at(3, 20), at(3, 10));
         assert_eq!(acked.committed, at(3, 10), "the rest may lawfully vanish");
 
-        acked.acknowledged(3, at(3, 20), at(3, 30));
+        acked.record_ack(3, at(3, 20), at(3, 30));
         assert_eq!(
             acked.committed,
             at(3, 20),
             "more was agreed, but not with it"
         );
 
-        acked.acknowledged(3, at(3, 15), at(3, 40));
+        acked.record_ack(3, at(3, 15), at(3, 40));
         assert_eq!(
             acked.committed,
             at(3, 20),
@@ -168,7 +168,7 @@ mod tests {
         let mut acked = Acked::default();
 
         // Entry 20 of term 3 was matched; meanwhile a leader of term 4 has agreed on another one.
-        acked.acknowledged(3, at(3, 20), at(4, 25));
+        acked.record_ack(3, at(3, 20), at(4, 25));
         assert_eq!(acked.committed, None);
         // A vote of term 4: what followed term 3 may have been truncated.
         assert_eq!(acked.behind(None, 4).floor, None);
@@ -177,9 +177,9 @@ mod tests {
     #[test]
     fn in_the_term_in_which_it_followed_not_an_entry_may_be_missing() {
         let mut acked = Acked::default();
-        acked.acknowledged(3, at(3, 20), at(3, 10));
+        acked.record_ack(3, at(3, 20), at(3, 10));
 
-        acked.voted(3);
+        acked.record_vote(3);
         assert!(
             acked.behind(None, 3).is_rolled_back(at(3, 19), 3),
             "uncommitted, but nobody else can have taken it"
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn a_vote_that_was_given_must_still_be_there() {
         let mut acked = Acked::default();
-        acked.acknowledged(3, at(3, 20), at(3, 20));
-        acked.voted(7);
+        acked.record_ack(3, at(3, 20), at(3, 20));
+        acked.record_vote(7);
 
         assert!(acked.behind(None, 6).is_rolled_back(at(3, 20), 6));
         assert!(acked.behind(None, 3).is_rolled_back(at(3, 20), 3));
@@ -217,7 +217,7 @@ mod tests {
                 && !behind.is_rolled_back(at(3, 20), 5)
         );
 
-        acked.acknowledged(5, at(5, 25), at(5, 25));
+        acked.record_ack(5, at(5, 25), at(5, 25));
         assert_eq!(
             acked.behind(at(3, 20), 5).floor,
             at(5, 25),

@@ -237,7 +237,7 @@ pub fn check_names(config: &Config) -> CheckResult {
 }
 
 fn check_host(key: &str, host: &str, certificate: &CertificateInfo) -> CheckResult {
-    if certificate.is_for(host) {
+    if certificate.is_valid_for_host(host) {
         return CheckResult::pass(format!("{key}: the certificate names {host}"));
     }
 

@@ -47,7 +47,10 @@ fn check_file(
     check: impl FnOnce(&Metadata, String) -> CheckResult,
 ) -> CheckResult {
     let label = format!("{what}: {}", path.display());
-    match (path.metadata(), node.user.obstacle(path, user::READ)) {
+    match (
+        path.metadata(),
+        node.user.why_inaccessible(path, user::READ),
+    ) {
         (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => CheckResult::skip(
             format!("{label} cannot be inspected: {error} (run doctor as the node's user)"),
         ),

@@ -261,7 +261,7 @@ fn check_host(
     diagnostics: &mut Diagnostics<'_>,
 ) {
     let host = host_of(address);
-    if !certificate.is_for(host) {
+    if !certificate.is_valid_for_host(host) {
         let hosts = if certificate.hosts.is_empty() {
             "none".to_owned()
         } else {

@@ -59,7 +59,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     let config = config::resolve(settings)?.config;
     let mut diagnostics = Diagnostics::new(settings);
     diagnostics.warnings.clone_from(&settings.warnings);
-    if let Some(reason) = user.obstacle(&settings.file, user::READ) {
+    if let Some(reason) = user.why_inaccessible(&settings.file, user::READ) {
         diagnostics.refuse_transient("", format!("cannot be read {reason}"));
     }
     config.check_file_access(user, &mut diagnostics);
@@ -127,7 +127,7 @@ fn warn_of_limitations(config: &Config, user: &User, diagnostics: &mut Diagnosti
         .filter(|file| file.try_exists().unwrap_or(true))
     {
         let unreadable = user
-            .obstacle(file, user::READ)
+            .why_inaccessible(file, user::READ)
             .map(|reason| format!("{} cannot be read {reason}", file.display()));
         if let Some(reason) = unreadable.or_else(|| join_token::read(file, &user.reader).err()) {
             diagnostics.warn(

@@ -177,6 +177,6 @@ fn why_unwritable(path: &Path, user: &User) -> Option<String> {
         ));
     }
 
-    user.obstacle(path, required_access)
+    user.why_inaccessible(path, required_access)
         .map(|reason| format!("{display_path} cannot be written {reason}"))
 }

@@ -130,7 +130,7 @@ async fn the_first_vote_leaves_a_mark_beside_the_log() {
     let dir = open_dir();
     let (wal, past) = (
         Arc::new(dir.open_wal(WalOptions::default()).unwrap()),
-        Arc::new(dir.past().unwrap()),
+        Arc::new(dir.past_marker().unwrap()),
     );
     assert!(!past.is_written());
 
@@ -141,7 +141,7 @@ async fn the_first_vote_leaves_a_mark_beside_the_log() {
     disk.process_restart();
 
     assert!(
-        open_dir().past().unwrap().is_written(),
+        open_dir().past_marker().unwrap().is_written(),
         "an emptied log would look like a fresh one"
     );
 }
