@@ -45,7 +45,7 @@ impl Default for Limits {
         Self {
             // About 1.7 s of BLS signing on one core: after a longer wait, the client has given up.
             sign_requests_max: 4096,
-            // Sixteen bodies of the greatest size, or every one of the sign requests with 64 KiB.
+            // Room for ten of the largest bodies, or for 64 KiB in each of the sign requests.
             body_bytes_in_flight_max: 256 << 20,
             per_identity: None,
             per_listener: ListenerRates::default(),

@@ -255,8 +255,8 @@ pub enum Failure {
     /// The command can never fit in an entry.
     #[error("the command is too large")]
     TooLarge,
-    /// The leader could not be reached.
-    #[error("the leader cannot be reached: {0}")]
+    /// The leader could not be reached, or cannot take proposals at present.
+    #[error("the leader is unavailable: {0}")]
     Unreachable(String),
     /// The cluster, or the leader's binary, does not know the rules that the command needs.
     #[error("the command needs rules version {needed}, but the leader applies version {current}")]

@@ -141,7 +141,7 @@ impl GenerateArgs {
         let end = self
             .start_index
             .checked_add(self.count)
-            .context("--start-index and --count: there are 2^31 validators at most")?;
+            .context("--start-index and --count: their sum must be below 2^32")?;
         let indexes = self.start_index..end;
 
         let network = network::read(&self.network).context("--network")?;
