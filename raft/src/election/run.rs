@@ -75,7 +75,7 @@ impl Elector {
         });
         self.consensus.raft.runtime_config().elect(
             may_stand
-                && self.rejoin.guard.is_admitted()
+                && self.rejoin.guard.may_stand(self.consensus.wal.last())
                 && self.liveness.timing.election == Election::Builtin,
         );
     }

@@ -504,10 +504,7 @@ impl Rejoiner {
     pub(super) fn finish_admission(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
         if self.liveness.timing.election == Election::Builtin
-            && !self
-                .rejoin
-                .guard
-                .lacks_required_entries(self.consensus.wal.last())
+            && self.rejoin.guard.may_stand(self.consensus.wal.last())
         {
             self.consensus.raft.runtime_config().elect(true);
         }

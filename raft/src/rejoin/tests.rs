@@ -151,6 +151,16 @@ fn the_operator_overrides_silence_but_no_refusal() {
 }
 
 #[test]
+fn a_node_stands_only_when_it_is_admitted_and_has_the_required_entries() {
+    let guard = RejoinGuard::new(false);
+    assert!(!guard.may_stand(at(2, 20)));
+
+    guard.admit(at(2, 20));
+    assert!(!guard.may_stand(at(2, 19)));
+    assert!(guard.may_stand(at(2, 20)));
+}
+
+#[test]
 fn an_expelled_node_is_never_admitted() {
     let guard = RejoinGuard::new(true);
 

@@ -45,7 +45,8 @@ impl Transfer<'_> {
     pub(super) async fn move_batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
         let keys: Vec<PublicKey> = batch.iter().map(|opened| opened.public_key).collect();
         if let Err(reason) = self.check_cluster_ready().await {
-            let reason = format!("not moved, because the cluster is not ready for an import: {reason}");
+            let reason =
+                format!("not moved, because the cluster is not ready for an import: {reason}");
             return keys
                 .iter()
                 .map(|key| MoveOutcome::new(*key, LEFT, Some(reason.clone())))
