@@ -240,10 +240,11 @@ impl Keyholder {
 
         async move {
             let reply = reply.ok_or(KeyholderError::Silent)?;
+            let silence = missed_intervals.wait_for(|intervals| *intervals >= SILENT_INTERVALS);
             tokio::select! {
                 biased;
                 reply = reply => reply,
-                _ = missed_intervals.wait_for(|intervals| *intervals >= SILENT_INTERVALS), if !must_be_delivered => Err(KeyholderError::Silent),
+                _ = silence, if !must_be_delivered => Err(KeyholderError::Silent),
             }
         }
     }
