@@ -119,7 +119,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
     let params = if body.is_empty() {
         CreateDataKey::default()
     } else {
-        secrets::parse(&body, "{\"sealer\": kind or absent}")?
+        secrets::parse(&body, "{\"sealer\": kind (optional)}")?
     };
 
     let app = &admin.app;

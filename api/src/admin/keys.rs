@@ -64,8 +64,8 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     .await?
 }
 
-const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" or absent, \"accept\": \
-                     [\"0x..\"] or absent}";
+const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" (optional), \"accept\": \
+                     [\"0x..\"] (optional)}";
 
 pub(crate) async fn import(
     mut admin: Admin,

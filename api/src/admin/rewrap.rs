@@ -37,7 +37,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
 
     let params: Rewrap = secrets::parse(
         &read_body(request, BodyLimits::PUBLIC_KEYS, None).await?,
-        "{\"data_key\": \"..\", \"max\": number or absent}",
+        "{\"data_key\": \"..\", \"max\": number (optional)}",
     )?;
     let target_data_key = parse_id("data_key", &params.data_key)?;
     let max_keys = params.max.unwrap_or(MOVED_DEFAULT);

@@ -32,7 +32,8 @@ pub async fn view_of_node(client: &ClusterClient) -> Result<ArchiveView, CallErr
     client.get(path::ARCHIVE).await
 }
 
-/// The furthest cursor that any node knows; `None` if nothing was archived yet.
+/// The furthest cursor that any node knows; `None` if nothing was archived yet. Fails only if no
+/// node answers.
 pub async fn furthest_cursor(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
     let mut cursors = Vec::new();
     let mut failure = CallError::NoEndpoint;
@@ -43,10 +44,13 @@ pub async fn furthest_cursor(client: &ClusterClient) -> Result<Option<CursorView
         }
     }
 
-    cursors
+    if cursors.is_empty() {
+        return Err(failure);
+    }
+    Ok(cursors
         .into_iter()
-        .max_by_key(|cursor| cursor.as_ref().map(|cursor| cursor.index))
-        .ok_or(failure)
+        .flatten()
+        .max_by_key(|cursor| cursor.index))
 }
 
 /// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be

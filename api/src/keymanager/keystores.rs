@@ -39,8 +39,7 @@ const PASSWORD_BYTES_MAX: usize = 4096;
 /// How many characters of an unknown field's name an error quotes.
 const NAME_SHOWN_MAX: usize = 40;
 
-const SHAPE: &str =
-    "{\"keystores\": [\"..\"], \"passwords\": [\"..\"], \"slashing_protection\": \"..\" or absent}";
+const SHAPE: &str = "{\"keystores\": [\"..\"], \"passwords\": [\"..\"], \"slashing_protection\": \"..\" (optional)}";
 
 #[derive(Deserialize)]
 struct ImportKeystores {

@@ -230,12 +230,7 @@ fn print_summary(
 
     let position_text = position.map_or_else(
         || "nothing".to_owned(),
-        |position_text| {
-            format!(
-                "index {} of term {}",
-                position_text.index, position_text.term
-            )
-        },
+        |position| format!("index {} of term {}", position.index, position.term),
     );
 
     output::line(&format!("{}: the backup is good", file.display()));

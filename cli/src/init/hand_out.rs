@@ -90,8 +90,8 @@ pub(super) fn check_none_pending(dir: &Path, step: &str) -> CommandResult<()> {
     }
 
     Err(usage(format!(
-        "{step} could stop all signing, because the files written by {} are not handed out to \
-         the hosts yet. Run `sh {}` first. If every host has received the files by other means, \
+        "{step} could stop all signing, because the files written by {} are not handed out \
+         yet. Run `sh {}` first. If every host has received the files by other means, \
          delete {}",
         pending.trim(),
         dir.join(HAND_OUT_SCRIPT).display(),

@@ -45,7 +45,7 @@ impl Steps<'_> {
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
         if plan.has_policy {
             output::line(
-                "Validator clients may sign duties, but no exits or deposits (admin/policy.yaml, --no-policy).",
+                "Validator clients may sign duties, but no exits or deposits. To change that, edit admin/policy.yaml.",
             );
         }
 

@@ -502,7 +502,7 @@ async fn rewrap_on_member(
         report.remaining = Some(step.remaining as u64);
         let total = report.moved + step.remaining as u64;
         progress
-            .get_or_insert_with(|| Progress::new("moved", "keys", total))
+            .get_or_insert_with(|| Progress::new("rewrapped", "keys", total))
             .update(report.moved);
 
         if step.remaining == 0 || step.moved == 0 {

@@ -92,8 +92,8 @@ pub enum Refusal {
     )]
     OtherRole,
     #[error(
-        "the keyholder failed the request: either it cannot get random bytes, or a data key has \
-         already sealed the maximum number of keys"
+        "the keyholder failed the request, for example because it cannot get random bytes or a \
+         data key has already sealed the maximum number of keys"
     )]
     Failed,
     #[error(transparent)]

@@ -93,7 +93,7 @@ struct GuardState {
     stalled_since: Option<Instant>,
     /// Whether the service was ever reached. If not, the address may be wrong, and waiting is
     /// pointless.
-    was_reached: bool,
+    service_has_answered: bool,
     /// Whether it ever throttled; only the first time is logged.
     has_throttled: bool,
 }
@@ -113,7 +113,7 @@ impl Guard {
             last_failure: String::new(),
             paused_until: None,
             stalled_since: None,
-            was_reached: false,
+            service_has_answered: false,
             has_throttled: false,
         };
 
@@ -161,27 +161,31 @@ impl Guard {
 
     /// Whether a call that started at `started` should be retried after this pause.
     fn is_worth_waiting(&self, error: &CallError, started: Instant, pause: Duration) -> bool {
-        let state = self.state.lock();
-        let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
-        let is_throttled_or_circuit_open =
-            error.failure == Failure::Throttled || state.breaker.is_open();
+        let may_recover =
+            error.failure.is_retryable() || matches!(error.failure, Failure::CircuitOpen(_));
+        if !may_recover {
+            return false;
+        }
 
-        if !error.failure.is_retryable() && !matches!(error.failure, Failure::CircuitOpen(_)) {
-            false
-        } else if self.workload == Workload::Bulk && is_throttled_or_circuit_open {
+        let state = self.state.lock();
+        let is_throttled = error.failure == Failure::Throttled;
+        let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
+
+        if self.workload == Workload::Bulk && (is_throttled || state.breaker.is_open()) {
             // Measure the wait across all calls. Otherwise each of thousands of calls would wait
             // the full time in turn.
-            state.was_reached
-                && is_within(
-                    state.stalled_since.unwrap_or_else(Instant::now),
-                    BULK_WAIT_MAX,
-                )
-        } else if state.breaker.is_open() {
+            let stalled_since = state.stalled_since.unwrap_or_else(Instant::now);
+            return state.service_has_answered && is_within(stalled_since, BULK_WAIT_MAX);
+        }
+
+        if state.breaker.is_open() {
             false
         } else if error.retry_after.is_some() {
             is_within(started, RETRY_AFTER_WAIT_MAX)
+        } else if is_throttled {
+            is_within(started, THROTTLED_WAIT_MAX)
         } else {
-            error.failure != Failure::Throttled || is_within(started, THROTTLED_WAIT_MAX)
+            true
         }
     }
 
@@ -254,7 +258,7 @@ impl Guard {
         let was_open = state.breaker.is_open();
         state.breaker.record(now, outage.is_none());
         let is_open = state.breaker.is_open();
-        state.was_reached |= outage.is_none();
+        state.service_has_answered |= outage.is_none();
         // An outage or throttling starts or continues a stall; any other result ends it.
         if outage.is_some() || throttled.is_some() {
             state.stalled_since.get_or_insert(now);

@@ -342,9 +342,10 @@ fn chain_conflict_error(
 ) -> ArchiveError {
     let ArchiveCursor { index, rows, chain } = plan.reached;
     let mut error = ErrorKind::Conflict.error(format!(
-        "the archive has different content than the cluster recorded: expected chain hash {} and \
-         {} rows, but found {chain} and {rows} rows at log index {index}. The archive was \
-         altered, or is a different archive; see `consigner archive verify`",
+        "the archive has different content than the cluster recorded. At log index {index}, the \
+         rows add up to chain hash {chain} and a count of {rows}, but should add up to {} and {}. \
+         The archive was altered, or is a different archive; see `consigner archive \
+         verify`",
         expected.chain, expected.rows
     ));
 

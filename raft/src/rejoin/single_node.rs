@@ -68,7 +68,10 @@ impl Rejoiner {
                         )
                     }
                     Original::Silent => {
-                        format!("this disk is a copy, and another machine signed with it; {remedy}")
+                        format!(
+                            "this disk was copied from another machine, which may have signed \
+                             more since then; {remedy}"
+                        )
                     }
                 };
 

@@ -180,8 +180,8 @@ impl FileWriter {
         })
     }
 
-    /// Reopens a file for appending after its first `len` bytes. Anything beyond that is passed to
-    /// `keep` and then cut off.
+    /// Reopens a file for appending after its first `valid_len` bytes. Anything beyond that is
+    /// passed to `save_excess` and then cut off.
     ///
     /// After a failed fsync the kernel marks pages as clean although they never reached the disk.
     /// The last `rewrite_len` bytes are therefore written again, so that they are durable before
@@ -189,26 +189,28 @@ impl FileWriter {
     pub(crate) fn resume(
         dir: Directory<'_>,
         name: &str,
-        len: u64,
+        valid_len: u64,
         rewrite_len: u64,
-        keep: impl FnOnce(&[u8]) -> Result<(), FileError>,
+        save_excess: impl FnOnce(&[u8]) -> Result<(), FileError>,
     ) -> Result<Self, FileError> {
-        let (file, end) = dir.open(name, OpenMode::ReadWrite)?;
+        let (file, file_len) = dir.open(name, OpenMode::ReadWrite)?;
+        // The writer starts before the end, so that its first append rewrites the tail.
+        let tail_start = valid_len.saturating_sub(rewrite_len);
         let mut writer = Self {
             file,
             path: dir.path.join(name),
-            len: len.saturating_sub(rewrite_len),
+            len: tail_start,
         };
 
-        if len < end {
-            keep(&writer.read(len, end)?)?;
+        if valid_len < file_len {
+            save_excess(&writer.read(valid_len, file_len)?)?;
             writer
                 .file
-                .set_len(len)
+                .set_len(valid_len)
                 .map_err(failed("cutting", &writer.path))?;
         }
 
-        let tail = writer.read(writer.len, len)?;
+        let tail = writer.read(tail_start, valid_len)?;
         writer.append_durably(&tail)?;
         Ok(writer)
     }

@@ -7,6 +7,9 @@
 use super::{StateError, StateStore, failed, keys};
 use crate::segments::Ranges;
 
+/// The upper bound of the open-ended range.
+const OPEN_END: u64 = u64::MAX;
+
 impl StateStore {
     /// The log index after which no row is missing in this store; `None` until
     /// [`StateStore::begin_outbox_coverage`].
@@ -26,7 +29,7 @@ impl StateStore {
         let db = self.lock_rows()?;
         if self.outbox_since()?.is_none() {
             let mut coverage = self.outbox_coverage()?;
-            coverage.add(applied, u64::MAX);
+            coverage.add(applied, OPEN_END);
             write(&db, &coverage)?;
         }
 
@@ -39,11 +42,11 @@ impl StateStore {
         let db = self.lock_rows()?;
 
         let mut coverage = self.outbox_coverage()?;
-        coverage.remove(applied, u64::MAX);
+        coverage.remove(applied, OPEN_END);
         coverage.remove(0, end_of_excess_islands(&coverage));
         // Add this range even if the coverage was unknown, because the snapshot determines where
         // this node continues.
-        coverage.add(upto.max(applied), u64::MAX);
+        coverage.add(upto.max(applied), OPEN_END);
 
         write(&db, &coverage)?;
         drop(db);
@@ -72,24 +75,24 @@ fn end_of_excess_islands(coverage: &Ranges) -> u64 {
         .map_or(0, |&(_, upto)| upto)
 }
 
-/// The coverage of several merged stores: all islands, and only the latest open-ended range, since
-/// an earlier one was valid only while its store was being written.
+/// The coverage of several merged stores. It keeps every closed range, but only the latest of the
+/// open-ended ones, because an earlier one was valid only while its store was being written.
 pub(super) fn merge(stores: &[Ranges]) -> Ranges {
     let all_ranges = || stores.iter().flat_map(|store| store.as_slice());
-    let since = all_ranges()
-        .filter(|(_, upto)| *upto == u64::MAX)
+    let latest_open_start = all_ranges()
+        .filter(|(_, upto)| *upto == OPEN_END)
         .map(|(after, _)| *after)
         .max();
 
-    let mut joined = Ranges::default();
-    for &(after, upto) in all_ranges().filter(|(_, upto)| *upto < u64::MAX) {
-        joined.add(after, upto);
+    let mut merged = Ranges::default();
+    for &(after, upto) in all_ranges().filter(|(_, upto)| *upto < OPEN_END) {
+        merged.add(after, upto);
     }
-    if let Some(since) = since {
-        joined.add(since, u64::MAX);
+    if let Some(after) = latest_open_start {
+        merged.add(after, OPEN_END);
     }
 
-    joined
+    merged
 }
 
 /// Reads the stored coverage.
@@ -103,7 +106,7 @@ pub(super) fn read_coverage(db: &sled::Db) -> Result<Ranges, StateError> {
     }
 
     if let Some(since) = read_since(db)? {
-        ranges.add(since, u64::MAX);
+        ranges.add(since, OPEN_END);
     }
 
     Ok(ranges)
@@ -123,7 +126,7 @@ pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
     let (open, islands): (Vec<_>, Vec<_>) = coverage
         .as_slice()
         .iter()
-        .partition(|&&(_, upto)| upto == u64::MAX);
+        .partition(|&&(_, upto)| upto == OPEN_END);
 
     match open.first() {
         Some((since, _)) => batch.insert(keys::SINCE, &since.to_be_bytes()),

@@ -36,7 +36,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<JoinTokenEntry>>, Api
 }
 
 pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, ApiError> {
-    let shape = "{\"node\": number, \"expires_in_s\": number or absent}";
+    let shape = "{\"node\": number, \"expires_in_s\": number (optional)}";
     let CreateJoinToken { node, expires_in_s } = read_json(request, shape).await?;
     admin.recheck_authorization().await?;
 

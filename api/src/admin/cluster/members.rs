@@ -82,7 +82,7 @@ pub(crate) fn parse_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
 }
 
 pub(crate) fn parse_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
-    let shape = "{\"id\": number or [number, ..], \"catch_up_s\": number or absent}";
+    let shape = "{\"id\": number or [number, ..], \"catch_up_s\": number (optional)}";
     let PromoteMembers { id, catch_up_s } = parse(body, shape)?;
     let catch_up = parse_catch_up(catch_up_s, "")?;
 
@@ -158,7 +158,7 @@ pub(crate) fn parse_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
 }
 
 pub(crate) fn parse_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
-    let TransferLeader { to } = parse(body, "{\"to\": number or absent}")?;
+    let TransferLeader { to } = parse(body, "{\"to\": number (optional)}")?;
     let intent = to.map_or_else(
         || "the most advanced voter".to_owned(),
         |to| format!("node {to}"),

@@ -25,7 +25,7 @@ use http::request::Parts;
 use std::time::Duration;
 
 const SHAPE: &str =
-    "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version or absent}";
+    "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version (optional)}";
 
 /// Fits the largest document with every character escaped, plus the surrounding JSON.
 pub(super) const BODY: BodyLimits = BodyLimits {

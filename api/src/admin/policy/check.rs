@@ -17,7 +17,8 @@ use consigner_rules::policy::{
 };
 use consigner_rules::{PublicKey, State as Agreed};
 
-const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"operation\": \"..\"}";
+const SHAPE: &str =
+    "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" (optional), \"operation\": \"..\"}";
 
 /// The kinds of credential, as an error lists them.
 const KINDS: &str = "cn:, dns:, uri:, fingerprint:, token: and jwt:";

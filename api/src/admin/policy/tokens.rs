@@ -99,7 +99,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
 pub(crate) fn parse_create(body: &[u8]) -> Result<CreateToken, ApiError> {
     let params: CreateToken = parse(
         body,
-        "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}",
+        "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number (optional)}",
     )?;
 
     let longest = TOKEN_LIFE_MAX.as_secs();

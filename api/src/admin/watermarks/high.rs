@@ -14,7 +14,7 @@ use consigner_raft::ProposeError;
 use consigner_rules::command::{HighWatermark, Rejection, proposal};
 use consigner_rules::{PublicKey, State};
 
-const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true or absent}";
+const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true (optional)}";
 
 pub(crate) async fn set(
     admin: Admin,
@@ -37,7 +37,7 @@ pub(crate) async fn clear(
 ) -> Result<Json<HighWatermarkChanged>, ApiError> {
     let body = read_body(request, BodyLimits::SMALL, None).await?;
     let dry_run = !body.is_empty()
-        && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true or absent}")?.dry_run;
+        && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true (optional)}")?.dry_run;
     change_high_watermark(admin, None, dry_run).await
 }
 

@@ -38,16 +38,17 @@ pub(crate) async fn show(
     let (high, validators) = cluster.read(|state| {
         let is_requested =
             |key: &PublicKey| key_filter.as_ref().is_none_or(|keys| keys.contains(key));
-        let marks = state.validators().filter(|(key, _)| is_requested(key));
-        let marks = marks.map(|(key, validator)| {
-            (
-                *key,
-                Marks::of(&validator.history),
-                state.floor_of(validator),
-                validator.key.is_some(),
-            )
-        });
-        (state.cluster().high_watermark, marks.collect::<Vec<_>>())
+        let validators: Vec<ValidatorState> = state
+            .validators()
+            .filter(|(key, _)| is_requested(key))
+            .map(|(key, validator)| ValidatorState {
+                public_key: *key,
+                recorded: Marks::of(&validator.history),
+                floor: state.floor_of(validator),
+                has_key: validator.key.is_some(),
+            })
+            .collect();
+        (state.cluster().high_watermark, validators)
     });
     admin.recheck_locally()?;
 
@@ -61,29 +62,34 @@ pub(crate) async fn show(
     .await
 }
 
-fn watermarks_entry(
-    (pubkey, recorded, floor, held): (PublicKey, Marks, Option<ActiveFloor>, bool),
-) -> ValidatorWatermarks {
-    let marks = floor.map_or(recorded, |ActiveFloor { marks, .. }| {
+/// What is copied from the state for one validator, so that formatting does not hold the lock.
+struct ValidatorState {
+    public_key: PublicKey,
+    recorded: Marks,
+    floor: Option<ActiveFloor>,
+    has_key: bool,
+}
+
+fn watermarks_entry(validator: ValidatorState) -> ValidatorWatermarks {
+    let recorded = validator.recorded;
+    let effective = validator.floor.map_or(recorded, |floor| {
         recorded.raised_to(Marks {
-            slot: Some(marks.slot),
-            source: Some(marks.source),
-            target: Some(marks.target),
+            slot: Some(floor.marks.slot),
+            source: Some(floor.marks.source),
+            target: Some(floor.marks.target),
         })
     });
 
-    let floor = floor
-        .filter(|_| marks != recorded)
-        .map(|floor| ValidatorFloor {
+    // Report the floor only if it raises a watermark.
+    let raising_floor = validator.floor.filter(|_| effective != recorded);
+    ValidatorWatermarks {
+        pubkey: validator.public_key.to_string(),
+        held: validator.has_key,
+        marks: effective.to_wire(),
+        floor: raising_floor.map(|floor| ValidatorFloor {
             cause: floor.cause.to_string(),
             set_at: format_ms(floor.set_at_ms),
             recorded: recorded.to_wire(),
-        });
-
-    ValidatorWatermarks {
-        pubkey: pubkey.to_string(),
-        held,
-        marks: marks.to_wire(),
-        floor,
+        }),
     }
 }

@@ -26,8 +26,9 @@ const BODY: BodyLimits = BodyLimits {
     time_max: Duration::from_secs(60),
 };
 
-const SHAPE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
-                     true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
+const SHAPE: &str = "a JSON object with slot, source_epoch and target_epoch as decimal strings, \
+                     and either a list of pubkeys or \"all\": true (dry_run and allow_future are \
+                     optional)";
 
 /// A validated request.
 struct Raise {

@@ -114,7 +114,7 @@ pub fn check_key_sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult
         .iter()
         .map(|path| check_secret_file(node, "key source", path, &reader));
     let pass_reason = match sources.files.len() {
-        0 => "no file-based key source is configured".to_owned(),
+        0 => "no key source has any files".to_owned(),
         count => format!("{count} file(s), all private"),
     };
     CheckResult::worst_of(

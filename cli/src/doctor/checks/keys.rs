@@ -98,7 +98,7 @@ pub fn check_development_keys(config: &Config) -> CheckResult {
 pub fn check_generation(config: &Config) -> CheckResult {
     if config.keys.import.interop_count > 0 || config.keys.import.raw_keys_file.is_some() {
         let fix = "generate keys offline with `consigner keys generate`";
-        return CheckResult::warn("the keys from keys.import were not generated securely", fix);
+        return CheckResult::warn("keys.import is meant for test keys only", fix);
     }
     CheckResult::skip(
         "cannot check how existing keys were generated; `consigner keys generate` uses the \

@@ -224,20 +224,20 @@ impl SourceArgs {
         let directories = self.from.iter().chain(&self.web3signer_config);
         let mut places: Vec<String> = directories.map(|path| path.display().to_string()).collect();
         if self.aws.aws_secrets {
-            places.push("AWS Secrets Manager (names and tags as given)".to_owned());
+            places.push("AWS Secrets Manager, with the given names and tags".to_owned());
         }
 
         places.extend(
             self.azure
                 .azure_vault
                 .iter()
-                .map(|name| format!("Azure Key Vault {name} (tags as given)")),
+                .map(|name| format!("Azure Key Vault {name}, with the given tags")),
         );
         places.extend(
             self.gcp
                 .gcp_secrets
                 .iter()
-                .map(|id| format!("GCP Secret Manager of {id} (filter as given)")),
+                .map(|id| format!("GCP Secret Manager of project {id}, with the given filter")),
         );
         if let Some(address) = &self.vault.vault_kv {
             places.push(format!(

@@ -136,8 +136,8 @@ pub(super) async fn check(
     let behind: Vec<PublicKey> = already_moved.iter().copied().filter(is_behind).collect();
     if !behind.is_empty() {
         report.warn(format!(
-            "{} already moved to {}, which lacks their newest signing records from {}. If you \
-             continue, those records will be merged",
+            "{} are already enabled in {}, which lacks their newest signing records from {}. If \
+             you continue, those records will be merged",
             describe_validators(&behind),
             destination.name,
             origin.name

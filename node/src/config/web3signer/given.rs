@@ -377,7 +377,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             Some((_, None)) => problems.push(Problem::new(
                 origin_at(entry.line),
                 &display_name,
-                "takes one plain value, not a list or a mapping".to_owned(),
+                "expects a plain value here, not a nested or empty one".to_owned(),
             )),
             None => problems.push(Problem::new(
                 origin_at(entry.line),

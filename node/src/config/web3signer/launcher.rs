@@ -231,7 +231,7 @@ impl Launch {
             let is_unset_variable = word.starts_with("${") && !may_be_option_value;
             if is_unset_variable || word == "$@" || word == "$*" {
                 self.remarks.push(format!(
-                    "{} has no value here, so any options that it would expand to are not read",
+                    "{} is not set in this environment, so any options in it are skipped",
                     word.escape_debug()
                 ));
             } else if !word.is_empty() || may_be_option_value {

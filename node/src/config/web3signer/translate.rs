@@ -126,7 +126,9 @@ impl<'s> Translation<'s> {
             let name = name.escape_debug();
             return self.report_problem(
                 given,
-                &format!("the variable {name} has no value here: set it, and run this again"),
+                &format!(
+                    "the variable {name} is not set in this environment: set it, and run this again"
+                ),
             );
         }
 

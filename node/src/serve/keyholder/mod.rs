@@ -97,7 +97,7 @@ impl KeyholderLink {
 
         let reporter = Arc::new(RefusalReporter {
             audit,
-            log: LogThrottle::new("refusals of and by the keyholder"),
+            log: LogThrottle::new("refusals by the keyholder, or of the keyholder by this node"),
         });
         let callback_reporter = Arc::clone(&reporter);
         configured
