@@ -71,7 +71,7 @@ impl ConnectOptions {
         let signing_risk = "can request signatures with the sidecar's certificate";
         self.require_local_listener(&self.listen, signing_risk)?;
         if let Some(metrics) = self.metrics {
-            self.require_local_listener(&Listen::Tcp(metrics), signing_risk)?;
+            self.require_local_listener(&Listen::Tcp(metrics), "can read the sidecar's metrics")?;
         }
         if let Some(key_manager) = &self.key_manager {
             self.require_local_listener(&key_manager.listen, "can import and delete keys")?;

@@ -27,7 +27,7 @@ pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
 /// Pinning the id excludes every node whose last response had none, although such a node has most
 /// likely learned the id by now. If that node is the leader, requests would have to wait for the
 /// next regular probe.
-async fn repeat<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
+async fn probe_loop<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
         let newly_pinned = pin.newly_pinned();
         probe().await;

@@ -53,7 +53,7 @@ impl Shared {
             draining: CancellationToken::new(),
             cut: CancellationToken::new(),
             refusal_log: LogThrottle::of_listener("refused", &name),
-            overflow_log: LogThrottle::of_listener("connection limit reached", &name),
+            overflow_log: LogThrottle::of_listener("over the cap", &name),
             name,
             tls,
             limits,

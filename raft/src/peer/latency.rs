@@ -45,7 +45,7 @@ pub fn batch_hold_time(round_trip: Duration) -> Duration {
     (round_trip / 4).max(HOLD_TIME_MIN)
 }
 
-/// See [`turn`]; longer than a commit takes between nearby nodes.
+/// See [`batch_hold_time`]; longer than a commit takes between nearby nodes.
 const HOLD_TIME_MIN: Duration = Duration::from_millis(10);
 
 /// The measured latencies of all peers.

@@ -31,7 +31,7 @@ pub async fn watch_voters(watch: VoterWatch) {
     let poll_interval = watch.liveness.lease.length() / POLLS_PER_LEASE;
     loop {
         if !watch.rejoin.guard.is_admitted() {
-            // Do not poll before admission: a peer could take any RPC other than hello as proof
+            // Do not poll before admission: a peer could take the call as proof
             // that this restarted node was admitted.
             tokio::time::sleep(poll_interval).await;
             continue;
