@@ -258,6 +258,7 @@ impl Parts {
             reporter: reporter.clone(),
         };
         let floor_keeper = FloorKeeper {
+            local: Arc::clone(local),
             consensus: consensus.clone(),
             peers: Arc::clone(peers),
             liveness: Arc::clone(liveness),

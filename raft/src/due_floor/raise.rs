@@ -34,6 +34,7 @@ const CHUNK: usize = 1_000;
 /// Stores, announces and sets a due floor.
 #[derive(Clone)]
 pub struct FloorKeeper {
+    pub local: Arc<LocalNode>,
     pub consensus: Consensus,
     pub peers: Arc<Peers>,
     pub liveness: Arc<Liveness>,
@@ -130,11 +131,15 @@ impl FloorKeeper {
     /// Lowers a due floor that was computed while the clocks were ahead. Otherwise the peers would
     /// reject it, and this node would neither sign nor vote until that time had come.
     ///
-    /// This node's clock alone is no evidence, because it may be the one that is wrong now. A
-    /// quorum must agree on the time, as it must for a new floor.
+    /// The floor may also be right, and the clocks behind. So a quorum must agree on the time, as
+    /// it must for a new floor, and the gap rule must be on: it signs nothing ahead of the clocks,
+    /// and sets a floor when they jump forward.
     async fn lower_future_floor(&self) {
         let Some(due) = self.floor.get() else { return };
-        if !self.floor.is_in_future(due) {
+        let has_gap_rule = self
+            .consensus
+            .read(|state| self.local.time.needs_agreed_time(state));
+        if !has_gap_rule || !self.floor.is_in_future(due) {
             return;
         }
 
@@ -149,8 +154,8 @@ impl FloorKeeper {
         let result = tokio::task::spawn_blocking(move || due_floor.lower_to_limit()).await;
         if self.check_floor_write(result) {
             tracing::warn!(
-                epoch = due.target,
-                "lowered the pending floor to the current epoch, because the clocks of a quorum \
+                previous_epoch = due.target,
+                "lowered the due floor to the current epoch, because the clocks of a quorum \
                  show that it was in the future"
             );
         }
@@ -214,7 +219,8 @@ impl FloorKeeper {
             let slot = floor.slot;
             tracing::error!(
                 slot,
-                "rejected a member's floor because it is in the future; synchronize the clocks"
+                "rejected a member's floor because it is in the future; synchronize the clocks, and \
+                 replace that member if it stays not ready"
             );
             return false;
         }
