@@ -50,7 +50,7 @@ fn round(holdings: &[LogStatus]) -> Round {
 }
 
 fn first_terms(local: &LocalView, holdings: &[LogStatus]) -> Result<EntryTerms, Wait> {
-    Handshake::new(1, local.is_floor_due).terms(local, &round(holdings))
+    Handshake::new(1, local.is_floor_due).decide_terms(local, &round(holdings))
 }
 
 fn catching_up() -> EntryTerms {
@@ -111,7 +111,7 @@ fn one_objection_outweighs_a_quorum_and_the_registration_starts_over() {
 fn the_countdown_survives_a_few_lost_answers_and_ends_in_a_branch() {
     let mut handshake = Handshake::new(1, false);
     let mut terms_at =
-        |second, holdings: &[LogStatus]| handshake.terms(&at(second), &round(holdings));
+        |second, holdings: &[LogStatus]| handshake.decide_terms(&at(second), &round(holdings));
 
     for (second, left) in [(0, 30), (10, 30), (19, 21), (28, 12), (37, 3)] {
         assert_eq!(terms_at(second, &[RESTARTED]), countdown(left));
@@ -129,7 +129,7 @@ fn only_a_floor_that_a_peer_has_just_demanded_ends_the_countdown() {
     };
 
     assert_eq!(
-        Handshake::new(1, false).terms(&due, &round(&[RESTARTED])),
+        Handshake::new(1, false).decide_terms(&due, &round(&[RESTARTED])),
         Ok(branching())
     );
     assert_eq!(first_terms(&due, &[RESTARTED]), countdown(30));

@@ -82,7 +82,7 @@ impl Bench {
         rows.into_iter().map(|(index, _)| index).collect()
     }
 
-    fn open_range_after(&self) -> u64 {
+    fn since(&self) -> u64 {
         self.outbox.since().unwrap()
     }
 
