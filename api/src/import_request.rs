@@ -334,7 +334,7 @@ impl ImportRequest {
                 None
             }
         });
-        origin.record_intents(existing).await?;
+        origin.record_all_begun(existing).await?;
 
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
         let not_merged = self.merge_histories(&keys).await?;

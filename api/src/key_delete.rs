@@ -79,7 +79,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         "to be disabled on all nodes",
     );
     audit
-        .record_intents(unique_keys.iter().map(|key| intent.with_key(Some(key))))
+        .record_all_begun(unique_keys.iter().map(|key| intent.with_key(Some(key))))
         .await?;
 
     let (disabled, histories) = match disable_and_export(cluster, &unique_keys).await {

@@ -49,8 +49,8 @@ pub struct ImportOrigin<'a> {
 }
 
 impl ImportOrigin<'_> {
-    /// Records that these keys are about to be proposed.
-    pub(crate) fn record_intents<'k>(
+    /// Writes to the audit log that the import of these keys is about to be proposed.
+    pub(crate) fn record_all_begun<'k>(
         &self,
         keys: impl Iterator<Item = &'k PublicKey>,
     ) -> DurableWrite {
@@ -66,7 +66,7 @@ impl ImportOrigin<'_> {
             reason,
         );
 
-        audit.record_intents(keys.map(|key| begun.with_key(Some(key))))
+        audit.record_all_begun(keys.map(|key| begun.with_key(Some(key))))
     }
 }
 
@@ -152,7 +152,7 @@ pub async fn import_keys(
 
         if let Some(origin) = origin {
             origin
-                .record_intents(batch.iter().map(|candidate| &candidate.public_key))
+                .record_all_begun(batch.iter().map(|candidate| &candidate.public_key))
                 .await?;
         }
 

@@ -208,7 +208,7 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
         .map(|id| format!("data key {}", hex::encode(id)))
         .collect();
     audit
-        .record_intents(names.iter().map(|name| event(Outcome::Begun, name)))
+        .record_all_begun(names.iter().map(|name| event(Outcome::Begun, name)))
         .await?;
 
     let existed: Vec<bool> =

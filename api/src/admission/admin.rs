@@ -167,7 +167,7 @@ impl Admin {
         run_to_completion(async move {
             let audit = &admin.app.audit;
             audit
-                .record_intent(&admin.event(operation, Outcome::Begun, &intent))
+                .record_begun(&admin.event(operation, Outcome::Begun, &intent))
                 .await?;
 
             let audited = action(admin.clone())

@@ -128,13 +128,16 @@ impl Auditor {
 
     /// Records that a change is about to be tried, whatever `event.outcome` says. Nothing may be
     /// proposed before this has succeeded.
-    pub fn record_intent(&self, event: &Event<'_>) -> DurableWrite {
-        self.record_intents([*event])
+    pub fn record_begun(&self, event: &Event<'_>) -> DurableWrite {
+        self.record_all_begun([*event])
     }
 
-    /// [`Self::record_intent`] for a change of many keys. Events are logged at once, not when the
+    /// [`Self::record_begun`] for a change of many keys. Events are logged at once, not when the
     /// result is awaited.
-    pub fn record_intents<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
+    pub fn record_all_begun<'a>(
+        &self,
+        events: impl IntoIterator<Item = Event<'a>>,
+    ) -> DurableWrite {
         let lines = events.into_iter().map(|event| {
             count_and_log(&Event {
                 outcome: Outcome::Begun,

@@ -3,7 +3,7 @@
 //!
 //! | event | recorded by | waits for the disk |
 //! |---|---|---|
-//! | a change (keys, policy, history, members) | [`Auditor::record_intent`], then [`Auditor::record_outcome`] | yes |
+//! | a change (keys, policy, history, members) | [`Auditor::record_begun`], then [`Auditor::record_outcome`] | yes |
 //! | a decision or an observation | [`Auditor::record`] | no |
 //! | what a caller can cause at will (a foreign host, a wrong token) | [`Auditor::record_rate_limited`] | no |
 //!

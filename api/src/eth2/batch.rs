@@ -105,8 +105,8 @@ fn batch_response(
     identifiers: Vec<String>,
     mut results: Vec<SignResult>,
 ) -> Result<Response, ApiError> {
-    // Load balancers and the sidecar read only the status. If this node signed nothing, answer 503
-    // so that they try another node.
+    // Load balancers and the sidecar read only the status. If nothing was signed and some key was
+    // unavailable, answer 503 so that they try another node.
     if results.iter().all(Result::is_err)
         && let Some(position) = results
             .iter()

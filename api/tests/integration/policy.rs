@@ -351,7 +351,7 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
     );
     let host_warnings = warnings(&with("hosts: [localhost]")).await;
     assert!(
-        host_warnings.contains("hosts does not include \"127.0.0.1\""),
+        host_warnings.contains("`hosts` list does not include \"127.0.0.1\""),
         "{host_warnings}"
     );
 

@@ -115,7 +115,7 @@ clients:
         &[
             "future-slots: 64 may refuse duties",
             "health checks",
-            "hosts does not include \"localhost\"",
+            "`hosts` list does not include \"localhost\"",
         ],
     );
 

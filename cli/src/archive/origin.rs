@@ -64,10 +64,10 @@ impl Origins {
 
         Some(format!(
             "the export is incomplete, because cluster {cluster} was restored, or has written \
-             nothing yet. Signatures from before its first row are missing for all validators \
-             without a row{listed}. Also export its predecessor cluster: run without --lineage, \
-             or read the predecessor's database or a node's disk. Otherwise, raise the watermarks \
-             of the next signer"
+             nothing yet. Earlier signatures are missing for every validator that has no row in \
+             its archive{listed}. Also export its predecessor cluster: run without --lineage, or \
+             read the predecessor's database or a node's disk. If you cannot, raise the watermarks \
+             on the signer that imports this file"
         ))
     }
 }
@@ -152,7 +152,11 @@ mod tests {
             !alone.contains("0x0303") && !alone.contains("0x0808"),
             "told, or not asked for: {alone}"
         );
-        assert!(missing(&[]).unwrap().contains("without a row. Also export"));
+        assert!(
+            missing(&[])
+                .unwrap()
+                .contains("no row in its archive. Also export")
+        );
 
         // The preceding rows belong to an unrelated cluster.
         let unrelated = missing(&[initialised(), added(1), signed(1), signed(5)]).unwrap();

@@ -234,7 +234,8 @@ fn locate_in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult
         Err(error) => match expected {
             Some(cluster_id) if dir.is_dir() => Ok(segments_only(cluster_id)),
             Some(_) | None => Err(usage(format!(
-                "{error}; for a copy of segments, specify their cluster with --lineage CLUSTER_ID"
+                "{error}; if these archive files were copied from a node, specify their cluster \
+                 with --lineage CLUSTER_ID"
             ))),
         },
     }

@@ -218,12 +218,14 @@ impl DiskGuard {
 
     /// Whether there is room for outbox rows fetched from other members. Storing them must not push
     /// the disk to the stop threshold, which would end this node's leadership. The warning level is
-    /// no obstacle: the rows would be here anyway had nothing been lost, and a disk that stays at
-    /// 85 % would otherwise never be repaired.
+    /// ignored, because a repair only restores rows that this node should already have, and a disk
+    /// that stays at 85 % would otherwise never be repaired.
     pub(crate) fn has_room_for_repair(&self) -> bool {
         let status = self.latest.lock();
         let is_near_stop = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
-        !is_near_stop && (status.total_bytes == 0 || status.free_bytes >= STOP_FREE * 2)
+        let is_size_unknown = status.total_bytes == 0;
+        let has_headroom = status.free_bytes >= STOP_FREE * 2;
+        !is_near_stop && (is_size_unknown || has_headroom)
     }
 
     /// If this node rejects proposals, the reason.

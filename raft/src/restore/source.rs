@@ -62,7 +62,7 @@ impl Source {
             .members
             .iter()
             .map(|(node, member)| (*node, member.peer_addr.clone()));
-        let restored = restore_record(&name, identity.cluster_id, summary.taken_at_ms, members);
+        let restored = describe_origin(&name, identity.cluster_id, summary.taken_at_ms, members);
         let kind = SourceKind::Backup;
 
         Ok((
@@ -136,7 +136,7 @@ impl Source {
             None => newest_ms.max(survivor.last_written_ms()?),
         };
 
-        let mut restored = restore_record(&name, marker_cluster, newest_ms, members);
+        let mut restored = describe_origin(&name, marker_cluster, newest_ms, members);
         if state.awaits_first_resume() {
             // This cluster came from a restore and was never resumed, so nobody has checked that
             // its predecessor is gone. Carry that restore's record over.
@@ -289,7 +289,8 @@ fn addresses(membership: &Membership<u64, Member>) -> BTreeMap<u64, String> {
         .collect()
 }
 
-fn restore_record(
+/// What a restored cluster remembers about its source: how recent it is, and who its members were.
+fn describe_origin(
     name: &str,
     cluster: ClusterId,
     newest_ms: u64,

@@ -332,19 +332,21 @@ impl<'a> Walk<'a> {
     /// `verified_upto` is the last log index that has been fully processed.
     fn compare_cluster_cursor(&mut self, verified_upto: u64) {
         let ArchiveCursor { rows, chain, .. } = self.computed;
-        if let Some(Witness {
-            name,
-            head: ChainHead { seq, hash },
-        }) = self.verifier.compare(..=verified_upto, (rows, chain))
-        {
-            let expected = format!(
-                "at log index {seq} {name} records {} rows with the hash {}",
-                hash.0, hash.1
-            );
-            self.report_fault(
-                RowLocation::default(),
-                format!("{expected}, but the archive has {rows} rows with the hash {chain}"),
-            );
-        }
+        let mismatch = self.verifier.compare(..=verified_upto, (rows, chain));
+        let Some(Witness { name, head }) = mismatch else {
+            return;
+        };
+
+        let ChainHead {
+            seq,
+            hash: (expected_rows, expected_hash),
+        } = head;
+        let expected = format!(
+            "at log index {seq} {name} records {expected_rows} rows with the hash {expected_hash}"
+        );
+        self.report_fault(
+            RowLocation::default(),
+            format!("{expected}, but the archive has {rows} rows with the hash {chain}"),
+        );
     }
 }

@@ -263,7 +263,8 @@ fn break_cause(
     };
     let Some(last_seq) = last_seq else {
         return Some(format!(
-            "the lines are gone: the last checkpoint was line {seq}"
+            "all lines are missing, although the last checkpoint shows that the log had reached \
+             line {seq}"
         ));
     };
 

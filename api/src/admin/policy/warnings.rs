@@ -138,7 +138,7 @@ fn rejection_reason(
         && let Some(host) = caller.hosts.iter().find(|host| !allowed_hosts.allows(host))
     {
         return Some(format!(
-            "hosts does not include {host:?}, the host name that this caller uses; add it"
+            "the `hosts` list does not include {host:?}, the host name that you connected to; add it"
         ));
     }
 

@@ -58,7 +58,7 @@ async fn a_change_has_a_beginning_and_an_outcome() {
     let actor = Actor::node();
     let change = Event::new(&actor, Operation::Rewrap, Outcome::Unchanged, "");
 
-    auditor.record_intent(&change).await.unwrap();
+    auditor.record_begun(&change).await.unwrap();
     auditor.record_outcome(&change).await.unwrap();
 
     let expected = ["begun", "unchanged"].map(|outcome| ("rewrap".to_owned(), outcome));
@@ -76,7 +76,7 @@ async fn every_key_of_a_change_has_its_line_in_order() {
         |key| Event::new(&actor, Operation::KeyDelete, Outcome::Done, "").with_key(Some(key));
 
     auditor
-        .record_intents(keys.iter().map(event))
+        .record_all_begun(keys.iter().map(event))
         .await
         .unwrap();
 
@@ -105,11 +105,11 @@ async fn a_change_that_cannot_be_recorded_is_not_begun() {
         let change = Event::new(&actor, Operation::Rewrap, Outcome::Done, "");
 
         assert_eq!(
-            auditor.record_intent(&change).await,
+            auditor.record_begun(&change).await,
             Err(AuditError::IntentNotRecorded(reason.to_owned()))
         );
         assert_eq!(
-            auditor.record_intents([change]).await,
+            auditor.record_all_begun([change]).await,
             Err(AuditError::IntentNotRecorded(reason.to_owned()))
         );
         assert_eq!(

@@ -146,7 +146,7 @@ fn a_broken_chain_does_not_stop_the_node_and_is_never_forgotten() {
     goes_on_after(
         48,
         |disk| disk.remove(&path(1)).unwrap(),
-        "the lines are gone",
+        "all lines are missing",
     );
 }
 
