@@ -127,6 +127,8 @@ impl Site {
             self.start(&[stray]).await?;
             self.init(&[stray]).await?;
             self.step(format!("cluster init on {stray}, beside the cluster"));
+            // Its keys start with a floor, so until that has passed it could not sign a rival.
+            tokio::time::sleep(MARGIN).await;
             self.hold().await;
         }
 
