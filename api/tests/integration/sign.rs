@@ -359,7 +359,7 @@ async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
         assert_eq!(refused.status, 400, "{}", refused.body);
         let error = refused.error();
         assert!(
-            ["mainnet", "0x09000000", "upgrade"]
+            ["mainnet", "0x09000000", "Upgrade"]
                 .iter()
                 .all(|word| error.contains(word)),
             "{error}"

@@ -408,7 +408,7 @@ async fn vault_refusals_name_call_key_and_cure() {
             404,
             "no handler for route",
             Failure::NotFound,
-            "is transit/encrypt/test right",
+            "is transit/encrypt/test the right path",
         ),
         (
             400,

@@ -50,7 +50,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
         change
             .warnings
             .iter()
-            .any(|warning| warning.starts_with("2 voters")),
+            .any(|warning| warning.contains("odd number of voters: 2 voters")),
         "{:?}",
         change.warnings
     );
@@ -481,7 +481,7 @@ async fn what_would_lose_the_quorum_is_refused() {
         change
             .warnings
             .iter()
-            .any(|warning| warning.starts_with("2 voters")),
+            .any(|warning| warning.contains("odd number of voters: 2 voters")),
         "{:?}",
         change.warnings
     );

@@ -247,7 +247,7 @@ fn every_problem_is_told_at_once_and_no_password_is() {
         "flag --aws-endpoint-override: this URL is not accepted",
         "WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED: /api/v1/eth2/ext/sign is not served",
         "theirs.yaml:1: network: not a known Web3Signer setting; did you mean \"eth2.network\"?",
-        "theirs.yaml:2: logging: takes one plain value",
+        "theirs.yaml:2: logging: expects a plain value",
         "theirs.yaml:3: eth2.slashing-protection-db-pasword: not a known Web3Signer setting",
     ] {
         assert!(message.contains(part), "{part} is not in\n{message}");
