@@ -307,7 +307,7 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
         .try_for_each(|side| verify_chain(&path, &ca, *side))
     {
         bail!(
-            "{}: {advice} by that CA, and append its intermediate CAs",
+            "{}: {advice}, and append any intermediate CAs",
             one_line(&error)
         );
     }

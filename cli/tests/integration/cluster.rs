@@ -129,7 +129,8 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
     let (code, stdout, stderr) = cluster(dir, &["remove", "--id", "3"]);
     assert_eq!(code, 0, "{stdout}{stderr}");
     assert!(
-        stdout.contains("node 3 was removed") && stdout.contains("warning: 2 voters"),
+        stdout.contains("node 3 was removed")
+            && stdout.contains("warning: use an odd number of voters: 2 voters"),
         "{stdout}"
     );
     // The supervisor notices, and updates the file that the commands read.

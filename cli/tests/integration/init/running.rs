@@ -258,7 +258,7 @@ async fn the_operators_own_ca_signs_the_requests() {
 
         assert_says(
             &site.ends(3, "init collect --dir cluster"),
-            &["ca/nodes.pem refuses", "node1-api", "node1-peer"],
+            &["ca/nodes.pem would refuse", "node1-api", "node1-peer"],
         );
 
         // Joined without a line end, as Vault's certificates are.
