@@ -69,12 +69,19 @@ async fn stop_with_due_floor(lab: &mut Lab, id: u64, slot: u64, target: u64) {
     dir.note(FLOOR_DUE).write(&body).unwrap();
 }
 
-async fn start_and_see_the_floor_stay(lab: &mut Lab, id: u64) {
+/// Starts a node, waits until it is not ready for `reason`, and checks that its floor stays.
+async fn start_and_see_the_floor_stay(lab: &mut Lab, id: u64, reason: &str) {
     let file = lab.data_dir(id).join(FLOOR_DUE);
     let stored = std::fs::read(&file).unwrap();
 
     lab.start(id).await;
-    // Many of the node's checks fit into this time.
+    until(reason, async || {
+        let readiness = lab.cluster(id).ready();
+        readiness.is_err_and(|unavailable| unavailable.reason.contains(reason))
+    })
+    .await;
+
+    // Keeping the floor is no event to wait for. The node checks it ten times in this second.
     tokio::time::sleep(Duration::from_secs(1)).await;
 
     assert_eq!(std::fs::read(&file).unwrap(), stored);
@@ -90,7 +97,8 @@ async fn until_ready_without_due_floor(lab: &Lab, id: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_floor_of_the_past_that_a_node_brings_back_costs_no_duty() {
     let mut lab = cluster_with_history(TimeSettings::default()).await;
-    let (leader, follower) = (lab.leader().await, lab.follower().await);
+    let leader = lab.leader().await;
+    let follower = lab.follower().await;
     stop_with_due_floor(&mut lab, follower, 0, 2).await;
 
     lab.start(follower).await;
@@ -120,7 +128,7 @@ async fn a_future_floor_is_lowered_only_when_a_quorum_agrees_on_the_time() {
         stop_with_due_floor(&mut lab, id, FUTURE * 32, FUTURE).await;
     }
 
-    start_and_see_the_floor_stay(&mut lab, 1).await;
+    start_and_see_the_floor_stay(&mut lab, 1, "no answer from node 2").await;
 
     lab.start(2).await;
     lab.start(3).await;
@@ -140,7 +148,7 @@ async fn without_the_gap_rule_a_future_floor_is_never_lowered() {
     let follower = lab.follower().await;
     stop_with_due_floor(&mut lab, follower, FUTURE * 32, FUTURE).await;
 
-    start_and_see_the_floor_stay(&mut lab, follower).await;
+    start_and_see_the_floor_stay(&mut lab, follower, "a floor is being set").await;
 
     assert!(lab.cluster(follower).ready().is_err());
 }
