@@ -72,7 +72,7 @@ async fn stop_with_due_floor(lab: &mut Lab, id: u64, slot: u64, target: u64) {
 /// Starts a node, waits until it is not ready for `reason`, and checks that its floor stays.
 async fn start_and_see_the_floor_stay(lab: &mut Lab, id: u64, reason: &str) {
     let file = lab.data_dir(id).join(FLOOR_DUE);
-    let stored = std::fs::read(&file).unwrap();
+    let stored = std::fs::read_to_string(&file).unwrap();
 
     lab.start(id).await;
     until(reason, async || {
@@ -84,7 +84,7 @@ async fn start_and_see_the_floor_stay(lab: &mut Lab, id: u64, reason: &str) {
     // Keeping the floor is no event to wait for. The node checks it ten times in this second.
     tokio::time::sleep(Duration::from_secs(1)).await;
 
-    assert_eq!(std::fs::read(&file).unwrap(), stored);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), stored);
 }
 
 async fn until_ready_without_due_floor(lab: &Lab, id: u64) {

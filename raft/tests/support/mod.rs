@@ -6,10 +6,11 @@
 )]
 
 pub mod mirror;
+mod outgoing;
 pub mod rights;
 mod road;
 
-use consigner_net::tls::{ALPN_PEER, client_config};
+use consigner_net::tls::ALPN_PEER;
 use consigner_net::{
     ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls,
 };
@@ -30,6 +31,7 @@ use consigner_testkit::pki::{Authority, Subject};
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
 use mirror::Mirror;
+use outgoing::Outgoing;
 use rights::Rights;
 use road::Road;
 use std::collections::BTreeMap;
@@ -72,6 +74,7 @@ pub struct Node {
     pub cluster: Cluster,
     stop: CancellationToken,
     listener: JoinHandle<usize>,
+    outgoing: Outgoing,
     pub fatal: Arc<Mutex<Vec<String>>>,
     pub mirror: Arc<Mirror>,
     pub rights: Arc<Rights>,
@@ -90,6 +93,7 @@ impl Node {
             self.listener.await.unwrap();
         }
         self.cluster.shutdown(Duration::from_millis(1)).await;
+        self.outgoing.cut_off();
     }
 }
 
@@ -195,11 +199,11 @@ impl Lab {
         let token = self.tokens.get(&id).copied();
         let ca = self.dir.path().join("ca.pem");
         let (cert, key) = (self.file(id, ""), self.file(id, "-key"));
-        let tls = ClientTls {
+        let outgoing = Outgoing::new(ClientTls {
             cert: cert.clone(),
             key: key.clone(),
             ca: ca.clone(),
-        };
+        });
 
         let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
         let fatal_reasons = Arc::clone(&fatal);
@@ -219,7 +223,7 @@ impl Lab {
             network: None,
             member: member.clone(),
             data_dir,
-            peer_tls: client_config(&tls, ALPN_PEER).unwrap(),
+            peer_tls: outgoing.config(),
             timing: self.timing.clone(),
             snapshot_every: self.snapshot_every,
             disk: self
@@ -277,6 +281,7 @@ impl Lab {
             cluster,
             stop,
             listener,
+            outgoing,
             fatal,
             mirror,
             rights,
