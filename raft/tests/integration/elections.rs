@@ -3,22 +3,33 @@
 use crate::support::{DEADLINE, Lab, attestation, sign, try_sign};
 use consigner_raft::{AuthorizeError, Election, Leadership, Role, Timing, TransferError};
 use consigner_rules::Root;
-use consigner_testkit::wait::until;
-use std::time::Duration;
+use consigner_testkit::wait::{Deadline, until};
 
 /// Moves leadership to `to`. On a busy machine a successor may be late, and the third node be
 /// elected meanwhile: then it is asked, too.
-async fn moved(lab: &Lab, to: u64) -> bool {
-    for _ in 0..20 {
+async fn move_leadership(lab: &Lab, to: u64) {
+    let deadline = Deadline::default();
+    let mut elected = Vec::new();
+
+    loop {
         let from = lab.leader().await;
         if from == to {
-            return true;
+            return;
         }
+        assert!(
+            elected.len() < 20,
+            "wanted node {to}, but elected {elected:?}"
+        );
 
         match lab.cluster(from).hand_over(Some(to), DEADLINE).await {
-            Ok(_) | Err(TransferError::NotLeader | TransferError::InProgress) => {}
-            // The connection between the two has just dropped.
-            Err(TransferError::Refused) => tokio::time::sleep(Duration::from_millis(100)).await,
+            Ok(leader) => elected.push(leader),
+            // No election took place. After a stall, the leader refuses until it has reconnected to
+            // the successor, which can take seconds.
+            Err(
+                error @ (TransferError::NotLeader
+                | TransferError::InProgress
+                | TransferError::Refused),
+            ) => deadline.pause(error).await,
             Err(
                 error @ (TransferError::NotAVoter(_)
                 | TransferError::NobodyElse
@@ -28,12 +39,11 @@ async fn moved(lab: &Lab, to: u64) -> bool {
             }
         }
     }
-
-    false
 }
 
 /// The leader's refusal of a transfer to `to`.
 async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, TransferError) {
+    let deadline = Deadline::default();
     loop {
         let leader = lab.leader().await;
         let refusal = lab
@@ -44,6 +54,20 @@ async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, TransferEr
         if refusal != TransferError::NotLeader {
             return (leader, refusal);
         }
+        deadline.pause(refusal).await;
+    }
+}
+
+/// The leader and its term, from one reading: another node may already be a candidate in the next.
+async fn leader_and_term(lab: &Lab) -> (u64, u64) {
+    let deadline = Deadline::default();
+    loop {
+        let leader = lab.leader().await;
+        let status = lab.cluster(leader).status();
+        if status.role == Role::Leader {
+            return (leader, status.term);
+        }
+        deadline.pause("no node stays the leader").await;
     }
 }
 
@@ -65,8 +89,7 @@ async fn patient_lab(nodes: u64, election: Election) -> Lab {
 }
 
 async fn moves_without_a_failed_request(lab: &Lab) {
-    let term = lab.cluster(1).status().term;
-    let from = lab.leader().await;
+    let (from, term) = leader_and_term(lab).await;
     let to = *lab.nodes.keys().find(|id| **id != from).unwrap();
     let other = lab
         .cluster(
@@ -87,7 +110,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
         failed
     });
 
-    assert!(moved(lab, to).await, "node {to} leads after a few tries");
+    move_leadership(lab, to).await;
     assert_eq!(
         signing.await.unwrap(),
         Vec::<AuthorizeError>::new(),
@@ -100,10 +123,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
         sign(lab.cluster(from), &attestation(1, 151, 1)).await,
         Ok(Root([1; 32]))
     );
-    assert!(
-        moved(lab, from).await,
-        "node {from} leads after a few tries"
-    );
+    move_leadership(lab, from).await;
     assert_eq!(
         sign(lab.cluster(to), &attestation(1, 152, 1)).await,
         Ok(Root([1; 32]))

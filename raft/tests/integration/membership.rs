@@ -3,11 +3,11 @@
 use crate::support::{DEADLINE, Lab, attestation, sign};
 use consigner_raft::{
     AddMember, AuthorizeError, Change, Cluster, MembershipChange, MembershipError,
-    MembershipRefusal, join_token_hash,
+    MembershipRefusal, TransferError, join_token_hash,
 };
 use consigner_rules::Command;
 use consigner_rules::command::JoinToken;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{Deadline, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -387,7 +387,7 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
-    let mut lab = Lab::up(3, 10_000).await;
+    let mut lab = Lab::steady(3, 10_000).await;
     let learner = lab.newcomer(4, false).await;
     let new = AddMember {
         promote: true,
@@ -505,10 +505,17 @@ async fn what_would_lose_the_quorum_is_refused() {
 /// Moves the leadership. A loaded machine may need longer than an operator is made to wait: then it
 /// is asked again.
 async fn transferred(cluster: &Cluster, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
+    let deadline = Deadline::default();
     let mut answers = Vec::new();
     while answers.len() < 10 {
         match cluster.change(Change::Transfer { to }).await {
             Ok(change) if is_right(change.leader) => return,
+            // The leader refuses at once until it has reconnected to the successor.
+            Err(MembershipError::HandOver(reason))
+                if reason == TransferError::Refused.to_string() =>
+            {
+                deadline.pause(reason).await
+            }
             answer @ (Ok(_) | Err(MembershipError::HandOver(_))) => answers.push(answer),
             Err(error) => panic!("{error:?}"),
         }
@@ -823,7 +830,7 @@ fn addresses(lab: &Lab, node: u64) -> Vec<(String, String)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_get_other_addresses_and_names_one_by_one() {
-    let mut lab = Lab::up(3, 1_000).await;
+    let mut lab = Lab::steady(3, 1_000).await;
 
     for id in [1, 2, 3] {
         lab.stop(id).await;
@@ -845,7 +852,8 @@ async fn members_get_other_addresses_and_names_one_by_one() {
         peer_addr: address.clone(),
     };
 
-    let told_by_a_member = refusal(lab.cluster(3 - leader).change(renamed.clone()).await);
+    let other_member = if leader == 1 { 2 } else { 1 };
+    let told_by_a_member = refusal(lab.cluster(other_member).change(renamed.clone()).await);
     assert!(
         told_by_a_member.to_string().contains("has been renamed to"),
         "{told_by_a_member}"
