@@ -42,12 +42,14 @@ async fn nodes_on_different_continents_sign_and_replace_their_leader() {
     lab.stop(leader).await;
     all_sign(&lab, 10).await;
     lab.start(leader).await;
-    all_sign(&lab, 20).await;
+
+    // Watched from the start: stalls of a busy machine soon make a link count as lossy, and the
+    // status has no round trip for such a link.
     let trips = || lab.cluster(leader).status().description.round_trips_us;
-    until("the round trips to be told", async || {
+    let trips_are_reported = until("the round trips to be reported", async || {
         trips().values().filter(|trip| **trip > 100_000).count() == 2
-    })
-    .await;
+    });
+    tokio::join!(all_sign(&lab, 20), trips_are_reported);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
