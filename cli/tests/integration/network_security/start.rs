@@ -377,13 +377,19 @@ fn what_the_user_of_the_node_cannot_read_is_said() {
         "{problems}"
     );
     assert!(problems.contains("has mode 600"), "{problems}");
+}
 
-    // Only root can give files away.
+#[test]
+#[ignore = "needs root"]
+fn files_are_checked_for_the_owner_of_the_data_directory() {
+    need::root();
+    let place = Place::new();
+    let site = &place.site;
+    set_permissions(site.path(""), Permissions::from_mode(0o755)).unwrap();
+
     std::fs::create_dir(site.path("data")).unwrap();
     let give = |name: &str| std::os::unix::fs::chown(site.path(name), Some(54321), Some(54321));
-    if give("data").is_err() {
-        return;
-    }
+    give("data").unwrap();
 
     assert!(
         place
