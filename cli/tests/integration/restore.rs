@@ -11,7 +11,7 @@ use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
-use consigner_testkit::process::command;
+use consigner_testkit::process::{Process, command};
 use consigner_testkit::wait::eventually;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -852,13 +852,19 @@ fn interrupt_and_repeat(node_user: Option<u32>) {
 
     eventually("a restore that is killed in the middle", || {
         let quiet = std::process::Stdio::null;
-        let mut running = common::consigner()
-            .args(restore)
-            .stdout(quiet())
-            .stderr(quiet())
-            .spawn()
-            .unwrap();
+        let mut running = Process(
+            common::consigner()
+                .args(restore)
+                .stdout(quiet())
+                .stderr(quiet())
+                .spawn()
+                .unwrap(),
+        );
+
+        // The marker exists for milliseconds only, so this loop must not pause.
+        let started = std::time::Instant::now();
         while running.try_wait().unwrap().is_none() && !data.join("restoring").exists() {
+            assert!(started.elapsed() < DEADLINE, "the restore hangs");
             std::thread::yield_now();
         }
         running.kill().unwrap();

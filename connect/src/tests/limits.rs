@@ -2,6 +2,7 @@
 
 use super::harness::{FakeNode, Manner, PATIENCE, SIGNED, World, is_signed};
 use crate::{ConnectError, Listen, Sidecar};
+use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -123,9 +124,10 @@ async fn a_stop_waits_for_requests_under_way() {
     let stopping = tokio::spawn(sidecar.stop());
 
     // It no longer takes connections, and still answers.
-    while tokio::net::TcpStream::connect(addr).await.is_ok() {
-        tokio::task::yield_now().await;
-    }
+    until("the listener to close", async || {
+        tokio::net::TcpStream::connect(addr).await.is_err()
+    })
+    .await;
 
     go.notify_waiters();
     go.notify_one();

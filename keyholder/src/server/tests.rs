@@ -18,6 +18,7 @@ use consigner_keys::{
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signable, SignedObject, Violation};
+use consigner_testkit::wait::until;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -73,9 +74,10 @@ impl Running {
         let keyholder = Keyholder::new();
         let connected = Arc::clone(&keyholder);
         tokio::spawn(async move { connected.connect(stream, identity).await });
-        while keyholder.status().is_none() {
-            tokio::task::yield_now().await;
-        }
+        until("the keyholder's status", async || {
+            keyholder.status().is_some()
+        })
+        .await;
 
         Ok(keyholder)
     }

@@ -145,7 +145,12 @@ async fn a_flood_is_told_in_part_and_then_by_its_number() {
     assert!((100..1000).contains(&hosts), "{hosts}");
     assert_eq!(denied, 1, "another kind has its own budget");
 
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(3600);
     while count("left_out") == 0 {
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "no summary of the dropped lines"
+        );
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 
