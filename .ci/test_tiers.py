@@ -1,0 +1,170 @@
+"""No test drops out of CI unnoticed, and a change chooses the groups that it can break."""
+
+import re
+import runpy
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import tiers
+
+HERE = Path(__file__).resolve().parent
+plan = runpy.run_path(str(HERE / "plan"))
+
+EXAMPLE = """
+shared = ["Cargo.lock"]
+plain = ["docs/*"]
+reminders = { ".ci/everything" = ["raft/*"] }
+
+[groups]
+always = { tier = "commit", tests = ["raft::disk::*"], checks = [".ci/check-docs --all"] }
+raft = { tier = "changed", tests = ["raft::disk::full::*"], paths = ["raft/*"] }
+api = { tier = "changed", tests = ["api::page::*"], paths = ["api/*", "docs/page.md"] }
+long = { tier = "scheduled", tests = ["raft::disk::full::x"] }
+platform = { tier = "scheduled", checks = [".ci/check-systemd"] }
+"""
+TABLE = tiers.parse(EXAMPLE)
+TESTS = ["raft::disk::a", "raft::disk::full::x", "raft::disk::full::y", "api::page::a"]
+FILES = ["Cargo.lock", "docs/page.md", "raft/lib.rs", "api/lib.rs", ".ci/check-docs", ".ci/check-systemd"]
+SCHEDULED = "part_systemd() { .ci/check-systemd; }"
+
+
+def chosen(changed, up_to=None, table=TABLE):
+    return [group.name for group in table.groups if plan["reason_for"](group, table, changed, up_to)]
+
+
+class Faults(unittest.TestCase):
+    def assert_one(self, faults, text):
+        (fault,) = faults
+        self.assertIn(text, fault)
+
+    def test_the_example_has_none(self):
+        self.assertEqual(list(tiers.faults_of_form(TABLE)), [])
+        self.assertEqual(list(tiers.faults_against_tests(TABLE, TESTS)), [])
+        self.assertEqual(list(tiers.faults_against_files(TABLE, FILES, SCHEDULED)), [])
+
+    def test_a_test_goes_where_it_is_named_else_to_its_innermost_module(self):
+        self.assertEqual([TABLE.place(test)[0].name for test in TESTS], ["always", "long", "raft", "api"])
+
+    def test_a_test_without_a_tier(self):
+        self.assert_one(tiers.faults_against_tests(TABLE, [*TESTS, "raft::disks::a"]), "raft::disks::a belongs to no tier")
+
+    def test_a_pattern_that_places_nothing(self):
+        self.assert_one(tiers.faults_against_tests(TABLE, TESTS[:-1]), "api::page::* in the group api places no")
+        self.assert_one(tiers.faults_against_tests(TABLE, TESTS[1:]), "raft::disk::* in the group always places no")
+
+    def test_a_table_of_the_wrong_form(self):
+        for right, wrong, text in [
+            ("api::page::*", "*", "write * as"),
+            ("api::page::*", "api::*", "write api::* as"),
+            ("api::page::*", "api::p*", "write api::p* as"),
+            ("api::page::*", "raft::disk::*", "stands 2 times"),
+            ('"commit"', '"weekly"', "one of the tiers"),
+            (', paths = ["raft/*"]', "", "both `paths` and the tier"),
+            (', tests = ["raft::disk::full::x"]', "", "runs nothing"),
+        ]:
+            with self.subTest(wrong):
+                self.assert_one(tiers.faults_of_form(tiers.parse(EXAMPLE.replace(right, wrong))), text)
+
+    def test_a_path_or_check_that_is_gone(self):
+        for gone, text in [("api/lib.rs", "api/* matches no file"), (".ci/check-docs", "is not there")]:
+            files = [file for file in FILES if file != gone]
+            self.assert_one(tiers.faults_against_files(TABLE, files, SCHEDULED), text)
+
+    def test_a_check_that_nothing_runs(self):
+        self.assert_one(tiers.faults_against_files(TABLE, [*FILES, ".ci/check-new"], SCHEDULED), "check-new belongs to no")
+        self.assert_one(tiers.faults_against_files(TABLE, FILES, f"# {SCHEDULED}"), "no part of .ci/scheduled calls")
+
+
+class Choice(unittest.TestCase):
+    def test_a_file_chooses_the_groups_that_name_it(self):
+        self.assertEqual(chosen([]), ["always"])
+        self.assertEqual(chosen(["docs/other.md"]), ["always"])
+        self.assertEqual(chosen(["docs/page.md"]), ["always", "api"])
+        self.assertEqual(chosen(["raft/src/disk/mod.rs", "docs/other.md"]), ["always", "raft"])
+
+    def test_in_doubt_the_whole_second_tier_runs(self):
+        for changed in [None, ["Cargo.lock"], ["docs/other.md", "signer/lib.rs"]]:
+            self.assertEqual(chosen(changed), ["always", "raft", "api"])
+
+    def test_tiers_can_be_asked_for(self):
+        self.assertEqual(chosen(None, "commit"), ["always"])
+        self.assertEqual(chosen([], "changed"), ["always", "raft", "api"])
+        self.assertEqual(chosen([], "scheduled"), ["always", "raft", "api", "long"])
+
+    def test_run_gets_groups_and_checks_by_tier(self):
+        with tempfile.TemporaryDirectory() as directory:
+            plan["write_lists"](Path(directory), TABLE.groups[:3], ["jq"], [])
+            written = {file.name: text for file in Path(directory).iterdir() if (text := file.read_text())}
+        groups = {"commit.groups": "always\n", "changed.groups": "raft\napi\n"}
+        self.assertEqual(written, {**groups, "commit.checks": ".ci/check-docs --all\n", "needs": "jq\n"})
+
+
+class Base(unittest.TestCase):
+    def setUp(self):
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.origin, self.clone = directory / "origin", directory / "clone"
+        self.git(directory, "init", "origin")
+        for name in ["a", "b", "c"]:
+            self.commit(self.origin, name)
+        self.git(directory, "clone", "origin", "clone")
+
+    def git(self, directory, *arguments):
+        settings = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
+        subprocess.run(["git", "-C", directory, *settings, *arguments], check=True, capture_output=True)
+
+    def commit(self, directory, name):
+        (directory / name).write_text(name)
+        self.git(directory, "add", name)
+        self.git(directory, "commit", "--message", name)
+
+    def changed(self, given=""):
+        return plan["find_change"](self.clone, given).files
+
+    def test_it_is_unknown_in_a_fresh_clone_and_without_an_upstream(self):
+        self.assertIsNone(self.changed())
+        self.git(self.clone, "checkout", "--detach")
+        self.commit(self.clone, "d")
+        self.assertIsNone(self.changed())
+
+    def test_one_that_is_given_counts_if_it_is_there(self):
+        self.commit(self.clone, "d")
+        self.assertEqual(self.changed("HEAD~2"), ["c", "d"])
+        self.assertEqual(self.changed("HEAD"), [])
+        self.assertIsNone(self.changed("0" * 40))
+
+    def test_commits_edits_and_new_files_count_but_not_those_of_the_upstream(self):
+        self.commit(self.origin, "theirs")
+        self.git(self.clone, "fetch")
+        self.commit(self.clone, "d")
+        (self.clone / "a").write_text("edited")
+        (self.clone / "new").write_text("new")
+        self.assertEqual(self.changed(), ["a", "d", "new"])
+
+    def test_deleted_files_and_both_names_of_a_renamed_one_count(self):
+        self.git(self.clone, "mv", "a", "moved")
+        self.git(self.clone, "commit", "--message", "move")
+        (self.clone / "b").unlink()
+        self.assertEqual(self.changed(), ["a", "b", "moved"])
+        self.assertEqual(plan["files_in"](self.clone), ["c", "moved"])
+
+
+class ProjectTable(unittest.TestCase):
+    def test_install_knows_every_need(self):
+        known = re.findall(r"^missing_for_(\S+)\(\)", (HERE / "install").read_text(), re.MULTILINE)
+        self.assertEqual({need for group in tiers.read().groups for need in group.needs} - set(known), set())
+
+    def test_scheduled_runs_every_part_that_it_has(self):
+        script = (HERE / "scheduled").read_text()
+        listed = re.search(r"^PARTS=\((.*)\)", script, re.MULTILINE)[1].split()
+        self.assertCountEqual(listed, re.findall(r"^part_(\S+)\(\)", script, re.MULTILINE))
+
+    def test_a_change_to_the_core_asks_for_everything(self):
+        for file in ["safety/src/lib.rs", "raft/src/lib.rs", "storage/src/log/mod.rs"]:
+            self.assertIn("`.ci/everything`", "".join(plan["reminders"](tiers.read(), [file])))
+        self.assertEqual(plan["reminders"](tiers.read(), ["api/src/lib.rs"]), [])
+
+
+if __name__ == "__main__":
+    unittest.main()
