@@ -32,6 +32,10 @@ cluster *ARGS:
 tour *ARGS:
     cargo run -- dev --tour {{ARGS}}
 
-# Everything that CI does.
-ci:
-    .ci/run
+# What CI does for this change.
+ci *ARGS:
+    .ci/run {{ARGS}}
+
+# All three tiers of CI.
+everything:
+    .ci/everything

@@ -4,17 +4,23 @@ on:
   push:
     branches: [main]
   pull_request:
-  # Runs the long tests too. Also, advisories appear without a commit.
+  # Runs all three tiers. Also, advisories appear without a commit.
   schedule:
-    - cron: "17 4 * * 1"
+    - cron: "17 4 * * *"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      everything:
+        description: Run all three tiers, but for the parts in platforms.yaml
+        type: boolean
+        default: false
 
 permissions:
   contents: read
 
+# A push is tested for what it changed, so no later push may take its place in the queue.
 concurrency:
-  group: ci-${{ github.event_name }}-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}-${{ github.event_name == 'push' && github.sha || '' }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -23,18 +29,20 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
+        # Together with platforms.yaml, the first two scripts are .ci/everything.
         script: >-
-          ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
-          && '["run", "scheduled"]' || '["run"]') }}
-    timeout-minutes: ${{ matrix.script == 'run' && 60 || 300 }}
+          ${{ fromJSON((inputs.everything || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
+          && '["run --up-to changed", "scheduled --except systemd kubernetes"]' || '["run"]') }}
+    timeout-minutes: ${{ startsWith(matrix.script, 'run') && 90 || 300 }}
     env:
+      CONSIGNER_CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       # No public repository holds these vectors; .ci/install downloads all others at their pinned commits. The job
       # `manifests` has Helm and Compose.
       CONSIGNER_ALLOW_MISSING: vectors/bls/* vectors/signing-kat vectors/clients/lodestar helm Compose actionlint
     steps:
       - uses: actions/checkout@v5
         with:
-          # The last release is built from the history.
+          # The base and the last release are in the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Make room, as nodes stop signing on a disk that is 95 % full
@@ -43,7 +51,8 @@ jobs:
       - name: Run .ci/${{ matrix.script }} on Debian
         run: >-
           docker run --rm --init --privileged --cgroupns=host --volume /dev:/dev --volume /tmp
-          --env CONSIGNER_ALLOW_MISSING --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
+          --env CONSIGNER_ALLOW_MISSING --env CONSIGNER_CI_BASE
+          --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
           sh -c 'git config --global safe.directory /source && .ci/${{ matrix.script }}'
 
   # The README's two commands, as an ordinary user with nothing installed.

@@ -10,6 +10,11 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yaml
+    with:
+      everything: true
+
+  platforms:
+    uses: ./.github/workflows/platforms.yaml
 
   # Runs the dependencies' build scripts, so it may write nothing.
   build:
@@ -58,7 +63,7 @@ jobs:
           retention-days: 7
 
   publish:
-    needs: [ci, build]
+    needs: [ci, platforms, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
