@@ -12,11 +12,13 @@
     reason = "tests"
 )]
 
+mod init_directory;
+
 use crate::common;
 use crate::common::{START, STOP, deployment, output, patiently, start_dev};
 use bytes::Bytes;
-use consigner_api::client::admin;
-use consigner_devnet::deployment::Deployment;
+use consigner_api::client::{ClusterClient, admin};
+use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_devnet::signing::{Duty, Signed, public_keys};
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
@@ -30,10 +32,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 2] = ["3fdeff2", "babbffb0"];
+const RELEASES: [&str; 3] = ["3fdeff2", "babbffb0", "fe570577"];
 
 fn fixture(commit: &str, suffix: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{commit}{suffix}"))
+}
+
+fn unpack(commit: &str, suffix: &str) -> tempfile::TempDir {
+    let home = tempfile::tempdir().unwrap();
+    let unpacked = need::command("tar")
+        .arg("-xJf")
+        .arg(fixture(commit, suffix))
+        .arg("-C")
+        .arg(home.path())
+        .status();
+    assert!(unpacked.unwrap().success());
+    home
 }
 
 /// The files of all releases with this suffix.
@@ -81,14 +95,7 @@ async fn the_directories_of_all_releases_open_whole() {
 
 async fn archive_opens_whole(commit: &str, metrics: &str) {
     println!("the directory of {commit}");
-    let home = tempfile::tempdir().unwrap();
-    let unpacked = need::command("tar")
-        .arg("-xJf")
-        .arg(fixture(commit, ".tar.xz"))
-        .arg("-C")
-        .arg(home.path())
-        .status();
-    assert!(unpacked.unwrap().success());
+    let home = unpack(commit, ".tar.xz");
     let dir = home.path().join("consigner");
 
     // The members' addresses are part of the stored data.
@@ -103,7 +110,9 @@ async fn opens_whole(dir: &Path, metrics: &str) {
         serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
     files_are_read(dir);
 
-    let mut dev = start_dev(dir, &[]);
+    // Only a node that has a keyholder says whether it is up.
+    let needs_keyholder = metrics.contains("consigner_keyholder_up ");
+    let mut dev = start_dev(dir, needs_keyholder.then_some("--keyholder").as_slice());
     dev.until_ready();
     let cluster = deployment(dir);
 
@@ -207,7 +216,9 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
         }
     }
 
-    for key in keys {
+    // Every node is asked, because some metrics appear only once a follower has forwarded a duty.
+    for (key, node) in keys.into_iter().zip(cluster.nodes.iter().cycle()) {
+        let signer = signer_at(cluster, node);
         let next = patiently(
             &signer,
             &common::attestation(&common::mainnet(), key, 50_000, 1),
@@ -215,6 +226,15 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
         .await;
         assert!(matches!(next, Signed::Signature(_)), "{key}: {next:?}");
     }
+}
+
+/// A validator client that asks only this node.
+fn signer_at(cluster: &Deployment, node: &NodeEntry) -> ClusterClient {
+    let one_node = Deployment {
+        nodes: vec![node.clone()],
+        ..cluster.clone()
+    };
+    one_node.signer(1).unwrap()
 }
 
 fn by_key(interchange: &Value) -> BTreeMap<String, Value> {
