@@ -31,7 +31,7 @@ pub struct CommandOutput {
 }
 
 impl Cli {
-    /// Commands for the development cluster in `dir`.
+    /// Commands for the cluster whose directory is `dir`.
     #[must_use]
     pub fn new(binary: &Path, dir: &Path) -> Self {
         Self {

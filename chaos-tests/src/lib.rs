@@ -1,7 +1,7 @@
 //! Chaos tests: injects faults into a real cluster and checks it from outside.
 //!
 //! ```text
-//! scenario -> cluster  (consigner dev: three processes)        faults  kill -9, SIGSTOP, all at once
+//! scenario -> fleet    (nodes from consigner init)             faults  kill -9, SIGSTOP, all at once
 //!          -> storm    (conflicting requests to all nodes) --> oracle  every request, every byte of every answer
 //!                                                          <-- oracle  signatures, exports, states  -> invariants
 //! ```
@@ -12,7 +12,6 @@
 pub mod archive;
 pub mod binary;
 pub mod cli;
-pub mod cluster;
 pub mod devnet;
 pub mod failover;
 pub mod faults;
@@ -30,3 +29,4 @@ pub mod scenario;
 pub mod secrecy;
 pub mod services;
 pub mod storm;
+pub mod turn;

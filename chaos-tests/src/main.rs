@@ -1,4 +1,4 @@
-//! `consigner-chaos`: starts a development cluster, injects faults and checks it from outside.
+//! `consigner-chaos`: starts a cluster, injects faults and checks it from outside.
 //!
 //! Exit codes: 0 all invariants held; 1 one was violated or a client got an unexpected answer (such
 //! as 302 for 307), and the evidence is printed; 2 usage error, or the run could not take place.
@@ -17,7 +17,8 @@ use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
 use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
-use consigner_chaos::{binary, cluster::turn::Turn, namespaces};
+use consigner_chaos::turn::Turn;
+use consigner_chaos::{binary, namespaces};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

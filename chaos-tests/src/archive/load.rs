@@ -7,7 +7,7 @@
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message, Phase, Reply, RequestRecorder};
 use crate::rng::Rng;
-use crate::storm::Chain;
+use crate::storm::{Chain, vote_for};
 use consigner_rules::{Epoch, PublicKey};
 use futures::future::join_all;
 use std::sync::Arc;
@@ -61,13 +61,12 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts the load; epochs rise from `epoch`.
+    /// Starts the load.
     #[must_use]
     pub fn start(
         recorder: &Arc<RequestRecorder>,
         chain: &Chain,
         keys: &[PublicKey],
-        epoch: Epoch,
         pace: &Pace,
     ) -> Self {
         let (stop, _) = watch::channel(false);
@@ -86,7 +85,7 @@ impl Load {
                     .collect(),
                 rng: Rng::new(pace.seed.wrapping_add(number as u64)),
                 counts: counts.clone(),
-                epoch,
+                epoch: 0,
                 head: 0,
             };
             committees.spawn(committee.run(pace.pause, stop.subscribe()));
@@ -141,7 +140,7 @@ struct Committee {
 impl Committee {
     async fn run(mut self, pause: Duration, mut stopped: watch::Receiver<bool>) {
         while !*stopped.borrow() {
-            let slot = self.slot(true);
+            let slot = self.slot(false);
             if slot.is_empty() {
                 return;
             }
@@ -150,25 +149,26 @@ impl Committee {
         }
 
         // Ordered after all abandoned requests, so nothing reaches the archive later.
-        let last = self.slot(false);
+        let last = self.slot(true);
         join_all(last.into_iter().map(|duty| self.perform(duty))).await;
     }
 
-    /// The duties of the next slot; with `may_abandon`, some are abandoned.
-    fn slot(&mut self, may_abandon: bool) -> Vec<Duty> {
-        self.epoch += 1;
-        let vote = Content::Attestation {
-            source: self.epoch - 1,
-            target: self.epoch,
-        };
-        let block = Content::Block {
-            slot: self.epoch * self.chain.slots_per_epoch(),
-        };
+    /// The duties of the next slot. In the last one none is abandoned, and every key proposes, so
+    /// that no floor of its import remains above its records.
+    fn slot(&mut self, is_last: bool) -> Vec<Duty> {
+        self.epoch = self.chain.epoch_after(self.epoch);
+        let vote = vote_for(self.epoch);
+        let block = self.chain.block_of(self.epoch);
 
         let proposer = self.rng.index(self.keys.len());
+        let proposers = if is_last {
+            &self.keys[..]
+        } else {
+            &self.keys[proposer..=proposer]
+        };
         let mut wanted: Vec<(PublicKey, Content)> =
             self.keys.iter().map(|key| (*key, vote)).collect();
-        wanted.extend(self.keys.get(proposer).map(|key| (*key, block)));
+        wanted.extend(proposers.iter().map(|key| (*key, block)));
 
         let mut duties = Vec::new();
         for (key, content) in wanted {
@@ -181,7 +181,7 @@ impl Committee {
                     .message(key, content, self.head)
                     .ok()
                     .map(Arc::new);
-                let abandons = may_abandon && self.rng.below(LEFT) == 0;
+                let abandons = !is_last && self.rng.below(LEFT) == 0;
                 let left_after =
                     abandons.then(|| Duration::from_millis(1 + self.rng.below(LEFT_AFTER_MS_MAX)));
                 duties.extend(message.map(|message| Duty {

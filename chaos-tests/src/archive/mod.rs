@@ -12,6 +12,7 @@
 
 mod cpu;
 pub mod database;
+mod dev_cluster;
 pub mod judge;
 pub mod load;
 pub mod report;
@@ -24,14 +25,11 @@ pub use database::{ConnectionMode, DatabaseFault};
 pub use report::ArchiveReport;
 
 use crate::cli::{Cli, CommandOutput};
-use crate::cluster::{Cluster, ClusterError, Setup, SignalError};
-use crate::faults::FaultError;
+use crate::fleet::{Fleet, FleetError, Setup};
 use crate::invariants::{Violation, s1};
-use crate::oracle::history::Clock;
+use crate::oracle::Evidence;
 use crate::oracle::observation::marks;
 use crate::oracle::release::releases;
-use crate::oracle::{Evidence, History, RequestRecorder};
-use crate::storm::Chain;
 use consigner_keys::development::interop_secret;
 use consigner_net::TlsError;
 use consigner_rules::PublicKey;
@@ -41,7 +39,6 @@ use load::{COMMITTEE, Load, Pace};
 use script::{Stage, Step, steps};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Abandoned requests are decided within seconds after the clients stop.
@@ -74,24 +71,15 @@ pub struct ArchiveOptions {
 /// Why a run could not start or finish.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The cluster did not start.
+    /// The cluster did not start, or did not recover.
     #[error(transparent)]
-    Cluster(#[from] ClusterError),
+    Fleet(#[from] FleetError),
     /// Certificates of the cluster.
     #[error("the cluster's certificates cannot be used")]
     Tls(#[from] TlsError),
-    /// A fault could not be injected, or the cluster did not recover.
-    #[error(transparent)]
-    Fault(#[from] FaultError),
-    /// A process could not be signalled.
-    #[error(transparent)]
-    Signal(#[from] SignalError),
     /// An I/O error.
     #[error("could not create a directory or start a process")]
     System(#[from] std::io::Error),
-    /// The rules do not know mainnet.
-    #[error("the network of the development cluster is not known")]
-    Network,
     /// A step failed.
     #[error("{what}: {why}")]
     Broken {
@@ -143,26 +131,22 @@ pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, Arch
 
     migrate(options, &database).await?;
     let validators = options.committees * COMMITTEE;
-    let setup = Setup {
-        validators: validators as u64,
-        overlay: Some(database.overlay()),
-        ..Setup::default()
-    };
-    let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
+    let setup = Setup::new(3, validators as u64).with_settings(&database.overlay());
+    let mut fleet = Fleet::running(&options.binary, setup).await?;
 
-    let played = played(options, &database, &cluster, started_at).await;
-    let stopped = cluster.stop().await;
+    let played = played(options, &database, &fleet, started_at).await;
+    let stopped = fleet.stop().await;
     match played {
         Ok(report) if report.is_good() => {
             stopped?;
             Ok(Some(report))
         }
         Ok(report) => {
-            keep(&mut cluster);
+            keep(&mut fleet);
             Ok(Some(report))
         }
         Err(error) => {
-            keep(&mut cluster);
+            keep(&mut fleet);
             Err(error)
         }
     }
@@ -172,11 +156,11 @@ pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, Arch
     clippy::print_stderr,
     reason = "where the files of a run that failed are must be seen"
 )]
-fn keep(cluster: &mut Cluster) {
+fn keep(fleet: &mut Fleet) {
     eprintln!(
         "the cluster's files are kept in {}\n{}",
-        cluster.keep_files().display(),
-        cluster.log_tails()
+        fleet.keep_files().display(),
+        fleet.log_tails()
     );
 }
 
@@ -207,25 +191,22 @@ fn must(what: &'static str, output: CommandOutput) -> Result<CommandOutput, Arch
 async fn played(
     options: &ArchiveOptions,
     database: &Database,
-    cluster: &Cluster,
+    fleet: &Fleet,
     started_at: Instant,
 ) -> Result<ArchiveReport, ArchiveError> {
-    let chain = Chain::mainnet().ok_or(ArchiveError::Network)?;
-    let recorder = Arc::new(RequestRecorder::new(
-        cluster.manifest(),
-        Arc::new(History::new(Clock::start())),
-    )?);
+    let chain = fleet.chain();
+    let recorder = fleet.recorder();
 
     let keys = keys(options.committees);
     let pace = Pace {
         seed: options.seed,
         pause: options.pause,
     };
-    let load = Load::start(&recorder, &chain, &keys, chain.modern_epoch(), &pace);
+    let load = Load::start(recorder, chain, &keys, &pace);
 
     let stage = Stage {
-        cluster,
-        recorder: &recorder,
+        fleet,
+        recorder,
         database,
         load: &load,
     };
@@ -234,10 +215,10 @@ async fn played(
     let (signed, refused) = load.stop().await;
 
     // The clients are gone, so the archive backlog no longer grows.
-    let idle = Load::start(&recorder, &chain, &[], 0, &pace);
+    let idle = Load::start(recorder, chain, &[], &pace);
     let stage = Stage {
-        cluster,
-        recorder: &recorder,
+        fleet,
+        recorder,
         database,
         load: &idle,
     };
@@ -247,7 +228,7 @@ async fn played(
     };
 
     let views = stage.until_archived().await?;
-    let verify = verified(options, database, cluster).await?;
+    let verify = verified(options, database, fleet).await?;
     let mut violations = judge(&evidence);
     violations.extend(of_answers(&evidence));
     if verify.0 != Some(0) {
@@ -310,11 +291,11 @@ fn of_answers(archive: &ArchiveEvidence) -> Vec<Violation> {
 async fn verified(
     options: &ArchiveOptions,
     database: &Database,
-    cluster: &Cluster,
+    fleet: &Fleet,
 ) -> Result<(Option<i32>, String), ArchiveError> {
     let flags = database.reading();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let output = Cli::new(&options.binary, cluster.dir())
+    let output = Cli::new(&options.binary, fleet.dir())
         .run(&["archive", "verify"], &flags)
         .await?;
     Ok((output.code, format!("{}{}", output.stdout, output.stderr)))
@@ -354,7 +335,7 @@ async fn proof(
     stage: &Stage<'_>,
 ) -> Result<ArchiveEvidence, ArchiveError> {
     let Stage {
-        cluster,
+        fleet,
         recorder,
         database,
         ..
@@ -374,7 +355,7 @@ async fn proof(
         );
     }
 
-    let cli = Cli::new(&options.binary, cluster.dir());
+    let cli = Cli::new(&options.binary, fleet.dir());
     let complete = must(
         "history export --complete",
         cli.run(&["history", "export", "--complete"], &[]).await?,

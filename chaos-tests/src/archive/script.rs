@@ -11,8 +11,7 @@ use super::database::{Database, DatabaseFault, begin, end};
 use super::judge::Outage;
 use super::load::Load;
 use super::view::{Views, look};
-use crate::cluster::Cluster;
-use crate::faults::until_restarted;
+use crate::fleet::Fleet;
 use crate::oracle::RequestRecorder;
 use crate::rng::Rng;
 use rustix::process::Signal;
@@ -39,7 +38,7 @@ pub enum Step {
 
 /// Everything that the script acts on.
 pub struct Stage<'s> {
-    pub cluster: &'s Cluster,
+    pub fleet: &'s Fleet,
     /// Sends requests to the nodes.
     pub recorder: &'s RequestRecorder,
     /// The archive database.
@@ -139,32 +138,12 @@ impl Stage<'_> {
     }
 
     async fn kill_leader(&self) -> Result<(), ArchiveError> {
-        let deadline = Instant::now() + TIMEOUT;
-        let victim = loop {
-            if let Some(leader) = self.leader().await {
-                break (leader, self.cluster.pid(leader)?);
-            }
-            if Instant::now() > deadline {
-                return Err(ArchiveError::Late {
-                    what: "a leader",
-                    seen: format!("{:?}", look(self.recorder).await),
-                });
-            }
-            tokio::time::sleep(POLL).await;
-        };
+        let nodes = self.fleet.founders();
+        let leader = self.fleet.leader(&nodes).await?;
 
-        self.cluster.signal(victim.1, Signal::KILL)?;
-        Ok(until_restarted(self.cluster, self.recorder, &[victim]).await?)
-    }
-
-    async fn leader(&self) -> Option<u64> {
-        for address in self.recorder.nodes() {
-            let answer = self.recorder.look(&address.url, "/leader").await;
-            if answer.is_ok_and(|answer| answer.status == 200) {
-                return Some(address.node);
-            }
-        }
-        None
+        self.fleet.signal(leader, Signal::KILL)?;
+        self.fleet.restart(&[leader]).await?;
+        Ok(self.fleet.until_ready(&nodes).await?)
     }
 
     /// Waits until everything is archived and no outbox holds an archived row.

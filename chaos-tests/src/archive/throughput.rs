@@ -8,16 +8,14 @@
 //! only the signing. No limit is enforced, as the figures depend on the machine.
 
 use super::database::Database;
+use super::dev_cluster::DevCluster;
 use super::view::look;
 use super::{ArchiveError, ConnectionMode, cpu, must};
 use crate::cli::Cli;
-use crate::cluster::{Cluster, Setup};
-use crate::oracle::history::Clock;
-use crate::oracle::{History, RequestRecorder};
+use crate::oracle::RequestRecorder;
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The timeout for archiving all rows of a phase.
@@ -68,7 +66,7 @@ pub struct ThroughputReport {
 
 /// A cluster that is measured.
 struct Side<'d> {
-    cluster: Cluster,
+    cluster: DevCluster,
     recorder: RequestRecorder,
     database: Option<&'d Database>,
 }
@@ -89,8 +87,8 @@ pub async fn measure(
     let cli = Cli::new(&options.binary, std::path::Path::new("."));
     must("consigner archive migrate", cli.plainly(&arguments).await?)?;
 
-    let mut with_archive = side(options, Some(&database)).await?;
-    let mut without_archive = side(options, None).await?;
+    let with_archive = side(options, Some(&database)).await?;
+    let without_archive = side(options, None).await?;
     // Warms both up, unmeasured: caches, connections, the first partitions.
     for side in [&with_archive, &without_archive] {
         phase(options, side).await?;
@@ -109,8 +107,6 @@ pub async fn measure(
         }
     }
 
-    with_archive.cluster.stop().await?;
-    without_archive.cluster.stop().await?;
     Ok(Some(ThroughputReport::new(phases)))
 }
 
@@ -118,15 +114,9 @@ async fn side<'d>(
     options: &ThroughputOptions,
     database: Option<&'d Database>,
 ) -> Result<Side<'d>, ArchiveError> {
-    let overlay = database.map(Database::overlay);
-    let setup = Setup {
-        validators: options.validators,
-        overlay,
-        ..Setup::default()
-    };
-    let cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let recorder =
-        RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?;
+    let overlay = database.map(Database::overlay).unwrap_or_default();
+    let cluster = DevCluster::start(&options.binary, options.validators, &overlay).await?;
+    let recorder = cluster.recorder()?;
     Ok(Side {
         cluster,
         recorder,
@@ -187,8 +177,7 @@ async fn archived(side: &Side<'_>) -> Result<(), ArchiveError> {
 
 fn nodes_us(side: &Side<'_>) -> Result<u64, ArchiveError> {
     let mut sum = 0;
-    for node in &side.cluster.manifest().nodes {
-        let pid = side.cluster.pid(node.id)?;
+    for pid in side.cluster.pids() {
         let used = cpu::process_us(pid);
         sum += used.ok_or(ArchiveError::Broken {
             what: "a node's CPU time",

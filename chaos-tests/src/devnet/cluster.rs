@@ -4,8 +4,8 @@
 use super::lodestar::{VALIDATORS, network_file};
 use super::{Error, Options};
 use crate::archive::database::Database;
-use crate::cluster::process::signal;
 use crate::fleet::interop_key_files;
+use crate::fleet::process::signal;
 use crate::namespaces::network::{self, Link, Links, Network};
 use crate::namespaces::process::{run, spawn};
 use crate::perimeter::credentials::lay;

@@ -13,19 +13,16 @@ mod round;
 
 pub use report::{FailoverReport, Fault, FaultReport, Millis, Round};
 
-use crate::cluster::{Cluster, ClusterError, Setup};
 use crate::faults::FaultError;
+use crate::fleet::{Fleet, FleetError, Setup};
 use crate::host_load::HostLoad;
 use crate::invariants::{genuine, s1};
-use crate::oracle::history::Clock;
-use crate::oracle::{Evidence, History, RequestRecorder, Watch};
-use crate::storm::{Chain, Duties, Targets};
+use crate::oracle::{Evidence, Watch};
+use crate::storm::{Duties, Targets};
 use balancer::Balancer;
 use consigner_keys::development::interop_secret;
-use consigner_net::TlsError;
 use consigner_rules::PublicKey;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A stopping node keeps serving this long while `/ready` returns 503: many health checks, even on
@@ -64,16 +61,10 @@ pub struct FailoverOptions {
 pub enum FailoverError {
     /// The cluster did not start.
     #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// Certificates of the cluster.
-    #[error("the cluster's certificates cannot be used")]
-    Tls(#[from] TlsError),
+    Fleet(#[from] FleetError),
     /// A fault could not be injected, or the cluster did not recover.
     #[error(transparent)]
     Fault(#[from] FaultError),
-    /// The rules do not know mainnet.
-    #[error("the network of the development cluster is not known")]
-    Network,
     /// The warm-up timed out.
     #[error("the cluster produced too few signatures before the first fault")]
     Cold,
@@ -81,37 +72,24 @@ pub enum FailoverError {
 
 /// Starts a cluster, injects the faults, and measures and checks the result.
 pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverError> {
-    let chain = Chain::mainnet().ok_or(FailoverError::Network)?;
     let overlay = format!(
         "{OVERLAY}{}",
         options.overlay.as_deref().unwrap_or_default()
     );
-    let setup = Setup {
-        validators: options.validators,
-        nodes: Some(options.nodes),
-        overlay: Some(overlay),
-        ..Setup::default()
-    };
-    let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
+    let setup = Setup::new(options.nodes, options.validators).with_settings(&overlay);
+    let fleet = Fleet::running(&options.binary, setup).await?;
 
-    let recorder = Arc::new(RequestRecorder::new(
-        cluster.manifest(),
-        Arc::new(History::new(Clock::start())),
-    )?);
+    let recorder = fleet.recorder().clone();
     let watch = Watch::start(recorder.clone());
 
-    let nodes: Vec<u64> = recorder
-        .nodes()
-        .iter()
-        .map(|address| address.node)
-        .collect();
+    let nodes = fleet.founders();
     let keys: Vec<PublicKey> = (0..options.validators)
         .map(|number| interop_secret(number).public_key())
         .collect();
 
     let targets = Targets::to(&nodes);
     let balancer = Balancer::start(recorder.clone(), targets.clone());
-    let duties = Duties::start(&recorder, &chain, &keys, &targets, chain.modern_epoch());
+    let duties = Duties::start(&recorder, fleet.chain(), &keys, &targets);
     if !duties.more(WARM_UP, WARM_UP_MAX).await {
         return Err(FailoverError::Cold);
     }
@@ -119,7 +97,7 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     let load_before = load();
     let host_load = HostLoad::observe();
     let bench = round::Bench {
-        cluster: &cluster,
+        fleet: &fleet,
         recorder: &recorder,
         watch: &watch,
         duties: &duties,
@@ -132,7 +110,7 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
 
     let load_after = load();
     let starved = host_load.worst();
-    let (duties, _) = duties.stop().await;
+    let duties = duties.stop().await;
     drop(balancer);
     let seen = watch.stop().await;
 
@@ -147,7 +125,7 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     let report = FailoverReport::new(options, rounds, &evidence.exchanges, given_up, violations);
 
     // The measurement is valid however the cluster stops.
-    let _stopped = cluster.stop().await;
+    let _stopped = fleet.stop().await;
     Ok(report.under_load(load_before, load_after, starved))
 }
 

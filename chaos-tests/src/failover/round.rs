@@ -1,8 +1,8 @@
 //! One fault, from the signal to the cluster's recovery.
 
 use super::report::{Fault, Round};
-use crate::cluster::Cluster;
-use crate::faults::{FaultError, until_restarted};
+use crate::faults::FaultError;
+use crate::fleet::Fleet;
 use crate::oracle::{RequestRecorder, Watch};
 use crate::storm::Duties;
 use rustix::process::Signal;
@@ -23,7 +23,7 @@ const CALM: usize = 60;
 
 /// The context of a round.
 pub struct Bench<'b> {
-    pub cluster: &'b Cluster,
+    pub fleet: &'b Fleet,
     pub recorder: &'b Arc<RequestRecorder>,
     pub watch: &'b Watch,
     pub duties: &'b Duties,
@@ -36,33 +36,28 @@ impl Bench<'_> {
             Fault::Kill | Fault::Stop | Fault::FreezeLeader => leader,
             Fault::FreezeFollower => self.follower(leader),
         };
-        let pid = self.cluster.pid(victim)?;
 
         let at = self.recorder.history().clock().now();
         match fault {
-            Fault::Kill => self.cluster.signal(pid, Signal::KILL)?,
-            Fault::Stop => self.cluster.signal(pid, Signal::TERM)?,
+            Fault::Kill => self.fleet.signal(victim, Signal::KILL)?,
+            Fault::Stop => self.fleet.signal(victim, Signal::TERM)?,
             Fault::FreezeLeader | Fault::FreezeFollower => {
-                self.cluster.signal(pid, Signal::STOP)?;
+                self.fleet.signal(victim, Signal::STOP)?;
                 // Not synchronisation: the length of the pause is the fault.
                 tokio::time::sleep(freeze).await;
-                self.cluster.signal(pid, Signal::CONT)?;
+                self.fleet.signal(victim, Signal::CONT)?;
             }
         }
 
         let settled = self.recorder.history().clock().now() + SETTLED;
-        if !self.duties.more(1, WAIT_MAX).await {
-            return Err(late("a signature after the fault", &fault));
-        }
-
-        match fault {
-            Fault::Kill | Fault::Stop => {
-                until_restarted(self.cluster, self.recorder, &[(victim, pid)]).await?
+        if matches!(fault, Fault::Kill | Fault::Stop) {
+            // A majority must sign without the victim. One or two nodes have none.
+            if self.fleet.founders().len() > 2 && !self.duties.more(1, WAIT_MAX).await {
+                return Err(late("a signature after the fault", &fault));
             }
-            Fault::FreezeLeader | Fault::FreezeFollower => {
-                until_restarted(self.cluster, self.recorder, &[]).await?
-            }
+            self.fleet.restart(&[victim]).await?;
         }
+        self.fleet.until_ready(&self.fleet.founders()).await?;
         if !self.duties.more(CALM, WAIT_MAX).await {
             return Err(late("a return to steady signing after the fault", &fault));
         }
@@ -115,25 +110,8 @@ impl Bench<'_> {
             .unwrap_or(leader)
     }
 
-    /// The node that reports itself leader at `/leader`.
     async fn leader(&self) -> Result<u64, FaultError> {
-        let deadline = Instant::now() + WAIT_MAX;
-        loop {
-            for address in self.recorder.nodes() {
-                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200)
-                {
-                    return Ok(address.node);
-                }
-            }
-
-            if Instant::now() > deadline {
-                return Err(FaultError::Late {
-                    what: "an election",
-                    seen: format!("{:?}", self.watch.states().await),
-                });
-            }
-            tokio::time::sleep(POLL).await;
-        }
+        Ok(self.fleet.leader(&self.fleet.founders()).await?)
     }
 }
 

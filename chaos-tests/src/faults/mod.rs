@@ -1,20 +1,19 @@
 //! Fault injection, one fault per file.
 //!
-//! Every wait has a condition and a deadline. Only processes that `cluster.json` names are touched.
+//! Every wait has a condition and a deadline. Only the fleet's own processes are touched.
 
 pub mod deletion;
 mod kill_leader;
 mod pause_leader;
 mod restart_all;
 
-use crate::cluster::{Cluster, ClusterError, SignalError};
+use crate::fleet::{Fleet, FleetError};
 use crate::oracle::{Fault, RequestRecorder, Watch};
 use crate::storm::Challenger;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The recovery timeout, meant only to detect a hang: the supervisor restarts a child after 2 s,
-/// and a debug binary on a starved machine is slow.
+/// The recovery timeout, meant only to detect a hang: a debug binary on a starved machine is slow.
 const HEAL_MAX: Duration = Duration::from_secs(180);
 
 /// The polling interval.
@@ -38,7 +37,7 @@ pub struct FaultContext<'c> {
     /// The seed of the run.
     pub seed: u64,
     /// The processes.
-    pub cluster: &'c Cluster,
+    pub fleet: &'c Fleet,
     /// Sends requests to the nodes.
     pub recorder: Arc<RequestRecorder>,
     /// Samples the nodes' states.
@@ -52,12 +51,9 @@ pub struct FaultContext<'c> {
 /// Why a fault could not be injected, or the cluster did not recover.
 #[derive(Debug, thiserror::Error)]
 pub enum FaultError {
-    /// The cluster's files.
+    /// A node could not be signalled or started, or did not come back.
     #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// A process could not be signalled.
-    #[error(transparent)]
-    Signal(#[from] SignalError),
+    Fleet(#[from] FleetError),
     /// A step failed that must work on a healthy cluster.
     #[error("could not get {what}: {seen}")]
     Broken {
@@ -94,10 +90,11 @@ impl FaultContext<'_> {
         self.recorder.history().clock().now()
     }
 
-    fn begin(&mut self, name: &'static str, victims: &[(u64, u32)]) -> usize {
+    fn begin(&mut self, name: &'static str, victims: &[u64]) -> usize {
         let at = self.now();
-        let nodes = victims.iter().map(|(node, _)| *node).collect();
-        let pids = victims.iter().map(|(_, pid)| *pid).collect();
+        let nodes = victims.to_vec();
+        let processes = victims.iter().filter_map(|id| self.fleet.node(*id).ok());
+        let pids = processes.map(|node| node.pid()).collect();
         self.faults.push(Fault {
             name: name.to_owned(),
             nodes,
@@ -116,25 +113,9 @@ impl FaultContext<'_> {
         }
     }
 
-    /// The node that reports itself leader at `/leader`, and its process.
-    async fn leader(&self) -> Result<(u64, u32), FaultError> {
-        let deadline = Instant::now() + HEAL_MAX;
-        loop {
-            for address in self.recorder.nodes() {
-                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200)
-                {
-                    return Ok((address.node, self.cluster.pid(address.node)?));
-                }
-            }
-
-            if Instant::now() > deadline {
-                return Err(FaultError::Late {
-                    what: "an election",
-                    seen: format!("{:?}", self.watch.states().await),
-                });
-            }
-            tokio::time::sleep(POLL).await;
-        }
+    /// The node that reports itself leader.
+    async fn leader(&self) -> Result<u64, FaultError> {
+        Ok(self.fleet.leader(&self.fleet.founders()).await?)
     }
 
     /// Waits until a request sent after the fault is signed.
@@ -153,14 +134,14 @@ impl FaultContext<'_> {
         Ok(())
     }
 
-    /// Waits until the victims have been restarted and every node is ready.
-    async fn until_restarted(&self, victims: &[(u64, u32)]) -> Result<(), FaultError> {
-        until_restarted(self.cluster, &self.recorder, victims).await
+    /// Waits until every node is ready.
+    async fn until_ready(&self) -> Result<(), FaultError> {
+        Ok(self.fleet.until_ready(&self.fleet.founders()).await?)
     }
 
     /// Waits until every node is ready and all have applied the same index.
     pub async fn until_converged(&self) -> Result<(), FaultError> {
-        self.until_restarted(&[]).await?;
+        self.until_ready().await?;
 
         let deadline = Instant::now() + HEAL_MAX;
         loop {
@@ -183,47 +164,5 @@ impl FaultContext<'_> {
             }
             tokio::time::sleep(POLL).await;
         }
-    }
-}
-
-/// Waits until the victims have been restarted and every node is ready.
-pub async fn until_restarted(
-    cluster: &Cluster,
-    recorder: &RequestRecorder,
-    victims: &[(u64, u32)],
-) -> Result<(), FaultError> {
-    let deadline = Instant::now() + HEAL_MAX;
-    loop {
-        let mut missing = Vec::new();
-        for (node, pid) in victims {
-            if cluster.pid(*node)? == *pid {
-                missing.push(format!("node {node} was not started again"));
-            }
-        }
-
-        for address in recorder.nodes() {
-            match recorder.look(&address.url, "/ready").await {
-                Ok(answer) if answer.status == 200 => {}
-                Ok(answer) => {
-                    missing.push(format!(
-                        "node {}: {}",
-                        address.node,
-                        String::from_utf8_lossy(&answer.body)
-                    ));
-                }
-                Err(error) => missing.push(format!("node {}: {error}", address.node)),
-            }
-        }
-
-        if missing.is_empty() {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            return Err(FaultError::Late {
-                what: "the return of all nodes",
-                seen: missing.join("; "),
-            });
-        }
-        tokio::time::sleep(POLL).await;
     }
 }

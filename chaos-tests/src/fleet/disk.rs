@@ -8,6 +8,7 @@ use std::path::Path;
 /// Copies a directory tree to a path that must not exist yet.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
+    fs::set_permissions(to, from.metadata()?.permissions())?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());

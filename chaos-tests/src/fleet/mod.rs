@@ -1,36 +1,56 @@
-//! Nodes as an operator runs them, each with its own configuration file and process.
+//! Nodes as an operator runs them: from the directory that `consigner init` writes, with a
+//! keyholder, a policy, a name and certificates each, for a chain whose clock is now.
 //!
-//! A [`Fleet`] holds the directory, certificates, sealing key and ports. There is no supervisor: a
-//! dead node stays dead until the test starts it. All processes are killed on drop, even when a
-//! test panics.
+//! There is no supervisor: a dead node stays dead until the test starts it. All processes are
+//! killed on drop, even when a test panics.
 
 pub mod disk;
+mod mode;
+mod network;
 mod node;
 mod node_config;
+mod observe;
+mod operator;
+pub mod process;
+mod setup;
 
+pub use mode::Mode;
 pub(crate) use node::tail;
 pub use node::{Node, NodeError};
 pub use node_config::NodeConfig;
+pub use observe::KEYHOLDER_REFUSALS;
+pub use setup::{KEY_MANAGER, REDIRECTS, Setup};
 
 use crate::cli::{Cli, CommandOutput};
+use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder};
-use crate::perimeter::credentials::{Credentials, CredentialsError, lay};
+use crate::perimeter::credentials::{CLIENT, CredentialsError};
+use crate::storm::Chain;
 use consigner_net::{ClientTls, TlsError};
-use consigner_testkit::ports;
+use consigner_testkit::ports::{self, PORTS_PER_NODE};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use rustix::process::Signal;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// A quiet machine needs a second; a loaded one with debug binaries much longer.
 pub const DEADLINE: Duration = Duration::from_secs(180);
 
-/// The polling interval.
-const POLL: Duration = Duration::from_millis(50);
-
-/// The file in the fleet's directory whose key unseals every node's data key.
+/// The master key, in the cluster's directory and in each node's folder.
 pub const SEALING_KEY: &str = "sealing.key";
+
+/// The directory of `consigner init`, below the fleet's home.
+const CLUSTER_DIR: &str = "cluster";
+
+const CONFIG_FILE: &str = "consigner.yaml";
+
+/// How long a node that has ended stays down, as under a service manager.
+const RESTART_DELAY: Duration = Duration::from_secs(2);
 
 /// Why a fleet operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +71,25 @@ pub enum FleetError {
     /// The system gives no random bytes.
     #[error("no random bytes")]
     Random(#[from] getrandom::Error),
+    #[error("bug in consigner-chaos: its own network file is not valid")]
+    Network,
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error("node {0} has not been started")]
+    NotStarted(u64),
+    #[error("`consigner {command}` ended with {:?}: {}{}", .output.code, .output.stdout, .output.stderr)]
+    Command {
+        command: String,
+        output: CommandOutput,
+    },
+    /// A node does not run in the mode that the test is about.
+    #[error("node {node} runs with {found:?}, but the test asks for {wanted:?} {reasons:?}")]
+    Mode {
+        node: u64,
+        found: Mode,
+        wanted: Mode,
+        reasons: Vec<&'static str>,
+    },
     /// A wait timed out.
     #[error("{what} did not happen within {} s; last seen: {seen}", DEADLINE.as_secs())]
     Late {
@@ -64,47 +103,81 @@ pub enum FleetError {
 /// The nodes of a test, running or not.
 #[derive(Debug)]
 pub struct Fleet {
+    /// The process that each node started last; dropped before the files.
+    nodes: Mutex<BTreeMap<u64, Arc<Node>>>,
     binary: PathBuf,
+    setup: Setup,
+    /// The API port of each machine. Node `id` runs on machine `id`, counted from 1.
+    ports: Vec<u16>,
+    chain: Chain,
+    recorder: Arc<RequestRecorder>,
     dir: PathBuf,
-    base: u16,
-    node_count: u16,
-    cluster_id: String,
-    /// Removed last.
-    _home: TempDir,
+    home: TempDir,
 }
 
 impl Fleet {
-    /// Creates a directory with certificates and ports for this many nodes, numbered from 1. Starts
-    /// nothing.
-    pub fn new(binary: &Path, node_count: u16) -> Result<Self, FleetError> {
-        let base = ports::reserve_nodes(node_count);
-        let home = tempfile::Builder::new()
-            .prefix("consigner-fleet-")
-            .tempdir()
-            .map_err(system("a directory"))?;
-        let dir = home.path().canonicalize().map_err(system("a directory"))?;
+    /// Starts a cluster, and waits until its keys can sign.
+    pub async fn running(binary: &Path, setup: Setup) -> Result<Self, FleetError> {
+        let fleet = Self::new(binary, setup).await?;
+        for id in fleet.founders() {
+            fleet.start(&fleet.node_config(id))?;
+        }
 
-        let ids: Vec<u64> = (1..=u64::from(node_count)).collect();
-        let mut files = Credentials::new("fleet").files_of(&ids);
-        files.push((SEALING_KEY.to_owned(), random_hex::<32>()?));
-        lay(&dir, &files)?;
-
-        let binary = binary.to_owned();
-        let cluster_id = new_cluster_id()?;
-        Ok(Self {
-            binary,
-            dir,
-            base,
-            node_count,
-            cluster_id,
-            _home: home,
-        })
+        fleet.form().await?;
+        fleet.until_floors_pass(1).await?;
+        Ok(fleet)
     }
 
-    /// The fleet's directory.
+    /// Reserves the machines and writes the founders' files. Starts nothing.
+    pub async fn new(binary: &Path, setup: Setup) -> Result<Self, FleetError> {
+        let machines = setup.founders + setup.spares;
+        let base = ports::reserve_nodes(machines);
+        let ports: Vec<u16> = (0..machines)
+            .map(|index| base + index * PORTS_PER_NODE)
+            .collect();
+
+        // Processes are recognized by the paths on their command lines.
+        let home = std::env::temp_dir()
+            .canonicalize()
+            .and_then(|parent| TempDir::with_prefix_in("consigner-fleet-", parent))
+            .map_err(system("a directory"))?;
+        let dir = home.path().join(CLUSTER_DIR);
+
+        let genesis_time = network::genesis_time();
+        let founders = &ports[..setup.founders.into()];
+        operator::init(binary, home.path(), &setup, founders, genesis_time).await?;
+
+        let recorder = recorder(&ports, &dir, &signer(&dir), Vec::new())?;
+        let fleet = Self {
+            nodes: Mutex::default(),
+            binary: binary.to_owned(),
+            setup,
+            ports,
+            chain: network::chain(genesis_time).ok_or(FleetError::Network)?,
+            recorder: Arc::new(recorder),
+            dir,
+            home,
+        };
+        fleet.update().await?;
+        Ok(fleet)
+    }
+
+    /// The directory that holds all files of the fleet.
+    #[must_use]
+    pub fn home(&self) -> &Path {
+        self.home.path()
+    }
+
+    /// The directory that `consigner init` has written.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// Keeps the files when the fleet ends, and returns their directory.
+    pub fn keep_files(&mut self) -> PathBuf {
+        self.home.disable_cleanup(true);
+        self.home().to_owned()
     }
 
     /// The program that nodes are started from.
@@ -118,77 +191,144 @@ impl Fleet {
         binary.clone_into(&mut self.binary);
     }
 
-    /// The default configuration of node `id` in this fleet's cluster.
+    #[must_use]
+    pub const fn chain(&self) -> &Chain {
+        &self.chain
+    }
+
+    /// The ids of the nodes that found the cluster.
+    #[must_use]
+    pub fn founders(&self) -> Vec<u64> {
+        (1..=self.setup.founders.into()).collect()
+    }
+
+    /// The id that `init` has given the cluster.
+    pub fn cluster_id(&self) -> Result<String, FleetError> {
+        let read = || {
+            let plan = std::fs::read(self.dir.join("plan.json"))?;
+            let mut plan: serde_json::Value = serde_json::from_slice(&plan)?;
+            Ok(serde_json::from_value(plan["cluster_id"].take())?)
+        };
+        read().map_err(system("plan.json"))
+    }
+
+    /// Node `id`, as `init` has configured it.
     #[must_use]
     pub fn node_config(&self, id: u64) -> NodeConfig {
-        NodeConfig::new(id, self.port_of(id), &self.cluster_id)
-    }
-
-    /// The first port of a node.
-    fn port_of(&self, id: u64) -> u16 {
-        let index = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
-        self.base
-            .saturating_add(index.saturating_mul(ports::PORTS_PER_NODE))
-    }
-
-    /// The configuration of a second process that claims to be node `id`, with the ports of node
-    /// `place` and its own directory.
-    #[must_use]
-    pub fn twin(&self, id: u64, place: u64) -> NodeConfig {
+        let dir = self.dir.join(format!("node{id}"));
         NodeConfig {
-            name: format!("twin-of-node{id}"),
-            ..NodeConfig::new(id, self.port_of(place), &self.cluster_id)
+            node: id,
+            port: self.ports[id as usize - 1],
+            file: dir.join(CONFIG_FILE),
+            dir,
+            flags: self.setup.flags(),
         }
     }
 
-    /// Writes a node's configuration file, leaving its disk alone.
-    pub fn configure(&self, node_config: &NodeConfig) -> Result<PathBuf, FleetError> {
-        let dir = node_config.dir(&self.dir);
-        let file = node_config.config_file(&self.dir);
-
-        std::fs::create_dir_all(&dir).map_err(system(&node_config.name))?;
-        std::fs::write(&file, node_config.config()).map_err(system(&node_config.name))?;
-        Ok(file)
-    }
-
-    /// Writes the configuration and starts the process, which may still exit at once.
-    pub fn start(&self, node_config: &NodeConfig) -> Result<Node, FleetError> {
-        let config = self.configure(node_config)?;
-        let log = node_config.log_file(&self.dir);
-        Node::start(&self.binary, &config, &log, &self.dir).map_err(system(&node_config.name))
-    }
-
-    /// A node's data directory.
+    /// A second process that claims to be node `id`, on the spare machine `place` and with a disk
+    /// of its own.
     #[must_use]
-    pub fn data(&self, node_config: &NodeConfig) -> PathBuf {
-        node_config.dir(&self.dir).join("data")
+    pub fn twin(&self, id: u64, place: u64) -> NodeConfig {
+        let twin = NodeConfig {
+            port: self.node_config(place).port,
+            dir: self.home().join(format!("twin-of-node{id}")),
+            ..self.node_config(id)
+        };
+
+        twin.clone()
+            .with("node.data-dir", twin.data().display())
+            .with("api.listen", twin.listener(0))
+            .with("api.advertise-url", twin.api_url())
+            .with("peer.listen", twin.listener(1))
+            .with("peer.advertise", twin.peer_addr())
+            .with("metrics.listen", twin.listener(2))
     }
 
-    /// The certificate that may sign.
+    /// Starts a process that the fleet does not count as the node. It may exit at once.
+    pub fn spawn(&self, config: &NodeConfig) -> Result<Node, FleetError> {
+        Node::start(&self.binary, config, &self.setup.environment, self.home())
+            .map_err(system(&format!("node {} cannot be started", config.node)))
+    }
+
+    /// Starts a node.
+    pub fn start(&self, config: &NodeConfig) -> Result<(), FleetError> {
+        let node = Arc::new(self.spawn(config)?);
+        self.nodes.lock().insert(config.node, node);
+        Ok(())
+    }
+
+    /// The process that this node started last.
+    pub fn node(&self, id: u64) -> Result<Arc<Node>, FleetError> {
+        let node = self.nodes.lock().get(&id).cloned();
+        node.ok_or(FleetError::NotStarted(id))
+    }
+
+    /// Signals a running node.
+    pub fn signal(&self, id: u64, signal: Signal) -> Result<(), FleetError> {
+        Ok(self.node(id)?.signal(signal)?)
+    }
+
+    /// Waits for the end of these nodes, and a little later starts them as they were started last.
+    pub async fn restart(&self, ids: &[u64]) -> Result<(), FleetError> {
+        for id in ids {
+            self.node(*id)?.ended(DEADLINE).await?;
+        }
+
+        // Not synchronisation: the time without these nodes is part of the fault.
+        tokio::time::sleep(RESTART_DELAY).await;
+        for id in ids {
+            self.start(self.node(*id)?.config())?;
+        }
+        Ok(())
+    }
+
+    /// Stops all nodes, each of which must still run and must exit successfully.
+    pub async fn stop(&self) -> Result<(), FleetError> {
+        let nodes: Vec<Arc<Node>> = self.nodes.lock().values().cloned().collect();
+        let stopped = join_all(nodes.iter().map(|node| node.stop(DEADLINE))).await;
+        Ok(stopped.into_iter().collect::<Result<(), _>>()?)
+    }
+
+    /// The tails of the nodes' logs, for debugging only; no check uses them.
+    #[must_use]
+    pub fn log_tails(&self) -> String {
+        let nodes = self.nodes.lock();
+        let tail = |node: &Arc<Node>| tail(&node.config().log_file()) + "\n";
+        nodes.values().map(tail).collect()
+    }
+
+    /// The certificate of the validator client.
     #[must_use]
     pub fn signer(&self) -> ClientTls {
-        tls(&self.dir, "client")
+        signer(&self.dir)
     }
 
-    /// The certificate that may do everything.
+    /// The certificate of the administrator.
     #[must_use]
     pub fn operator(&self) -> ClientTls {
-        tls(&self.dir, "admin")
+        identity(&self.dir.join("admin"))
     }
 
-    /// A client for all of the fleet's nodes, running or not.
-    pub fn recorder(&self, history: Arc<History>) -> Result<RequestRecorder, FleetError> {
-        let address = |id: u64| Address {
-            node: id,
-            url: self.node_config(id).api_url(),
-        };
-        let nodes = (1..=u64::from(self.node_count)).map(address).collect();
-        Ok(RequestRecorder::to(
-            nodes,
-            &self.signer(),
-            &self.operator(),
-            history,
-        )?)
+    /// The certificate of the balancer's health checks.
+    #[must_use]
+    pub fn health_checker(&self) -> ClientTls {
+        identity(&self.dir.join("haproxy/consigner"))
+    }
+
+    /// The client of all machines, whether a node runs there or not.
+    #[must_use]
+    pub const fn recorder(&self) -> &Arc<RequestRecorder> {
+        &self.recorder
+    }
+
+    /// Another such client, with a history of its own. It signs with this certificate, and knows
+    /// the further addresses too.
+    pub fn recorder_for(
+        &self,
+        signer: &ClientTls,
+        further: Vec<Address>,
+    ) -> Result<RequestRecorder, FleetError> {
+        recorder(&self.ports, &self.dir, signer, further)
     }
 
     /// A command line that uses these nodes as endpoints.
@@ -200,101 +340,37 @@ impl Fleet {
             .collect();
         Cli::at(&self.binary, &endpoints, &self.operator())
     }
+}
 
-    /// Runs `consigner cluster init` through the first of these nodes, retrying until all of them
-    /// are up.
-    pub async fn init(&self, ids: &[u64]) -> Result<(), FleetError> {
-        let mut member_flags = Vec::new();
-        for id in ids {
-            member_flags.extend(["--member".to_owned(), self.node_config(*id).member()]);
-        }
-        let member_flags: Vec<&str> = member_flags.iter().map(String::as_str).collect();
-        let cli = self.cli(ids.get(..1).unwrap_or(ids));
+fn recorder(
+    ports: &[u16],
+    dir: &Path,
+    signer: &ClientTls,
+    further: Vec<Address>,
+) -> Result<RequestRecorder, FleetError> {
+    let machines = (1..).zip(ports).map(|(node, port)| Address {
+        node,
+        url: node_config::api_url(*port),
+    });
 
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let output = cli
-                .run(&["cluster", "init"], &member_flags)
-                .await
-                .map_err(system("cluster init"))?;
-            if output.code == Some(0) {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                return Err(FleetError::Late {
-                    what: "cluster init".to_owned(),
-                    seen: said(&output),
-                });
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    }
+    Ok(RequestRecorder::to(
+        machines.chain(further).collect(),
+        signer,
+        &identity(&dir.join("admin")),
+        Arc::new(History::new(Clock::start())),
+    )?)
+}
 
-    /// Waits until these nodes are ready.
-    pub async fn until_ready(
-        &self,
-        recorder: &RequestRecorder,
-        ids: &[u64],
-    ) -> Result<(), FleetError> {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let mut missing = Vec::new();
-            for id in ids {
-                match recorder
-                    .look(&self.node_config(*id).api_url(), "/ready")
-                    .await
-                {
-                    Ok(answer) if answer.status == 200 => {}
-                    Ok(answer) => missing.push(format!(
-                        "node {id}: {}",
-                        String::from_utf8_lossy(&answer.body)
-                    )),
-                    Err(error) => missing.push(format!("node {id}: {error}")),
-                }
-            }
+fn signer(dir: &Path) -> ClientTls {
+    identity(&dir.join("clients").join(CLIENT))
+}
 
-            if missing.is_empty() {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                let tails: Vec<String> = ids.iter().map(|id| self.tail(*id)).collect();
-                let seen = format!("{}\n{}", missing.join("; "), tails.join("\n"));
-                return Err(FleetError::Late {
-                    what: format!("readiness of nodes {ids:?}"),
-                    seen,
-                });
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
-    /// Waits for a node that reports itself leader.
-    pub async fn leader(&self, recorder: &RequestRecorder, ids: &[u64]) -> Result<u64, FleetError> {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            for id in ids {
-                let answer = recorder
-                    .look(&self.node_config(*id).api_url(), "/leader")
-                    .await;
-                if matches!(answer, Ok(answer) if answer.status == 200) {
-                    return Ok(*id);
-                }
-            }
-
-            if Instant::now() > deadline {
-                return Err(FleetError::Late {
-                    what: "an election".to_owned(),
-                    seen: format!("nodes {ids:?}"),
-                });
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
-    /// The tail of a node's log, for debugging only; no check uses it.
-    #[must_use]
-    pub fn tail(&self, id: u64) -> String {
-        node::tail(&self.node_config(id).log_file(&self.dir))
+/// The files in a caller's folder.
+fn identity(folder: &Path) -> ClientTls {
+    ClientTls {
+        cert: folder.join("cert.pem"),
+        key: folder.join("key.pem"),
+        ca: folder.join("ca.pem"),
     }
 }
 
@@ -314,27 +390,13 @@ pub fn new_cluster_id() -> Result<String, getrandom::Error> {
     random_hex::<16>()
 }
 
-/// The files of the `client` or the `admin` below a fleet's directory.
-pub(crate) fn tls(dir: &Path, stem: &str) -> ClientTls {
-    let file = |name: String| dir.join("certs").join(name);
-    ClientTls {
-        cert: file(format!("{stem}.pem")),
-        key: file(format!("{stem}-key.pem")),
-        ca: file("ca.pem".into()),
-    }
-}
-
 pub(crate) fn random_hex<const LENGTH: usize>() -> Result<String, getrandom::Error> {
     let mut bytes = [0; LENGTH];
     getrandom::fill(&mut bytes)?;
     Ok(hex::encode(bytes))
 }
 
-fn said(output: &CommandOutput) -> String {
-    format!("exit {:?}: {}{}", output.code, output.stdout, output.stderr)
-}
-
-fn system(what: &str) -> impl FnOnce(std::io::Error) -> FleetError {
+fn system(what: &str) -> impl FnOnce(std::io::Error) -> FleetError + use<> {
     let what = what.to_owned();
     move |source| FleetError::System { what, source }
 }

@@ -6,7 +6,6 @@
 
 use super::history::{History, Phase, Reply};
 use super::message::Message;
-use crate::cluster::Manifest;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, client_config};
@@ -61,25 +60,11 @@ pub struct RequestRecorder {
     admin: HttpsClient,
     nodes: Vec<Address>,
     history: Arc<History>,
-    /// Sent with the operator's calls.
+    /// Sent with calls of the key manager API.
     bearer: Option<HeaderValue>,
 }
 
 impl RequestRecorder {
-    /// Creates a client with the cluster's certificates.
-    pub fn new(manifest: &Manifest, history: Arc<History>) -> Result<Self, TlsError> {
-        let address = |node: &crate::cluster::NodeEntry| Address {
-            node: node.id,
-            url: node.api_url.trim_end_matches('/').into(),
-        };
-        Self::to(
-            manifest.nodes.iter().map(address).collect(),
-            &manifest.client(),
-            &manifest.admin(),
-            history,
-        )
-    }
-
     /// Creates a client for these nodes, running or not.
     pub fn to(
         nodes: Vec<Address>,
@@ -101,17 +86,12 @@ impl RequestRecorder {
         })
     }
 
-    /// Sends a token with the operator's calls from now on, unless it is not a valid header value.
+    /// Sends a token with calls of the key manager API from now on, unless it is not a valid header
+    /// value. Under a policy, the other routes refuse a node's own token.
     #[must_use]
     pub fn with_bearer(mut self, token: &str) -> Self {
         self.bearer = HeaderValue::from_str(&format!("Bearer {token}")).ok();
         self
-    }
-
-    /// Uses another certificate for signing requests from now on.
-    pub fn signing_as(mut self, files: &ClientTls) -> Result<Self, TlsError> {
-        self.signer = HttpsClient::new(client_config(files, ALPN_API)?, IDLE_PER_NODE);
-        Ok(self)
     }
 
     #[must_use]
@@ -210,7 +190,8 @@ impl RequestRecorder {
 
         let json = HeaderValue::from_static("application/json");
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
-        headers.extend(self.bearer.clone().map(|token| (AUTHORIZATION, token)));
+        let bearer = self.bearer.clone().filter(|_| path.starts_with("/eth/"));
+        headers.extend(bearer.map(|token| (AUTHORIZATION, token)));
 
         self.admin
             .request(method, &url, &headers, body, deadline)

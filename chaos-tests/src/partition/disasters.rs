@@ -16,8 +16,8 @@ roles:
   validator: {keys: all, operations: [duties]}
   operator: {keys: all, operations: [duties, VOLUNTARY_EXIT, "admin.*"]}
 clients:
-  - {name: client, certificate: {common-name: dev-client}, roles: [validator]}
-  - {name: admin, certificate: {common-name: dev-admin}, roles: [operator]}
+  - {name: client, certificate: {common-name: main-client}, roles: [validator]}
+  - {name: admin, certificate: {common-name: main-admin}, roles: [operator]}
 "#;
 
 const FROM_BACKUP: &str = "--backup ../backup --passphrase-file ../backup.pass";

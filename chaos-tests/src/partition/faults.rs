@@ -4,8 +4,9 @@
 use super::machine::{CONNECTIONS_MAX, Machine, Switch};
 use super::site::Site;
 use super::{Error, Kind, clients};
-use crate::fleet::{self, FleetError};
+use crate::fleet::FleetError;
 use crate::namespaces::network::Link;
+use crate::perimeter::credentials;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
 use rustix::process::Signal;
@@ -191,8 +192,9 @@ impl Site {
 
     async fn idle_flood(&mut self, number: u64) -> Result<(), Error> {
         let url = format!("{}/upcheck", self.victim(number).url());
-        let tls =
-            |name| client_config(&fleet::tls(&self.dir, name), ALPN_API).map_err(FleetError::from);
+        let tls = |name| {
+            client_config(&credentials::tls(&self.dir, name), ALPN_API).map_err(FleetError::from)
+        };
         let flooder = tls("admin")?;
         let newcomer = tls("client")?;
         let connect = async |tls| {

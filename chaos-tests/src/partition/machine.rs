@@ -1,10 +1,10 @@
 //! One machine of a run: a network namespace, a small disk, a clock, and the node that runs on it.
 
 use super::Options;
-use crate::cluster::process;
-use crate::fleet::disk;
+use crate::fleet::{disk, process};
 use crate::namespaces::network::{self, PEER_PORTS};
 use crate::namespaces::process::{run, spawn};
+use crate::perimeter::credentials::{ADMIN, CLIENT};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::process::Signal;
 use std::fs::{self, File};
@@ -171,8 +171,8 @@ api:
   connections-max: {CONNECTIONS_MAX}
   drain-delay: 1ms
   tls: {{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem}}
-  clients: [dev-client]
-  admins: [dev-admin]
+  clients: [{CLIENT}]
+  admins: [{ADMIN}]
 peer: {{listen: "{peer}", tls: {{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}}}}
 limits: {{admin: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
 keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, source: {{key-config-path: ../keys}}{keyholder}}}

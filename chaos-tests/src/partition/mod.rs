@@ -158,6 +158,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     .start();
 
     site.form().await?;
+    site.check_mode(options.uses_keyholder).await?;
     site.repair().await?;
 
     let host_load = HostLoad::observe();

@@ -6,8 +6,8 @@ use super::machine::Machine;
 use super::quorum::{MARGIN, Nodes};
 use super::site::{SIDECAR, STUCK, Site};
 use crate::cli::Cli;
-use crate::fleet;
 use crate::namespaces::process::spawn;
+use crate::perimeter::credentials::tls;
 use consigner_testkit::process::async_command;
 use serde_json::Value;
 use std::time::Duration;
@@ -31,7 +31,7 @@ impl Site {
             .iter()
             .map(|number| self.machine(*number).url())
             .collect();
-        let cli = Cli::at(&self.binary, &endpoints, &fleet::tls(&self.dir, "admin"));
+        let cli = Cli::at(&self.binary, &endpoints, &tls(&self.dir, "admin"));
         let words: Vec<&str> = line.split(' ').collect();
 
         let failed = |reason: &str| Error::Command(format!("`{line}` failed: {}", reason.trim()));

@@ -3,14 +3,14 @@
 use super::machine::Machine;
 use super::quorum::{Conditions, FLOOR, Nodes};
 use super::{Error, Options, POLL, clients};
-use crate::fleet::{self, SEALING_KEY};
+use crate::fleet::{self, Mode, SEALING_KEY};
 use crate::invariants::l1;
 use crate::namespaces::network::{self, Links, Network};
 use crate::namespaces::process::run;
 use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder, Step};
-use crate::perimeter::credentials::{Credentials, lay, pair};
+use crate::perimeter::credentials::{Credentials, lay, pair, tls};
 use crate::rng::Rng;
 use crate::storm::Targets;
 use consigner_testkit::pki::Subject;
@@ -121,12 +121,8 @@ impl Site {
         });
 
         let history = Arc::new(History::new(Clock::start()));
-        let recorder = RequestRecorder::to(
-            addresses,
-            &fleet::tls(dir, "client"),
-            &fleet::tls(dir, "admin"),
-            history,
-        );
+        let recorder =
+            RequestRecorder::to(addresses, &tls(dir, "client"), &tls(dir, "admin"), history);
 
         Ok(Self {
             dir: dir.to_owned(),
@@ -389,6 +385,26 @@ impl Site {
         Ok(())
     }
 
+    /// Waits until every member reports the gap rule, and the keyholder if one is wanted.
+    pub async fn check_mode(&mut self, has_keyholder: bool) -> Result<(), Error> {
+        // Some faults apply the first policy.
+        let wanted = Mode {
+            has_keyholder,
+            has_policy: false,
+            ..Mode::OF_INIT
+        };
+
+        for number in self.members() {
+            let is_wanted = async |site: &Self| {
+                let machine = site.machine(number);
+                Mode::read(&site.recorder, machine.node, &machine.url()).await == Ok(wanted)
+            };
+            self.until(&format!("node {number} lacks {wanted:?}"), is_wanted)
+                .await?;
+        }
+        Ok(())
+    }
+
     pub async fn until_signing(&mut self, nodes: &Nodes) -> Result<(), Error> {
         let since = self.now();
         let all_sign =
@@ -400,7 +416,7 @@ impl Site {
 
 fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fleet::FleetError> {
     let credentials = Credentials::new("partition");
-    let mut files = credentials.files_of(&[]);
+    let mut files = credentials.files();
 
     for number in numbers {
         let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));

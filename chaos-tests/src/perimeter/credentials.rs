@@ -1,17 +1,4 @@
-//! The certificates of a cluster under test, written to its directory before it starts and replaced
-//! while it runs.
-//!
-//! Servers, clients and peers each have their own CA, so that none can pass for another. These
-//! files preempt the development CA of `consigner dev`.
-//!
-//! ```text
-//! certs/ca.pem                        the CA that clients trust   (with ca-key.pem, so that dev keeps it)
-//! certs/{client,admin}{,-key}.pem     the two that dev and its commands use
-//! certs/clients-ca.pem, clients.crl   the CA and CRL that the API checks clients against
-//! certs/peers-ca.pem                  the CA that nodes trust for peers
-//! nodeN/{api,peer}{,-key}.pem         the certificates of node N
-//! identities/NAME{,-key}.pem          all other callers
-//! ```
+//! Certificates that a test issues itself, and their files.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,20 +8,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Common name of the certificate that signs, as `consigner dev` lists it.
-pub const CLIENT: &str = "dev-client";
+/// Common name of the validator client of a cluster under test.
+pub const CLIENT: &str = "main-client";
 
-/// Common name of the certificate that administrates, as `consigner dev` lists it.
-pub const ADMIN: &str = "dev-admin";
-
-/// Value of `api.tls` that makes a node read these files.
-pub const API_TLS: &str = "{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem, crl: [../certs/clients.crl]}";
-
-/// Value of `peer.tls`.
-pub const PEER_TLS: &str = "{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}";
-
-/// The default nodes of a cluster under test.
-const NODES: [u64; 3] = [1, 2, 3];
+/// Common name of its administrator.
+pub const ADMIN: &str = "main-admin";
 
 /// Why a credential file could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +22,8 @@ pub enum CredentialsError {
     File { path: PathBuf, source: io::Error },
 }
 
-/// One generation of authorities.
+/// One generation of authorities. Each kind of holder has its own, so that none can pass for
+/// another.
 #[derive(Debug)]
 pub struct Credentials {
     /// Issues the certificates of the client-facing listeners.
@@ -65,64 +44,31 @@ impl Credentials {
         }
     }
 
-    /// Every file that a cluster needs at its start, by its path below the cluster's directory.
+    /// The CAs, and the certificates of [`CLIENT`] and [`ADMIN`], by their paths below a
+    /// directory.
     pub fn files(&self) -> Vec<(String, String)> {
-        self.files_of(&NODES)
-    }
-
-    /// The same for a cluster of these nodes.
-    pub fn files_of(&self, nodes: &[u64]) -> Vec<(String, String)> {
         let mut files = vec![
             ("certs/ca.pem".to_owned(), self.servers.pem().to_owned()),
-            ("certs/ca-key.pem".to_owned(), self.servers.key_pem()),
             (
                 "certs/clients-ca.pem".to_owned(),
                 self.clients.pem().to_owned(),
             ),
-            ("certs/clients.crl".to_owned(), self.clients.revoked(&[])),
             ("certs/peers-ca.pem".to_owned(), self.peers.pem().to_owned()),
         ];
-        files.extend(pair(
-            "certs/client",
-            self.clients.issue(&Subject::client(CLIENT)),
-        ));
-        files.extend(pair(
-            "certs/admin",
-            self.clients.issue(&Subject::client(ADMIN)),
-        ));
-        files.extend(self.files_of_nodes(nodes));
-        files
-    }
-
-    /// The nodes' API and peer certificates.
-    pub fn node_files(&self) -> Vec<(String, String)> {
-        self.files_of_nodes(&NODES)
-    }
-
-    fn files_of_nodes(&self, nodes: &[u64]) -> Vec<(String, String)> {
-        let mut files = Vec::new();
-        for node in nodes {
-            let subject = Subject::node(&format!("node{node}"));
-            files.extend(pair(
-                &format!("node{node}/api"),
-                self.servers.issue(&subject),
-            ));
-            files.extend(pair(
-                &format!("node{node}/peer"),
-                self.peers.issue(&subject),
-            ));
+        for (stem, name) in [("certs/client", CLIENT), ("certs/admin", ADMIN)] {
+            files.extend(pair(stem, self.clients.issue(&Subject::client(name))));
         }
         files
     }
+}
 
-    /// Issues a client certificate and writes it to the cluster's directory.
-    pub fn client(
-        &self,
-        dir: &Path,
-        stem: &str,
-        subject: &Subject,
-    ) -> Result<Identity, CredentialsError> {
-        identity(dir, stem, self.clients.issue(subject))
+/// The `client` or the `admin` of [`Credentials::files`] below this directory.
+pub(crate) fn tls(dir: &Path, stem: &str) -> ClientTls {
+    let file = |name: String| dir.join("certs").join(name);
+    ClientTls {
+        cert: file(format!("{stem}.pem")),
+        key: file(format!("{stem}-key.pem")),
+        ca: file("ca.pem".into()),
     }
 }
 
@@ -133,18 +79,6 @@ pub struct Identity {
     pub files: ClientTls,
     /// Their contents.
     pub leaf: Leaf,
-}
-
-/// Writes a certificate to the callers' directory.
-pub fn identity(dir: &Path, stem: &str, leaf: Leaf) -> Result<Identity, CredentialsError> {
-    lay(dir, &pair(&format!("identities/{stem}"), leaf.clone()))?;
-    let file = |name: String| dir.join("identities").join(name);
-    let files = ClientTls {
-        cert: file(format!("{stem}.pem")),
-        key: file(format!("{stem}-key.pem")),
-        ca: dir.join("certs/ca.pem"),
-    };
-    Ok(Identity { files, leaf })
 }
 
 /// Writes files, each atomically.

@@ -9,17 +9,15 @@
 
 pub mod probe;
 
-use crate::cluster::{Cluster, ClusterError, Setup};
 use crate::faults::deletion::{Disturbance, SNAPSHOT_EVERY};
 use crate::faults::{FaultContext, FaultError, Kind};
+use crate::fleet::{Fleet, FleetError, KEY_MANAGER, REDIRECTS, Setup};
 use crate::invariants::judge;
-use crate::oracle::history::Clock;
 use crate::oracle::message::MessageError;
-use crate::oracle::{Evidence, History, RequestRecorder, Watch};
+use crate::oracle::{Evidence, RequestRecorder, Watch};
 use crate::report::{Report, RunFacts};
 use crate::rng::Rng;
-use crate::storm::{Chain, Generator, Plan, Sent, Storm};
-use consigner_net::TlsError;
+use crate::storm::{Generator, Plan, Sent, Storm};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,9 +34,6 @@ const CALM_MAX: Duration = Duration::from_secs(240);
 
 /// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
-
-/// Enables the key manager API on the API port.
-const KEY_MANAGER: &str = "keymanager: {enabled: true}\n";
 
 /// Every request and answer of a run that violated something, one line each.
 const HISTORY_FILE: &str = "chaos-history.txt";
@@ -88,16 +83,10 @@ pub struct Options {
 pub enum RunError {
     /// The cluster did not start.
     #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// Certificates of the cluster.
-    #[error("the cluster's certificates cannot be used")]
-    Tls(#[from] TlsError),
+    Fleet(#[from] FleetError),
     /// Requests cannot be made.
     #[error("bug in consigner-chaos: a generated request does not have the intended content")]
     Message(#[from] MessageError),
-    /// The rules do not know mainnet.
-    #[error("the network of the development cluster is not known")]
-    Network,
 }
 
 impl Scenario {
@@ -153,21 +142,21 @@ impl Scenario {
             .any(|fault| matches!(fault, Kind::Delete(_)))
     }
 
-    /// Settings added to the configuration that `consigner dev` writes for every node.
+    /// The settings beyond those of `consigner init`.
     #[must_use]
-    pub fn overlay(self) -> Option<String> {
+    pub fn settings(self) -> String {
         match self {
             Self::Conflicts
             | Self::LeaderKills
             | Self::PauseLeader
             | Self::RestartAll
-            | Self::Mixed => None,
+            | Self::Mixed => REDIRECTS.to_owned(),
             Self::Delete | Self::DeleteFrozen | Self::DeleteHiccup | Self::DeleteKilled => {
-                Some(KEY_MANAGER.to_owned())
+                format!("{REDIRECTS}{KEY_MANAGER}")
             }
-            Self::DeleteSnapshot => Some(format!(
-                "{KEY_MANAGER}raft: {{snapshot-every: {SNAPSHOT_EVERY}}}\n"
-            )),
+            Self::DeleteSnapshot => {
+                format!("{REDIRECTS}{KEY_MANAGER}raft: {{snapshot-every: {SNAPSHOT_EVERY}}}\n")
+            }
         }
     }
 }
@@ -193,25 +182,15 @@ impl Options {
 /// Runs a scenario to its end.
 pub async fn run(options: &Options) -> Result<Report, RunError> {
     let started_at = Instant::now();
-    let overlay = options.scenario.overlay();
-    let setup = Setup {
-        validators: options.validators,
-        overlay,
-        ..Setup::default()
-    };
-    let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
+    let setup = Setup::new(3, options.validators).with_settings(&options.scenario.settings());
+    let mut fleet = Fleet::running(&options.binary, setup).await?;
+    if options.scenario.is_deletion() {
+        fleet.allow_exits().await?;
+    }
 
-    let recorder = Arc::new(RequestRecorder::new(
-        cluster.manifest(),
-        Arc::new(History::new(Clock::start())),
-    )?);
-    let nodes: Vec<u64> = recorder
-        .nodes()
-        .iter()
-        .map(|address| address.node)
-        .collect();
-
-    let chain = Chain::mainnet().ok_or(RunError::Network)?;
+    let recorder = fleet.recorder().clone();
+    let nodes = fleet.founders();
+    let chain = fleet.chain().clone();
     let generator = Generator::new(
         options.seed,
         chain.clone(),
@@ -220,7 +199,7 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     )?;
 
     let watch = Watch::start(recorder.clone()).with_elections();
-    let outcome = break_and_heal(options, &cluster, &recorder, &watch, generator).await;
+    let outcome = break_and_heal(options, &fleet, &recorder, &watch, generator).await;
     if outcome.not_healed.is_none()
         && let Some(export) = watch.newest_export().await
     {
@@ -230,6 +209,10 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
 
     let seen = watch.stop().await;
     let mut problems = seen.problems;
+    if outcome.not_healed.is_none() {
+        problems.extend(fleet.keyholder_alarms(&nodes).await?);
+    }
+
     let mut evidence = Evidence::new(
         nodes,
         recorder.history(),
@@ -241,13 +224,9 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     evidence.elections = seen.elections;
 
     let violations = judge(&evidence);
-    let kept = (!violations.is_empty()).then(|| keep(&mut cluster, &evidence));
+    let kept = (!violations.is_empty()).then(|| keep(&mut fleet, &evidence));
 
-    match cluster.stop().await {
-        Ok(status) if status.success() => {}
-        Ok(status) => problems.push(format!("consigner dev ended with {status} on SIGTERM")),
-        Err(error) => problems.push(format!("{error} within the promised time")),
-    }
+    problems.extend(fleet.stop().await.err().map(|error| error.to_string()));
 
     let command = options.command();
     let seconds = started_at.elapsed().as_secs_f64();
@@ -263,14 +242,11 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
 }
 
 /// Keeps the cluster's files and, beside them, every request and every answer.
-fn keep(cluster: &mut Cluster, evidence: &Evidence) -> (PathBuf, String) {
-    let dir = cluster.keep_files();
+fn keep(fleet: &mut Fleet, evidence: &Evidence) -> (PathBuf, String) {
+    let dir = fleet.keep_files();
     let hints = match write_history(&dir, evidence) {
-        Ok(()) => cluster.log_tails(),
-        Err(error) => format!(
-            "the history cannot be kept: {error}\n{}",
-            cluster.log_tails()
-        ),
+        Ok(()) => fleet.log_tails(),
+        Err(error) => format!("the history cannot be kept: {error}\n{}", fleet.log_tails()),
     };
     (dir, hints)
 }
@@ -289,7 +265,7 @@ struct Broken {
 
 async fn break_and_heal(
     options: &Options,
-    cluster: &Cluster,
+    fleet: &Fleet,
     recorder: &Arc<RequestRecorder>,
     watch: &Watch,
     generator: Generator,
@@ -309,7 +285,7 @@ async fn break_and_heal(
 
     let mut context = FaultContext {
         seed,
-        cluster,
+        fleet,
         recorder: recorder.clone(),
         watch,
         storm: storm.challenger(),

@@ -4,6 +4,7 @@
 use crate::oracle::message::MessageError;
 use crate::oracle::{Content, Message};
 use bytes::Bytes;
+use consigner_base::time::now_ms;
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, Signature, SigningType};
 
@@ -21,6 +22,10 @@ pub const UNSLASHABLE: [SigningType; 10] = [
     SigningType::ValidatorRegistration,
 ];
 
+/// How many epochs a load may run ahead of the clock. On a fleet's chain that is half of what the
+/// ceiling allows.
+const LEAD_MAX: u64 = 100;
+
 /// A chain to sign for.
 #[derive(Debug, Clone)]
 pub struct Chain {
@@ -29,9 +34,8 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Mainnet, which `consigner dev` signs for unless told otherwise.
-    #[must_use]
-    pub fn mainnet() -> Option<Self> {
+    #[cfg(test)]
+    pub(crate) fn mainnet() -> Option<Self> {
         Self::new(Network::by_name("mainnet")?)
     }
 
@@ -45,10 +49,35 @@ impl Chain {
         })
     }
 
+    /// The epoch at this Unix time; 0 if the genesis time is not known.
+    #[must_use]
+    pub fn epoch_at(&self, unix_ms: u64) -> Epoch {
+        self.network.epoch_at_time(unix_ms).unwrap_or_default()
+    }
+
+    /// The current epoch.
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        self.epoch_at(now_ms())
+    }
+
+    /// The epoch of a validator's next duty: the current one, unless it has had that already.
+    #[must_use]
+    pub fn epoch_after(&self, last: Epoch) -> Epoch {
+        self.epoch().max(last + 1)
+    }
+
+    /// The block in the first slot of an epoch.
+    #[must_use]
+    pub const fn block_of(&self, epoch: Epoch) -> Content {
+        Content::Block {
+            slot: epoch * self.slots_per_epoch(),
+        }
+    }
+
     /// First epochs of the scheduled forks whose blocks are signed by header alone in either
     /// request shape: Deneb and later.
-    #[must_use]
-    pub fn modern_fork_epochs(&self) -> Vec<Epoch> {
+    fn modern_fork_epochs(&self) -> Vec<Epoch> {
         let modern = [Fork::Deneb, Fork::Electra, Fork::Fulu];
         modern
             .into_iter()
@@ -105,8 +134,7 @@ impl Chain {
     }
 
     /// An epoch in which every scheduled fork is active.
-    #[must_use]
-    pub fn modern_epoch(&self) -> Epoch {
+    fn modern_epoch(&self) -> Epoch {
         self.modern_fork_epochs()
             .into_iter()
             .max()
@@ -148,7 +176,8 @@ impl Chain {
                 r#""contribution_and_proof":{{"aggregator_index":"{number}","contribution":{{"slot":"{slot}","beacon_block_root":"{head}","subcommittee_index":"1","aggregation_bits":"0x7b3a59e3f858d4642fac9c8a2fa05ea5","signature":"{signature}"}},"selection_proof":"{signature}"}}"#
             ),
             "DEPOSIT" => format!(
-                r#""deposit":{{"pubkey":"{validator}","withdrawal_credentials":"{head}","amount":"32000000000","genesis_fork_version":"0x00000000"}}"#
+                r#""deposit":{{"pubkey":"{validator}","withdrawal_credentials":"{head}","amount":"32000000000","genesis_fork_version":"{}"}}"#,
+                self.network.genesis_fork_version()
             ),
             "VALIDATOR_REGISTRATION" => format!(
                 r#""validator_registration":{{"fee_recipient":"0x12de2496781293fe205125dcea91f49a274d217d","gas_limit":"30000000","timestamp":"{}","pubkey":"{validator}"}}"#,
@@ -188,6 +217,21 @@ impl Chain {
             r#"{{"type":"{kind}","fork_info":{{"fork":{{"previous_version":"{previous}","current_version":"{current}","epoch":"{fork_epoch}"}},"genesis_validators_root":"{genesis}"}},{payload}}}"#
         )
         .into()
+    }
+}
+
+/// Keeps a load that moves at its own pace between the clock and the ceiling. Both `position` and
+/// the result count in units of which an epoch has `per_epoch`.
+pub(super) fn near(position: u64, now: Epoch, per_epoch: u64) -> u64 {
+    position.clamp(now * per_epoch, (now + LEAD_MAX) * per_epoch)
+}
+
+/// The vote for an epoch on a chain that justifies every epoch.
+#[must_use]
+pub const fn vote_for(target: Epoch) -> Content {
+    Content::Attestation {
+        source: target - 1,
+        target,
     }
 }
 

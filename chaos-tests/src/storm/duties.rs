@@ -4,7 +4,7 @@
 //! The list of nodes can change during a run. Each message of a key is above the previous one, so
 //! no refusal is justified.
 
-use super::body::Chain;
+use super::body::{Chain, vote_for};
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message, Phase, Reply, RequestRecorder};
 use consigner_rules::{Epoch, PublicKey};
@@ -53,7 +53,7 @@ pub struct Duties {
     recorder: Arc<RequestRecorder>,
     done: Arc<Mutex<Vec<Duty>>>,
     stop: watch::Sender<bool>,
-    clients: JoinSet<Epoch>,
+    clients: JoinSet<()>,
 }
 
 impl Targets {
@@ -80,15 +80,13 @@ impl Targets {
 }
 
 impl Duties {
-    /// Starts the clients. Epochs rise from `epoch`, which must be above all that these keys have
-    /// signed.
+    /// Starts the clients.
     #[must_use]
     pub fn start(
         recorder: &Arc<RequestRecorder>,
         chain: &Chain,
         keys: &[PublicKey],
         targets: &Targets,
-        epoch: Epoch,
     ) -> Self {
         let (stop, _) = watch::channel(false);
         let mut clients = JoinSet::new();
@@ -108,7 +106,7 @@ impl Duties {
                 targets,
                 done,
                 number,
-                epoch,
+                epoch: 0,
             };
             clients.spawn(client.run(stop.subscribe()));
         }
@@ -144,15 +142,11 @@ impl Duties {
         true
     }
 
-    /// Stops after the duties in flight, and returns all duties and the first unused epoch.
-    pub async fn stop(mut self) -> (Vec<Duty>, Epoch) {
+    /// Stops after the duties in flight, and returns all duties.
+    pub async fn stop(mut self) -> Vec<Duty> {
         let _ended_already = self.stop.send(true);
-        let mut epoch = 0;
-        while let Some(result) = self.clients.join_next().await {
-            epoch = epoch.max(result.unwrap_or_default() + 1);
-        }
-
-        (std::mem::take(&mut *self.done.lock()), epoch)
+        while self.clients.join_next().await.is_some() {}
+        std::mem::take(&mut *self.done.lock())
     }
 }
 
@@ -199,28 +193,26 @@ struct Client {
 }
 
 impl Client {
-    async fn run(mut self, mut stopped: watch::Receiver<bool>) -> Epoch {
+    async fn run(mut self, mut stopped: watch::Receiver<bool>) {
+        let mut count = 0;
         while !*stopped.borrow() {
-            let Some(message) = self.next() else { break };
+            count += 1;
+            let Some(message) = self.next(count) else {
+                break;
+            };
             let duty = self.perform(&message).await;
             self.done.lock().push(duty);
             let _elapsed = timeout(PAUSE, stopped.changed()).await;
         }
-        self.epoch
     }
 
     /// Alternates blocks and votes, each above the previous one.
-    fn next(&mut self) -> Option<Arc<Message>> {
-        self.epoch += 1;
-        let content = if self.epoch.is_multiple_of(3) {
-            Content::Block {
-                slot: self.epoch * self.chain.slots_per_epoch(),
-            }
+    fn next(&mut self, count: u64) -> Option<Arc<Message>> {
+        self.epoch = self.chain.epoch_after(self.epoch);
+        let content = if count.is_multiple_of(3) {
+            self.chain.block_of(self.epoch)
         } else {
-            Content::Attestation {
-                source: self.epoch - 1,
-                target: self.epoch,
-            }
+            vote_for(self.epoch)
         };
         self.chain
             .message(self.key, content, self.epoch)

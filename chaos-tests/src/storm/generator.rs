@@ -9,9 +9,9 @@
 //! | stale | a rival of a message sent before | - |
 //! | challenge, after a fault | rivals of the newest block and vote of every validator | - |
 //!
-//! The sequence depends on the seed alone, never on answers.
+//! The sequence depends on the seed and the clock, never on answers.
 
-use super::body::Chain;
+use super::body::{Chain, near};
 use crate::oracle::message::MessageError;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message};
@@ -23,10 +23,6 @@ use std::sync::Arc;
 
 /// How many messages per validator may be repeated or rivalled later.
 const RECENT_MAX: usize = 16;
-
-/// A run begins this many epochs after a fork at the latest, so that the fork's own first epoch is
-/// met as well.
-const EPOCHS_AFTER_FORK: u64 = 64;
 
 /// One request to one node.
 #[derive(Debug, Clone)]
@@ -66,26 +62,19 @@ impl Generator {
         nodes: Vec<u64>,
         validators: u64,
     ) -> Result<Self, MessageError> {
-        let mut rng = Rng::new(seed);
-        let forks = chain.modern_fork_epochs();
-        let fork = forks
-            .get(rng.index(forks.len()))
-            .copied()
-            .unwrap_or_default();
-        let epoch = fork + 1 + rng.below(EPOCHS_AFTER_FORK);
-
+        let epoch = chain.epoch();
         let slots = chain.slots_per_epoch();
         let cursor = |index| Cursor {
             key: interop_secret(index).public_key(),
-            target: epoch,
-            slot: epoch * slots,
+            target: 0,
+            slot: 0,
             head: 0,
             recent: VecDeque::new(),
         };
 
         let last = validators.max(2) - 1;
         let generator = Self {
-            rng,
+            rng: Rng::new(seed),
             nodes,
             attacked: (0..last).map(cursor).collect(),
             pulse: cursor(last),
@@ -116,8 +105,13 @@ impl Generator {
         &self.chain
     }
 
-    /// The next round: requests to be sent at once, in this order.
-    pub fn round(&mut self) -> Vec<Shot> {
+    /// The next round in the epoch `now`: requests to be sent at once, in this order.
+    pub fn round(&mut self, now: Epoch) -> Vec<Shot> {
+        for cursor in &mut self.attacked {
+            cursor.target = near(cursor.target, now, 1);
+            cursor.slot = near(cursor.slot, now, self.chain.slots_per_epoch());
+        }
+
         let validator = self.rng.index(self.attacked.len());
         let messages = match self.rng.below(100) {
             0..35 => self.rival_votes(validator),
@@ -152,9 +146,9 @@ impl Generator {
     }
 
     /// One fresh vote without a rival, to one node.
-    pub fn pulse(&mut self) -> Shot {
-        let source = self.pulse.target;
-        self.pulse.target += 1;
+    pub fn pulse(&mut self, now: Epoch) -> Shot {
+        let source = self.pulse.target.max(now);
+        self.pulse.target = source + 1;
         let message = self.pulse.make(
             &self.chain,
             Content::Attestation {
@@ -307,13 +301,15 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
+    const NOW: Epoch = 450_000;
+
     fn generator(seed: u64) -> Generator {
         Generator::new(seed, Chain::mainnet().unwrap(), vec![1, 2, 3], 4).unwrap()
     }
 
     fn shots(seed: u64) -> Vec<Shot> {
         let mut generator = generator(seed);
-        (0..200).flat_map(|_| generator.round()).collect()
+        (0..200).flat_map(|_| generator.round(NOW)).collect()
     }
 
     #[test]
@@ -360,14 +356,14 @@ mod tests {
         let nodes: BTreeSet<u64> = shots.iter().map(|shot| shot.node).collect();
         assert_eq!(nodes, BTreeSet::from([1, 2, 3]));
         // Never with messages of the validator whose votes measure the gaps.
-        let pulse = generator(3).pulse().message.validator;
+        let pulse = generator(3).pulse(NOW).message.validator;
         assert!(messages.iter().all(|message| message.validator != pulse));
     }
 
     #[test]
     fn a_challenge_rivals_the_newest_messages_of_all_attacked_validators() {
         let mut generator = generator(5);
-        let earlier: Vec<Shot> = (0..100).flat_map(|_| generator.round()).collect();
+        let earlier: Vec<Shot> = (0..100).flat_map(|_| generator.round(NOW)).collect();
         let challenge = generator.challenge();
         assert_eq!(challenge.len(), 3 * 2 * 3, "validators, kinds, nodes");
 
@@ -385,9 +381,24 @@ mod tests {
     }
 
     #[test]
+    fn new_duties_neither_fall_behind_the_clock_nor_run_away_from_it() {
+        let mut generator = generator(6);
+        for now in [NOW, NOW + 1_000] {
+            for _ in 0..500 {
+                generator.round(now);
+                for cursor in &generator.attacked {
+                    assert!((now..=now + 103).contains(&cursor.target), "{cursor:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn pulses_rise() {
         let mut generator = generator(4);
-        let contents: Vec<Content> = (0..10).map(|_| generator.pulse().message.content).collect();
+        let contents: Vec<Content> = (0..10)
+            .map(|_| generator.pulse(NOW).message.content)
+            .collect();
         assert!(contents.windows(2).all(|pair| pair[0] < pair[1]));
     }
 }

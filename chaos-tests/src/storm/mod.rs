@@ -9,13 +9,14 @@ pub mod generator;
 pub mod rush;
 pub mod steady;
 
-pub use body::Chain;
+pub use body::{Chain, vote_for};
 pub use duties::{Duties, Duty, Targets};
 pub use generator::{Generator, Shot};
 pub use rush::Rush;
 pub use steady::Steady;
 
 use crate::oracle::{Phase, RequestRecorder};
+use consigner_rules::Epoch;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -149,12 +150,12 @@ impl Gale {
                 }
                 _ = rounds.tick() => {
                     self.sent.rounds += 1;
-                    for shot in self.generator.round() {
+                    for shot in self.generator.round(self.now()) {
                         self.send(shot);
                     }
                 }
                 _ = pulses.tick() => {
-                    let shot = self.generator.pulse();
+                    let shot = self.generator.pulse(self.now());
                     self.send(shot);
                 }
             }
@@ -163,6 +164,10 @@ impl Gale {
 
         while self.under_way.join_next().await.is_some() {}
         self.sent
+    }
+
+    fn now(&self) -> Epoch {
+        self.generator.chain().epoch()
     }
 
     fn send(&mut self, shot: Shot) {

@@ -8,7 +8,7 @@
 //! | [`everything`] | half are blocks and votes, two rivals of each, the other half is every type that is not slashable |
 //! | [`at_or_below`] | blocks and votes that must be refused to a key that came with a history |
 
-use super::body::{Chain, UNSLASHABLE};
+use super::body::{Chain, UNSLASHABLE, near, vote_for};
 use crate::oracle::message::MessageError;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Marks, Message, Phase, Reply, RequestRecorder};
@@ -54,13 +54,9 @@ pub struct Rush {
     pause: Duration,
 }
 
-/// Messages of every type; slots and targets rise from `epoch`.
-pub fn everything(
-    chain: &Chain,
-    key: PublicKey,
-    epoch: Epoch,
-    seed: u64,
-) -> Result<Source, MessageError> {
+/// Messages of every type; slots and targets rise with the clock.
+pub fn everything(chain: &Chain, key: PublicKey, seed: u64) -> Result<Source, MessageError> {
+    let epoch = chain.epoch();
     let slot = epoch * chain.slots_per_epoch();
     let slashable = [
         Content::Block { slot },
@@ -227,17 +223,15 @@ impl Script {
             return Some(rival);
         }
 
+        let now = self.chain.epoch();
         let content = match self.rng.below(4) {
             0 => {
-                self.slot += 1;
+                self.slot = near(self.slot + 1, now, self.chain.slots_per_epoch());
                 Content::Block { slot: self.slot }
             }
             1 => {
-                self.target += 1;
-                Content::Attestation {
-                    source: self.target - 1,
-                    target: self.target,
-                }
+                self.target = near(self.target + 1, now, 1);
+                vote_for(self.target)
             }
             _ => {
                 let kind = UNSLASHABLE
@@ -286,7 +280,7 @@ mod tests {
     #[test]
     fn a_script_holds_rivals_and_every_type() {
         let chain = Chain::mainnet().unwrap();
-        let epoch = chain.modern_epoch();
+        let epoch = chain.epoch();
         let slot = epoch * chain.slots_per_epoch();
         let key = PublicKey([1; 48]);
         let mut script = Script {

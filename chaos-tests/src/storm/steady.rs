@@ -3,7 +3,7 @@
 //!
 //! It rotates through the nodes, and through blocks, votes and non-slashable messages.
 
-use super::body::{Chain, UNSLASHABLE};
+use super::body::{Chain, UNSLASHABLE, vote_for};
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message, Phase, RequestRecorder};
 use crate::rng::Rng;
@@ -28,15 +28,13 @@ pub struct Steady {
 }
 
 impl Steady {
-    /// Starts the load on these nodes. Epochs rise from `epoch`, which must be above all that these
-    /// keys have signed.
+    /// Starts the load on these nodes.
     #[must_use]
     pub fn start(
         recorder: &Arc<RequestRecorder>,
         chain: &Chain,
         keys: &[PublicKey],
         nodes: &[u64],
-        epoch: Epoch,
     ) -> Self {
         let (stop, _) = watch::channel(false);
         let mut clients = JoinSet::new();
@@ -47,7 +45,7 @@ impl Steady {
                 key: *key,
                 nodes: nodes.to_vec(),
                 rng: Rng::new(number as u64),
-                epoch,
+                epoch: 0,
             };
             clients.spawn(client.run(stop.subscribe()));
         }
@@ -117,15 +115,10 @@ impl Client {
     }
 
     fn next(&mut self) -> Option<Arc<Message>> {
-        self.epoch += 1;
+        self.epoch = self.chain.epoch_after(self.epoch);
         let content = match self.rng.below(3) {
-            0 => Content::Block {
-                slot: self.epoch * self.chain.slots_per_epoch(),
-            },
-            1 => Content::Attestation {
-                source: self.epoch - 1,
-                target: self.epoch,
-            },
+            0 => self.chain.block_of(self.epoch),
+            1 => vote_for(self.epoch),
             _ => Content::Unslashable {
                 kind: *UNSLASHABLE.get(self.rng.index(UNSLASHABLE.len()))?,
             },

@@ -1,21 +1,24 @@
 //! A cluster ends with the test that started it, also when the test panics and a node is frozen.
 
-use consigner_chaos::binary;
-use consigner_chaos::cluster::{Cluster, process};
+use crate::common::harness::{Harness, NODES};
+use crate::common::keyholder;
+use consigner_chaos::fleet::{Setup, process};
 use consigner_testkit::wait::Deadline;
 use rustix::process::Signal;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_leaves_no_process_behind() {
-    let binary = binary::under_test().unwrap();
-    let cluster = Cluster::start(&binary, 1).await.unwrap();
-    let dir = cluster.dir().to_owned();
-    let pids: Vec<u32> = (1..=3).map(|node| cluster.pid(node).unwrap()).collect();
+    let harness = Harness::found(Setup::new(3, 0)).await;
+    let dir = harness.fleet.home().to_owned();
+    let mut pids = Vec::new();
+    for id in NODES {
+        pids.extend([harness.node(id).pid(), keyholder::child(&harness, id).await]);
+    }
     assert!(pids.iter().all(|pid| process::is_of(*pid, &dir)));
 
-    cluster.signal(pids[0], Signal::STOP).unwrap();
+    harness.node(1).signal_group(Signal::STOP).unwrap();
     let panicked = tokio::spawn(async move {
-        let _held = cluster;
+        let _held = harness;
         panic!("as a failing test would");
     });
     assert!(panicked.await.unwrap_err().is_panic());

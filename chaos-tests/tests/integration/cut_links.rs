@@ -1,36 +1,29 @@
 //! A partition of real nodes that needs no root: peers reach each node through a relay, which the
 //! test takes away.
 
-use crate::common::harness::{Harness, first_epoch};
-use consigner_chaos::fleet::NodeConfig;
-use consigner_chaos::oracle::Content;
+use crate::common::harness::{Harness, NODES, nodes};
 use consigner_chaos::perimeter::relay::{Relay, Route};
-use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
 use futures::future::join_all;
 use std::net::Ipv4Addr;
 
-const MEMBERS: [u64; 3] = [1, 2, 3];
+/// A node listens for its peers this far above its API port; the relay has the advertised port.
+const BEHIND_THE_RELAY: u16 = 3;
 
 #[tokio::test]
 async fn isolated_nodes_sign_nothing_and_one_rival_wins_afterwards() {
-    let mut harness = Harness::idle(3, &MEMBERS, "raft: {leader-wait: 2s}").await;
-    let configs = MEMBERS.map(|id| NodeConfig {
-        peer_listen: Some(reserve_port()),
-        ..harness.node_config(id)
-    });
-    let relays = join_all(configs.iter().map(relay_to)).await;
-    harness.form(&configs).await;
+    let harness = Harness::idle(nodes(3).with_settings("raft: {leader-wait: 2s}")).await;
+    let relays = join_all(NODES.map(|id| relay_to(&harness, id))).await;
+    harness
+        .form(|config| {
+            config
+                .clone()
+                .with("peer.listen", config.listener(BEHIND_THE_RELAY))
+        })
+        .await;
+    harness.until_floors_pass(1).await;
 
-    let epoch = first_epoch(&harness.chain);
-    let before = Content::Attestation {
-        source: epoch,
-        target: epoch + 1,
-    };
-    let contested = Content::Attestation {
-        source: epoch + 1,
-        target: epoch + 2,
-    };
+    let before = harness.next_vote();
     until("the first signature", async || {
         harness.asked(1, before, 1).await == Some(200)
     })
@@ -38,22 +31,24 @@ async fn isolated_nodes_sign_nothing_and_one_rival_wins_afterwards() {
 
     // Each node gets another root for the same epoch, while the leader still believes that it
     // leads.
+    let contested = harness.next_vote();
     drop(relays);
-    let statuses = join_all(MEMBERS.map(|node| harness.asked(node, contested, node))).await;
+    let statuses = join_all(NODES.map(|node| harness.asked(node, contested, node))).await;
     assert_eq!(statuses, [Some(503); 3]);
 
-    let _relays = join_all(configs.iter().map(relay_to)).await;
-    let mut verdicts = join_all(MEMBERS.map(|node| harness.verdict(node, contested, node))).await;
+    let _relays = join_all(NODES.map(|id| relay_to(&harness, id))).await;
+    let mut verdicts = join_all(NODES.map(|node| harness.verdict(node, contested, node))).await;
     verdicts.sort_unstable();
     assert_eq!(verdicts, [200, 412, 412]);
 
-    for node in MEMBERS {
+    for node in NODES {
         assert_eq!(harness.verdict(node, before, 2).await, 412, "node {node}");
     }
 }
 
-async fn relay_to(node: &NodeConfig) -> Relay {
-    let to = (Ipv4Addr::LOCALHOST, node.peer_listen.unwrap()).into();
+async fn relay_to(harness: &Harness, id: u64) -> Relay {
+    let node = harness.node_config(id);
+    let to = node.listener(BEHIND_THE_RELAY);
     Relay::start_on(
         node.port + 1,
         Route {

@@ -1,7 +1,7 @@
 //! The leader is killed, stopped and frozen, and a follower frozen, under a signing load. Nothing
 //! here depends on time: `consigner-chaos failover` measures that.
 
-use crate::common::world::LONG_LEASE;
+use crate::common::harness::LONG_LEASE;
 use consigner_chaos::binary;
 use consigner_chaos::failover::{FailoverOptions, Fault, run};
 use std::time::Duration;

@@ -1,17 +1,16 @@
 //! Nodes with a keyholder: its death costs only the time of its restart, and its own watermarks
 //! stop what a cluster wrongly agrees to.
 
-use crate::common::harness;
-use crate::common::harness::{ATTACKED, Harness, first_epoch, key};
+use crate::common::harness::{ATTACKED, Harness, LONG_LEASE, NODES, key, nodes, status};
 use crate::common::keyholder;
-use crate::common::keyholder::SOCKET;
-use crate::common::world::LONG_LEASE;
-use consigner_chaos::fleet::{NodeConfig, SEALING_KEY, disk};
+use consigner_chaos::fleet::{
+    DEADLINE, KEY_MANAGER, KEYHOLDER_REFUSALS, NodeConfig, REDIRECTS, SEALING_KEY, Setup, disk,
+};
 use consigner_chaos::invariants::{genuine, s1};
 use consigner_chaos::keymanager::{KeyManager, LockedKey};
 use consigner_chaos::oracle::recorder::Agent;
 use consigner_chaos::oracle::{Content, Evidence, Exchange, Phase, Reply};
-use consigner_chaos::storm::{Generator, Plan, Storm};
+use consigner_chaos::storm::{Generator, Plan, Storm, vote_for};
 use consigner_keys::LocalSealer;
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, SigningType};
@@ -22,25 +21,18 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-const MEMBERS: [u64; 3] = [1, 2, 3];
-
 /// Enough that requests are under way at each kill, few enough for two shared cores.
 const ROUNDS_PER_SECOND: u32 = 15;
-
-const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; runs alone"]
 async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_back() {
-    let mut harness = Harness::idle(3, &MEMBERS, LONG_LEASE).await;
-    harness
-        .form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child")))
-        .await;
+    let setup = nodes(3).with_settings(&format!("{REDIRECTS}{LONG_LEASE}"));
+    let harness = Harness::found(setup).await.watched();
 
     let seed = seed();
     println!("seed {seed}");
-    let generator =
-        Generator::new(seed, harness.chain.clone(), MEMBERS.to_vec(), ATTACKED).unwrap();
+    let generator = Generator::new(seed, harness.chain.clone(), NODES.to_vec(), ATTACKED).unwrap();
     let plan = Plan {
         seed,
         validators: ATTACKED,
@@ -52,10 +44,10 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
     let mut outages: Vec<(u64, Range<Duration>)> = Vec::new();
     let mut killed = Vec::new();
     for signal in [Signal::KILL, Signal::KILL, Signal::STOP] {
-        let leader = vec![harness.leader(&MEMBERS).await];
-        let follower = vec![harness.follower(&MEMBERS).await];
+        let leader = vec![harness.leader(&NODES).await];
+        let follower = vec![harness.follower(&NODES).await];
         let victims = if signal == Signal::KILL {
-            vec![leader, follower, MEMBERS.to_vec()]
+            vec![leader, follower, NODES.to_vec()]
         } else {
             vec![leader]
         };
@@ -64,7 +56,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
             let begun = harness.now();
             let mut children = Vec::new();
             for id in &nodes {
-                children.push(keyholder::child(&mut harness, *id).await);
+                children.push(keyholder::child(&harness, *id).await);
             }
 
             storm.challenger().challenge();
@@ -74,7 +66,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
 
             for (id, pid) in nodes.into_iter().zip(children) {
                 if signal == Signal::KILL {
-                    keyholder::until_replaced(&mut harness, id, pid).await;
+                    keyholder::until_replaced(&harness, id, pid).await;
                     killed.push(id);
                 } else {
                     until("the keyholder to count as down", async || {
@@ -82,7 +74,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
                     })
                     .await;
                     until("another leader", async || {
-                        harness.leader(&MEMBERS).await != id
+                        harness.leader(&NODES).await != id
                     })
                     .await;
                     keyholder::signal(&harness, pid, Signal::CONT);
@@ -97,7 +89,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
     }
     storm.stop().await;
 
-    for id in MEMBERS {
+    for id in NODES {
         let connections = 1 + killed.iter().filter(|node| **node == id).count() as u64;
         assert_eq!(
             harness
@@ -107,13 +99,13 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
             "node {id}"
         );
         assert_eq!(
-            harness.metric(id, SLASHABLE).await,
+            harness.metric(id, KEYHOLDER_REFUSALS).await,
             0,
             "a false alarm on node {id}"
         );
     }
 
-    let evidence = judged(harness, &MEMBERS).await;
+    let evidence = judged(harness, &NODES).await;
     let is_excused = |one: &Exchange| {
         let meets = |outage: &Range<Duration>| {
             one.sent_at < outage.end && one.answered_at() > Some(outage.start)
@@ -152,10 +144,9 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
-    let mut harness = Harness::idle(1, &[1], "").await;
-    let config = keyholder::config(&harness, 1, "child");
-    harness.form(std::slice::from_ref(&config)).await;
-    let child = keyholder::child(&mut harness, 1).await;
+    let harness = Harness::idle(nodes(1)).await.watched();
+    harness.form(|config| config).await;
+    let child = keyholder::child(&harness, 1).await;
 
     harness.kill(1).await;
     until("the end of the child", async || {
@@ -163,20 +154,22 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     })
     .await;
 
-    harness.start_at(&config);
+    harness.start(1);
     harness.until_ready(&[1]).await;
-    let child = keyholder::child(&mut harness, 1).await;
+    harness.until_floors_pass(1).await;
+    let child = keyholder::child(&harness, 1).await;
 
     // Holds a request between its record and its signature.
     keyholder::signal(&harness, child, Signal::STOP);
-    let message = Arc::new(harness.chain.message(key(0), vote(&harness, 1), 1).unwrap());
+    let target = harness.next_epoch();
+    let message = Arc::new(harness.chain.message(key(0), vote_for(target), 1).unwrap());
     let recorder = harness.recorder.clone();
     let request = tokio::spawn(async move {
         recorder
             .ask(1, &message, Agent::Unknown, Phase::Storm)
             .await
     });
-    let target = format!("\"{}\"", first_epoch(&harness.chain) + 1);
+    let target = format!("\"{target}\"");
     until("the record", async || {
         look(&harness, 1, "/admin/v1/history/export")
             .await
@@ -194,41 +187,40 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     );
 
     assert!(
-        harness
-            .node(1)
-            .ended(harness::DEADLINE)
-            .await
-            .unwrap()
-            .success(),
+        harness.node(1).ended(DEADLINE).await.unwrap().success(),
         "{}",
-        harness.fleet.tail(1)
+        harness.fleet.log_tails()
     );
 
     until("the end of the child", async || {
         !keyholder::runs(&harness, child)
     })
     .await;
-    assert_eq!(keyholder::children(&mut harness, 1), [child]);
+    assert_eq!(keyholder::children(&harness, 1), [child]);
     judged(harness, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted_meanwhile_stays_deleted()
  {
-    let mut harness = Harness::idle(1, &[1], "").await;
+    let harness = Harness::idle(nodes(1).with_settings(KEY_MANAGER))
+        .await
+        .watched();
     let mut process = keyholder::listen(&harness);
-    let config = keyholder::config(&harness, 1, SOCKET);
-    harness.form(std::slice::from_ref(&config)).await;
+    harness
+        .form(|config| keyholder::on_socket(&harness, config))
+        .await;
 
     let manager = KeyManager::new(harness.recorder.clone());
     let deleted = import(&harness, 1_000).await;
-    assert_eq!(sign(&harness, deleted, vote(&harness, 1), 1).await, 200);
+    harness.until_floors_pass(1).await;
+    assert_eq!(sign(&harness, deleted, harness.next_vote(), 1).await, 200);
 
-    harness.kill(1).await;
-    harness.start_at(&config);
-    harness.until_ready(&[1]).await;
+    restart(&harness, harness.node(1).config()).await;
+    harness.until_floors_pass(1).await;
     assert!(process.try_wait().unwrap().is_none());
-    assert_eq!(sign(&harness, deleted, vote(&harness, 2), 1).await, 200);
+    let signed = harness.next_vote();
+    assert_eq!(sign(&harness, deleted, signed, 1).await, 200);
 
     process.kill().await.unwrap();
     until("the gauge", async || {
@@ -240,7 +232,8 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
         status == 503 && reason.contains("keyholder"),
         "{status} {reason}"
     );
-    assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 503);
+    let delayed = harness.next_vote();
+    assert_eq!(sign(&harness, key(0), delayed, 1).await, 503);
 
     assert_eq!(
         manager.delete(1, &[deleted]).await.unwrap().statuses,
@@ -249,11 +242,11 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
 
     let _process = keyholder::listen(&harness);
     harness.until_ready(&[1]).await;
-    assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 200);
+    assert_eq!(sign(&harness, key(0), delayed, 1).await, 200);
 
     for content in [
-        vote(&harness, 2),
-        vote(&harness, 3),
+        signed,
+        delayed,
         Content::Unslashable {
             kind: SigningType::RandaoReveal,
         },
@@ -270,61 +263,56 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_imported_and_move_to_another_key_file_through_a_keyholder() {
-    let mut harness = Harness::idle(1, &[1], "").await;
-    let with_files = |harness: &Harness, files: &str| NodeConfig {
-        sealer: format!("{{local: {{{files}}}}}"),
-        ..keyholder::config(harness, 1, "child")
-    };
-    harness
-        .form(&[keyholder::config(&harness, 1, "child")])
-        .await;
+    let mut harness = Harness::idle(nodes(1).with_settings(KEY_MANAGER))
+        .await
+        .watched();
+    harness.form(|config| config).await;
     let before = import(&harness, 1_000).await;
 
-    LocalSealer::create_key_file(&harness.shelf("new.key")).unwrap();
-    let both = with_files(
-        &harness,
-        &format!("key-file: ../new.key, previous-key-files: [../{SEALING_KEY}]"),
-    );
-    restart(&mut harness, &both).await;
+    let old = harness.node_config(1).dir.join(SEALING_KEY);
+    let new = harness.shelf("new.key");
+    LocalSealer::create_key_file(&new).unwrap();
+    let with_new_key = |harness: &Harness| {
+        harness
+            .node_config(1)
+            .with("keys.sealer.local.key-file", new.display())
+    };
+
+    let both = with_new_key(&harness).with("keys.sealer.local.previous-key-files", old.display());
+    restart(&harness, &both).await;
     harness.command(&[1], &["keys", "rewrap"], &[]).await;
 
     let keys = [key(0), before, import(&harness, 1_001).await];
-    all_vote(&harness, &keys, 1).await;
+    all_vote(&harness, &keys).await;
 
     // What a keyholder has sealed opens in another one, and without any.
-    std::fs::remove_file(harness.shelf(SEALING_KEY)).unwrap();
-    let new = with_files(&harness, "key-file: ../new.key");
-    for (step, config) in [
-        (2, new.clone()),
-        (
-            3,
-            NodeConfig {
-                keys: String::new(),
-                ..new
-            },
-        ),
-    ] {
-        restart(&mut harness, &config).await;
-        all_vote(&harness, &keys, step).await;
-    }
+    std::fs::remove_file(&old).unwrap();
+    restart(&harness, &with_new_key(&harness)).await;
+    all_vote(&harness, &keys).await;
+
+    drop_the_keyholder(&mut harness).await;
+    restart(&harness, &with_new_key(&harness)).await;
+    harness.fleet.check_mode(&[1]).await.unwrap();
+    all_vote(&harness, &keys).await;
 
     judged(harness, &[1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agrees_to() {
-    let mut harness = Harness::idle(1, &[1], "").await;
+    let why = "any other node sets a floor at the import, and agrees to no rival";
+    let mut harness = Harness::idle(nodes(1).with_development_nodes(why)).await;
     let mut process = keyholder::listen(&harness);
-    let config = keyholder::config(&harness, 1, SOCKET);
-    harness.form(std::slice::from_ref(&config)).await;
+    let config = keyholder::on_socket(&harness, harness.node_config(1));
+    harness.form(|_| config.clone()).await;
 
-    let messages = [vote(&harness, 1), block(&harness, 1)];
+    let epoch = harness.next_epoch();
+    let messages = [vote_for(epoch), harness.chain.block_of(epoch)];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
 
-    let epoch = first_epoch(&harness.chain);
     let around = Content::Attestation {
-        source: epoch - 1,
-        target: epoch + 2,
+        source: epoch - 2,
+        target: epoch + 1,
     };
 
     for (rivals, is_killed) in [([around, messages[1]], false), (messages, true)] {
@@ -332,21 +320,19 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
             process.kill().await.unwrap();
             process = keyholder::listen(&harness);
         }
-        forget(&mut harness, &config).await;
+        forget(&harness, &config).await;
         assert_eq!(statuses(&harness, &rivals, 2).await, [412, 412]);
-        assert_eq!(harness.metric(1, SLASHABLE).await, 2);
+        assert_eq!(harness.metric(1, KEYHOLDER_REFUSALS).await, 2);
         until("the audit", async || is_on_the_audit(&harness)).await;
     }
 
-    assert_eq!(
-        statuses(&harness, &[vote(&harness, 2), block(&harness, 2)], 2).await,
-        [200, 200]
-    );
+    let later = [harness.next_vote(), harness.next_block()];
+    assert_eq!(statuses(&harness, &later, 2).await, [200, 200]);
     assert_eq!(s1::check(&so_far(&harness)), []);
 
     // The control: nothing but the keyholder has stopped them.
-    let config = harness.node_config(1);
-    forget(&mut harness, &config).await;
+    drop_the_keyholder(&mut harness).await;
+    forget(&harness, &harness.node_config(1)).await;
     assert_eq!(statuses(&harness, &messages, 2).await, [200, 200]);
     assert_eq!(s1::check(&so_far(&harness)).len(), 2);
 }
@@ -354,28 +340,30 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
 /// Fails with the planted bug `refusal-taken-for-consent`.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_rival_is_signed_without_a_keyholder() {
-    rivals(Harness::found(1, &[1], "").await).await;
+    rivals(nodes(1).without_keyholder("it would hide a wrong verdict")).await;
 }
 
 /// Holds with that bug too.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_rival_is_signed_with_a_keyholder() {
-    let mut harness = Harness::idle(1, &[1], "").await;
-    harness
-        .form(&[keyholder::config(&harness, 1, "child")])
-        .await;
-    rivals(harness).await;
+    rivals(nodes(1)).await;
+}
+
+async fn drop_the_keyholder(harness: &mut Harness) {
+    let change = |setup: Setup| setup.without_keyholder("the test compares both");
+    harness.fleet.reconfigure(change).await.unwrap();
 }
 
 /// Asks for a vote and a block, and then for a rival of each.
-async fn rivals(harness: Harness) {
-    let messages = [vote(&harness, 1), block(&harness, 1)];
+async fn rivals(setup: Setup) {
+    let harness = Harness::found(setup).await.watched();
+    let messages = [harness.next_vote(), harness.next_block()];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
 
     let answers = statuses(&harness, &messages, 2).await;
     println!(
         "rivals: {answers:?}, {} refused by a keyholder",
-        harness.metric(1, SLASHABLE).await
+        harness.metric(1, KEYHOLDER_REFUSALS).await
     );
 
     judged(harness, &[1]).await;
@@ -384,7 +372,7 @@ async fn rivals(harness: Harness) {
 
 /// Founds the cluster anew on an empty disk, as an operator might who has lost it. The keyholder
 /// knows the node still.
-async fn forget(harness: &mut Harness, config: &NodeConfig) {
+async fn forget(harness: &Harness, config: &NodeConfig) {
     harness.kill(1).await;
 
     let data = harness.disk(1);
@@ -399,7 +387,7 @@ async fn forget(harness: &mut Harness, config: &NodeConfig) {
     .unwrap();
     disk::wipe(&old).unwrap();
 
-    harness.form(std::slice::from_ref(config)).await;
+    harness.form(|_| config.clone()).await;
 }
 
 fn is_on_the_audit(harness: &Harness) -> bool {
@@ -417,7 +405,7 @@ fn is_on_the_audit(harness: &Harness) -> bool {
         .any(|line| parts.iter().all(|part| line.contains(part)))
 }
 
-async fn restart(harness: &mut Harness, config: &NodeConfig) {
+async fn restart(harness: &Harness, config: &NodeConfig) {
     harness.kill(1).await;
     harness.start_at(config);
     harness.until_ready(&[1]).await;
@@ -436,31 +424,10 @@ async fn import(harness: &Harness, number: u64) -> PublicKey {
     locked.validator
 }
 
-fn vote(harness: &Harness, step: u64) -> Content {
-    let target = first_epoch(&harness.chain) + step;
-    Content::Attestation {
-        source: target - 1,
-        target,
-    }
-}
-
-fn block(harness: &Harness, step: u64) -> Content {
-    Content::Block {
-        slot: (first_epoch(&harness.chain) + step) * harness.chain.slots_per_epoch(),
-    }
-}
-
 /// Asks node 1, and returns the status.
 async fn sign(harness: &Harness, validator: PublicKey, content: Content, head: u64) -> u16 {
-    let message = Arc::new(harness.chain.message(validator, content, head).unwrap());
-    match harness
-        .recorder
-        .ask(1, &message, Agent::Unknown, Phase::Storm)
-        .await
-    {
-        Some(Reply::Answer { status, .. }) => status,
-        other => panic!("{other:?}\n{}", harness.fleet.tail(1)),
-    }
+    status(harness.ask(1, validator, content, head).await)
+        .unwrap_or_else(|| panic!("no answer\n{}", harness.fleet.log_tails()))
 }
 
 async fn statuses(harness: &Harness, messages: &[Content], head: u64) -> Vec<u16> {
@@ -472,20 +439,18 @@ async fn statuses(harness: &Harness, messages: &[Content], head: u64) -> Vec<u16
     .await
 }
 
-async fn all_vote(harness: &Harness, keys: &[PublicKey], step: u64) {
+async fn all_vote(harness: &Harness, keys: &[PublicKey]) {
+    harness.until_floors_pass(1).await;
     for validator in keys {
-        assert_eq!(
-            sign(harness, *validator, vote(harness, step), 1).await,
-            200,
-            "{validator} in step {step}"
-        );
+        let vote = harness.next_vote();
+        assert_eq!(sign(harness, *validator, vote, 1).await, 200, "{validator}");
     }
 }
 
 async fn all_sign(harness: &Harness) {
     let since = harness.now();
     until("a signature of each node", async || {
-        harness.recorder.history().signers_since(since).len() == MEMBERS.len()
+        harness.recorder.history().signers_since(since).len() == NODES.len()
     })
     .await;
 }

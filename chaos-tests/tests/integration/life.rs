@@ -4,15 +4,17 @@
 
 use crate::common::disaster;
 use crate::common::growth;
-use crate::common::harness::{ATTACKED, Harness, first_epoch, goes_on, longest};
+use crate::common::harness::{ATTACKED, Harness, goes_on, longest, nodes};
+use crate::common::outcast;
 use consigner_chaos::binary;
-use consigner_chaos::fleet::disk;
+use consigner_chaos::fleet::{REDIRECTS, disk};
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
 use consigner_chaos::oracle::Phase;
 use consigner_chaos::scenario::probe;
 use consigner_chaos::storm::{Duties, Duty, Generator, Plan, Storm};
 use consigner_testkit::seed::seed;
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// Node ids needed for both clusters.
@@ -28,13 +30,17 @@ const REPLACE: &str = "consigner cluster replace";
 #[tokio::test]
 #[ignore = "heavy load"]
 async fn a_life_from_one_node_to_a_disaster_and_back() {
-    let (begun, mut harness) = (Instant::now(), Harness::found(NODE_COUNT, &[1], "").await);
-    let load = harness.duties(first_epoch(&harness.chain));
+    let begun = Instant::now();
+    let setup = nodes(1)
+        .with_spares(NODE_COUNT - 1)
+        .with_settings(REDIRECTS);
+    let mut harness = Harness::found(setup).await.watched();
+    let load = harness.duties();
     let storm = storm(&harness);
     goes_on(&load).await;
     said(begun, "one node signs");
 
-    let mut members = grown(&mut harness, vec![1], &[2, 3], &load).await;
+    let mut members = grown(&harness, vec![1], &[2, 3], &load).await;
     said(begun, "three members");
 
     members = wiped_and_replaced(&mut harness, members, 4, &load).await;
@@ -43,7 +49,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
     older_copy(&mut harness, &members, &load).await;
     said(begun, "an older copy was refused");
 
-    members = grown(&mut harness, members, &[5, 6], &load).await;
+    members = grown(&harness, members, &[5, 6], &load).await;
     said(begun, "five members");
 
     upgraded(&mut harness, &members, &load).await;
@@ -51,16 +57,16 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
 
     let backup = disaster::back_up(&harness, &members).await;
     goes_on(&load).await;
-    members = shrunk(&mut harness, members, &load).await;
+    members = shrunk(&harness, members, &load).await;
     said(begun, "backed up, three members");
 
     storm.stop().await;
-    let (before, epoch) = load.stop().await;
+    let before = load.stop().await;
     final_probe(&harness, &members).await;
     said(begun, "every member repeats and refuses");
 
     // Signatures that the survivor misses: made after it froze, acknowledged by the other two.
-    let load = harness.duties(epoch);
+    let load = harness.duties();
     goes_on(&load).await;
     let survivor = harness.follower(&members).await;
     let lost: Vec<u64> = members
@@ -69,9 +75,9 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
         .filter(|id| *id != survivor)
         .collect();
     harness.targets.set(&lost);
-    disaster::freeze(&mut harness, survivor);
+    harness.signal(survivor, Signal::STOP);
     goes_on(&load).await;
-    let (last, _) = load.stop().await;
+    let last = load.stop().await;
 
     for id in &lost {
         harness.kill(*id).await;
@@ -81,22 +87,24 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
     harness.kill(survivor).await;
     said(begun, "two of three are gone for good");
 
-    let restored = disaster::restored(&mut harness, u64::from(NODE_COUNT), &backup, survivor).await;
+    let restored = u64::from(NODE_COUNT);
+    disaster::restored(&harness, restored, &backup, survivor).await;
     said(begun, "restored, and not signing yet");
 
-    let epoch = disaster::resumed(&harness, &restored).await;
+    disaster::resumed(&harness, restored).await;
     let resumed = harness.now();
-    harness.watch.look_once().await;
-    disaster::nothing_from_before_is_signed(&harness, &restored).await;
+    harness.watch().look_once().await;
+    disaster::nothing_from_before_is_signed(&harness, restored).await;
+    harness.until_floors_pass(restored).await;
 
-    harness.targets.set(&[restored.node]);
-    let load = harness.duties(epoch);
+    harness.targets.set(&[restored]);
+    let load = harness.duties();
     goes_on(&load).await;
-    let (after, _) = load.stop().await;
+    let after = load.stop().await;
     said(begun, "resumed");
     served_well(&[before, last, after]);
 
-    harness.watch.look_once().await;
+    harness.watch().look_once().await;
     let to = harness.now() + Duration::from_secs(1);
     let old = Era {
         members,
@@ -105,7 +113,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
         to: ended,
         is_raised: false,
     };
-    let new = vec![restored.node];
+    let new = vec![restored];
     let raised = Era {
         members: new.clone(),
         nodes: new.clone(),
@@ -158,12 +166,7 @@ fn storm(harness: &Harness) -> Storm {
     Storm::start(harness.recorder.clone(), generator, &plan)
 }
 
-async fn grown(
-    harness: &mut Harness,
-    mut members: Vec<u64>,
-    more: &[u64],
-    load: &Duties,
-) -> Vec<u64> {
+async fn grown(harness: &Harness, mut members: Vec<u64>, more: &[u64], load: &Duties) -> Vec<u64> {
     for id in more {
         growth::add(harness, &members, *id).await;
         members.push(*id);
@@ -187,9 +190,7 @@ async fn wiped_and_replaced(
     disk::wipe(&harness.disk(victim)).unwrap();
 
     let node_config = harness.node_config(victim);
-    harness
-        .left_alone(&node_config, victim, load, REPLACE)
-        .await;
+    outcast::left_alone(harness, &node_config, victim, load, REPLACE).await;
 
     growth::replace(harness, &rest, victim, new).await;
     rest.push(new);
@@ -218,7 +219,7 @@ async fn older_copy(harness: &mut Harness, members: &[u64], load: &Duties) {
     disk::take_out(&place, &newest).unwrap();
     disk::put_in(&old, &place).unwrap();
     let node_config = harness.node_config(victim);
-    harness.refused(&node_config, victim, load, REPLACE).await;
+    outcast::refused(harness, &node_config, victim, load, REPLACE).await;
 
     disk::wipe(&place).unwrap();
     disk::take_out(&newest, &place).unwrap();
@@ -248,7 +249,7 @@ async fn upgraded(harness: &mut Harness, members: &[u64], load: &Duties) {
     harness.targets.set(members);
 }
 
-async fn shrunk(harness: &mut Harness, mut members: Vec<u64>, load: &Duties) -> Vec<u64> {
+async fn shrunk(harness: &Harness, mut members: Vec<u64>, load: &Duties) -> Vec<u64> {
     while members.len() > 3 {
         let gone = if members.len() == 5 {
             harness.leader(&members).await
@@ -267,11 +268,14 @@ async fn shrunk(harness: &mut Harness, mut members: Vec<u64>, load: &Duties) -> 
 /// Every member repeats the newest message of each validator and refuses a rival of it (S4, S8).
 async fn final_probe(harness: &Harness, members: &[u64]) {
     harness.until_level(members).await;
-    let newest = harness.watch.newest_export().await.unwrap();
+    let newest = harness.watch().newest_export().await.unwrap();
     probe::run(&harness.recorder, members, &harness.chain, &newest)
         .await
         .unwrap();
     harness.until_level(members).await;
+
+    let alarms = harness.fleet.keyholder_alarms(members).await.unwrap();
+    assert_eq!(alarms, Vec::<String>::new());
 }
 
 /// No duty was refused or given up, and none took longer than an election on a loaded machine.

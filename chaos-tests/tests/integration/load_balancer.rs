@@ -6,15 +6,12 @@
 
 use crate::common::balancer;
 use crate::common::balancer::{Balancer, HAPROXY, HAPROXY_LEADER, NGINX, Shipped};
-use crate::common::world;
-use crate::common::world::{LONG_LEASE, NODES, World, key};
-use consigner_chaos::oracle::history::Clock;
+use crate::common::harness::{Harness, LONG_LEASE, NODES, key, until_signed};
+use consigner_chaos::fleet::Setup;
 use consigner_chaos::oracle::recorder::Address;
-use consigner_chaos::oracle::{Exchange, History, RequestRecorder};
-use consigner_chaos::perimeter::{Call, Subject};
+use consigner_chaos::oracle::{Exchange, RequestRecorder};
 use consigner_chaos::storm::Steady;
 use consigner_rules::PublicKey;
-use consigner_testkit::wait::until;
 use rustix::process::Signal;
 use std::ops::Range;
 use std::sync::Arc;
@@ -29,12 +26,14 @@ const SIGNED_MIN: usize = 30;
 /// The id under which a balancer is addressed; lower ids are the nodes, which redirects point to.
 const BALANCER: u64 = 10;
 
-fn overlay(mode: &str) -> String {
-    format!(
-        "api: {{tls: API_TLS, balancers: [{}], follower-requests: {mode}, drain-delay: 3s}}\n\
-         peer: {{tls: PEER_TLS}}\n{LONG_LEASE}",
+async fn cluster(follower_requests: &str, validators: u64) -> Harness {
+    let settings = format!(
+        "api: {{balancers: [{}], follower-requests: {follower_requests}, drain-delay: 3s}}\n{LONG_LEASE}",
         balancer::HAPROXY_SOURCE
-    )
+    );
+    let harness = Harness::found(Setup::new(3, validators).with_settings(&settings)).await;
+    harness.fleet.allow_exits().await.unwrap();
+    harness
 }
 
 /// The shipped health checks give a node 500 ms, which one that shares its processor with other
@@ -43,12 +42,12 @@ fn overlay(mode: &str) -> String {
 #[ignore = "needs HAProxy and nginx; runs alone"]
 async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
     let shipped = [HAPROXY, HAPROXY_LEADER, NGINX];
-    let world = World::start(&overlay("forward"), CLIENTS * shipped.len() as u64).await;
-    let lines: Vec<Line> = Line::all(&world, &shipped).await;
+    let harness = cluster("forward", CLIENTS * shipped.len() as u64).await;
+    let lines: Vec<Line> = Line::all(&harness, &shipped).await;
 
     for node in NODES {
         for signal in [Signal::TERM, Signal::KILL] {
-            strike(&world, &lines, node, signal).await;
+            strike(&harness, &lines, node, signal).await;
         }
     }
 
@@ -58,13 +57,12 @@ async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs HAProxy and nginx"]
 async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
-    // `consigner dev` advertises each node's own address: one that clients reach without the
-    // balancer.
-    let world = World::start(&overlay("redirect"), CLIENTS).await;
-    let lines = Line::all(&world, &[HAPROXY]).await;
+    // Each node advertises its own address: one that clients reach without the balancer.
+    let harness = cluster("redirect", CLIENTS).await;
+    let lines = Line::all(&harness, &[HAPROXY]).await;
 
-    strike(&world, &lines, world.leader().await, Signal::TERM).await;
-    strike(&world, &lines, world.leader().await, Signal::KILL).await;
+    strike(&harness, &lines, harness.leader(&NODES).await, Signal::TERM).await;
+    strike(&harness, &lines, harness.leader(&NODES).await, Signal::KILL).await;
 
     let redirected = lines[0]
         .exchanges()
@@ -87,47 +85,31 @@ struct Line {
 
 impl Line {
     /// All that are installed, each with clients of its own.
-    async fn all(world: &World, shipped: &[Shipped]) -> Vec<Self> {
+    async fn all(harness: &Harness, shipped: &[Shipped]) -> Vec<Self> {
         // A certificate that may not sign.
-        let health = world.identity("health", &Subject::client("health"));
+        let health = harness.fleet.health_checker();
 
         let mut lines = Vec::new();
         for (place, one) in (0_u64..).zip(shipped) {
             let program = one.need();
-            let balancer = Balancer::start(
-                NODES.map(|node| world.api(node)),
-                &health.files,
-                *one,
-                &program,
-            );
+            let balancer =
+                Balancer::start(NODES.map(|node| harness.api(node)), &health, *one, &program);
 
-            let manifest = world.cluster.manifest();
-            let nodes = manifest.nodes.iter().map(|node| Address {
-                node: node.id,
-                url: node.api_url.clone(),
-            });
             let before = Address {
                 node: BALANCER,
                 url: format!("https://{}", balancer.address()),
             };
-            let addresses = nodes.chain([before]).collect();
-            let history = Arc::new(History::new(Clock::start()));
-            let recorder =
-                RequestRecorder::to(addresses, &manifest.client(), &manifest.admin(), history)
-                    .unwrap();
+            let recorder = harness
+                .fleet
+                .recorder_for(&harness.fleet.signer(), vec![before])
+                .unwrap();
             let (recorder, keys) = (
                 Arc::new(recorder),
                 keys(place * CLIENTS..(place + 1) * CLIENTS),
             );
             balancer.until_it_carries(&recorder, BALANCER).await;
 
-            let load = Steady::start(
-                &recorder,
-                &world.chain,
-                &keys,
-                &[BALANCER],
-                world.chain.modern_epoch(),
-            );
+            let load = Steady::start(&recorder, &harness.chain, &keys, &[BALANCER]);
             lines.push(Self {
                 shipped: *one,
                 _balancer: balancer,
@@ -162,26 +144,14 @@ fn keys(numbers: Range<u64>) -> Vec<PublicKey> {
 
 /// Stops and restarts one node while all clients keep signing, and checks how many requests each
 /// balancer lost.
-async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
+async fn strike(harness: &Harness, lines: &[Line], node: u64, signal: Signal) {
     until_signed_everywhere(lines).await;
     let before: Vec<usize> = lines.iter().map(|line| line.failed().len()).collect();
 
-    let (pid, begun) = (world.cluster.pid(node).unwrap(), Instant::now());
-    world.cluster.signal(pid, signal).unwrap();
-    until("the node is started again", async || {
-        world.cluster.pid(node).unwrap() != pid
-    })
-    .await;
-
-    let admin = world.admin();
-    let ready = async || {
-        admin
-            .call(world.api(node), &Call::get("/ready"))
-            .await
-            .status()
-            == Some(200)
-    };
-    until("the node is ready again", ready).await;
+    let begun = Instant::now();
+    harness.signal(node, signal);
+    harness.fleet.restart(&[node]).await.unwrap();
+    harness.until_ready(&[node]).await;
     until_signed_everywhere(lines).await;
 
     for (line, before) in lines.iter().zip(before) {
@@ -200,7 +170,7 @@ async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
         assert!(
             failed.len() <= allowed,
             "{name}, node {node}, {signal:?}: {failed:#?}\n{}",
-            world.cluster.log_tails()
+            harness.fleet.log_tails()
         );
     }
 }
@@ -212,7 +182,7 @@ fn in_flight() -> usize {
 
 async fn until_signed_everywhere(lines: &[Line]) {
     for line in lines {
-        world::until_signed(&line.load, SIGNED_MIN).await;
+        until_signed(&line.load, SIGNED_MIN).await;
     }
 }
 

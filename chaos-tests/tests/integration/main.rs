@@ -21,6 +21,7 @@ mod leader_kills;
 mod life;
 mod load_balancer;
 mod membership;
+mod mode;
 mod operator;
 mod outside_clients;
 mod overload;

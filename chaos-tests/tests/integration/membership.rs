@@ -2,7 +2,7 @@
 //! is forgotten (S3).
 
 use crate::common::growth;
-use crate::common::harness::{Harness, first_epoch, goes_on, longest};
+use crate::common::harness::{Harness, goes_on, longest, nodes};
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
 use std::time::Duration;
@@ -10,13 +10,13 @@ use std::time::Duration;
 #[tokio::test]
 #[ignore = "slow"]
 async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
-    let mut harness = Harness::found(5, &[1], "").await;
-    let load = harness.duties(first_epoch(&harness.chain));
+    let harness = Harness::found(nodes(1).with_spares(4)).await.watched();
+    let load = harness.duties();
     goes_on(&load).await;
 
     let mut members = vec![1];
     for id in 2..=5 {
-        growth::add(&mut harness, &members, id).await;
+        growth::add(&harness, &members, id).await;
         members.push(id);
         harness.targets.set(&members);
         goes_on(&load).await;
@@ -28,12 +28,12 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
     for gone in [leader, other] {
         let rest: Vec<u64> = members.iter().copied().filter(|id| *id != gone).collect();
         harness.targets.set(&rest);
-        growth::remove(&mut harness, &rest, gone).await;
+        growth::remove(&harness, &rest, gone).await;
         members = rest;
         goes_on(&load).await;
     }
 
-    let (duties, _) = load.stop().await;
+    let duties = load.stop().await;
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
     assert!(

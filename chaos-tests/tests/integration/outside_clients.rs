@@ -1,19 +1,16 @@
 //! Third-party clients against all listeners: curl, openssl, Java's `HttpClient`, Node's `fetch`.
 
-use crate::common::world::{LONG_LEASE, NODES, World, key};
-use consigner_chaos::oracle::{Content, Message};
-use consigner_chaos::perimeter::{Authority, Identity, Subject, Tool, credentials};
+use crate::common::callers::LISTS;
+use crate::common::harness::{Harness, LONG_LEASE, NODES, key};
+use consigner_chaos::fleet::Setup;
+use consigner_chaos::oracle::Message;
+use consigner_chaos::perimeter::credentials::CLIENT;
+use consigner_chaos::perimeter::{Authority, Identity, Subject, Tool};
 use consigner_keys::bls;
 use consigner_rules::Signature;
 use consigner_testkit::wait::until;
 use futures::future::join_all;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-
-/// A client that the nodes list, beside the one of `consigner dev`.
-const LISTED: &str = "vc-1";
-
-const OVERLAY: &str = "api: {tls: API_TLS, clients: [dev-client, vc-1]}\npeer: {tls: PEER_TLS}\n";
 
 /// A password used only by this test.
 const PASSWORD: &str = "a password";
@@ -37,7 +34,7 @@ async fn programs_of_others_are_served_and_refused_as_our_own() {
 
 /// A running cluster and callers of every kind.
 struct Scene {
-    world: World,
+    harness: Harness,
     good: Identity,
     unlisted: Identity,
     expired: Identity,
@@ -45,76 +42,58 @@ struct Scene {
     servers_only: Identity,
     revoked: Identity,
     foreign: Identity,
-    steps: AtomicU64,
 }
 
 impl Scene {
     async fn start() -> Self {
-        let world = World::start(&format!("{OVERLAY}{LONG_LEASE}"), 2).await;
+        let settings =
+            format!("api: {{follower-requests: auto, tls: {{crl: {LISTS}}}}}\n{LONG_LEASE}");
+        let harness = Harness::idle(Setup::new(3, 2).with_settings(&settings)).await;
+        let revoked = harness.identity("revoked", &Subject::client(CLIENT));
+        harness.revoke(&[revoked.leaf.serial]);
+        harness.form(|config| config).await;
+        harness.until_floors_pass(1).await;
 
-        let revoked = world.identity("revoked", &Subject::client(LISTED));
-        let list = world.credentials.clients.revoked(&[revoked.leaf.serial]);
-        world.lay(&[("certs/clients.crl".to_owned(), list)]);
         let strangers = Authority::new("strangers");
-        let stranger = strangers.issue(&Subject::client(LISTED));
-        let foreign = credentials::identity(world.cluster.dir(), "foreign", stranger).unwrap();
+        let stranger = strangers.issue(&Subject::client(CLIENT));
+        let foreign = harness.identity_of("foreign", stranger);
 
         Self {
-            good: world.identity("good", &Subject::client(LISTED)),
-            unlisted: world.identity("unlisted", &Subject::client("nobody")),
-            expired: world.identity("expired", &Subject::client(LISTED).expired()),
-            early: world.identity("early", &Subject::client(LISTED).early()),
-            servers_only: world
-                .identity("servers-only", &Subject::client(LISTED).for_servers_only()),
+            good: harness.identity("good", &Subject::client(CLIENT)),
+            unlisted: harness.identity("unlisted", &Subject::client("nobody")),
+            expired: harness.identity("expired", &Subject::client(CLIENT).expired()),
+            early: harness.identity("early", &Subject::client(CLIENT).early()),
+            servers_only: harness
+                .identity("servers-only", &Subject::client(CLIENT).for_servers_only()),
             revoked,
             foreign,
-            world,
-            steps: AtomicU64::new(0),
+            harness,
         }
     }
 
     /// A vote that was not asked for before.
     fn vote(&self) -> Message {
-        let step = self.steps.fetch_add(1, Ordering::Relaxed);
-        let source = self.world.chain.modern_epoch() + step;
-        self.world
-            .chain
-            .message(
-                key(0),
-                Content::Attestation {
-                    source,
-                    target: source + 1,
-                },
-                1,
-            )
-            .unwrap()
+        let vote = self.harness.next_vote();
+        self.harness.chain.message(key(0), vote, 1).unwrap()
     }
 
     /// The vote as a file.
     fn body(&self, vote: &Message) -> PathBuf {
-        self.world.lay(&[(
-            "vote.json".to_owned(),
-            String::from_utf8(vote.body.to_vec()).unwrap(),
-        )]);
-        self.world.cluster.dir().join("vote.json")
+        let body = std::str::from_utf8(&vote.body).unwrap();
+        self.harness.write("vote.json", body).into()
     }
 
     fn url(&self, node: u64, path: &str) -> String {
-        format!("https://{}{path}", self.world.api(node))
+        format!("https://{}{path}", self.harness.api(node))
     }
 
     fn sign_url(&self, node: u64) -> String {
         self.url(node, &format!("/api/v1/eth2/sign/{}", key(0)))
     }
 
-    async fn follower(&self) -> u64 {
-        let leader = self.world.leader().await;
-        NODES.into_iter().find(|node| *node != leader).unwrap()
-    }
-
     async fn java_signs_through_a_follower(&self, java: &Tool) {
         let openssl = Tool::need("openssl");
-        let store = self.world.cluster.dir().join("identities/good.p12");
+        let store = self.harness.shelf("identities/good.p12");
         let files = &self.good.files;
         let password = format!("pass:{PASSWORD}");
         let arguments = [
@@ -135,7 +114,7 @@ impl Scene {
 
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/outside/Signer.java");
         let vote = self.vote();
-        let url = self.sign_url(self.follower().await);
+        let url = self.sign_url(self.harness.follower(&NODES).await);
         let body = self.body(&vote);
         let arguments = [
             text(&program),
@@ -156,7 +135,7 @@ impl Scene {
         let files = &self.good.files;
         let files = [text(&files.cert), text(&files.key), text(&files.ca)];
         let vote = self.vote();
-        let url = self.sign_url(self.follower().await);
+        let url = self.sign_url(self.harness.follower(&NODES).await);
         let body = self.body(&vote);
 
         let arguments = [
@@ -286,7 +265,7 @@ impl Scene {
         more: &[&str],
     ) -> (Option<i32>, String) {
         let (at_least, at_most) = (format!("--tlsv{version}"), version.to_owned());
-        let ca = self.world.cluster.dir().join("certs/ca.pem");
+        let ca = self.harness.fleet.signer().ca;
         let mut arguments = vec![
             "-sS",
             "--max-time",
@@ -341,15 +320,11 @@ impl Scene {
 
     /// Saves a TLS session, revokes its client, and tries to resume the session.
     async fn nothing_is_resumed_after_a_revocation(&self, openssl: &Tool) {
-        let leaver = self.world.identity("leaver", &Subject::client(LISTED));
+        let leaver = self.harness.identity("leaver", &Subject::client(CLIENT));
         let mut sessions = Vec::new();
         for node in NODES {
             for version in ["-tls1_2", "-tls1_3"] {
-                let file = self
-                    .world
-                    .cluster
-                    .dir()
-                    .join(format!("session{node}{version}"));
+                let file = self.harness.shelf(&format!("session{node}{version}"));
                 let output = self
                     .shaken(
                         openssl,
@@ -368,8 +343,7 @@ impl Scene {
         }
 
         let serials = [self.revoked.leaf.serial, leaver.leaf.serial];
-        let list = self.world.credentials.clients.revoked(&serials);
-        self.world.lay(&[("certs/clients.crl".to_owned(), list)]);
+        self.harness.revoke(&serials);
         for node in NODES {
             until("the revoked client is out", async || {
                 !self
@@ -410,8 +384,8 @@ impl Scene {
         identity: Option<&Identity>,
         more: &[&str],
     ) -> String {
-        let listener = self.world.api(node).to_string();
-        let ca = self.world.cluster.dir().join("certs/ca.pem");
+        let listener = self.harness.api(node).to_string();
+        let ca = self.harness.fleet.signer().ca;
         let mut arguments = vec![
             "s_client",
             "-connect",

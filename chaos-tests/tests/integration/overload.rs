@@ -1,13 +1,10 @@
 //! Invariant L3 on real nodes.
 
-use crate::common::harness::{Harness, first_epoch};
-use consigner_chaos::fleet::NodeConfig;
-use consigner_chaos::oracle::Content;
+use crate::common::harness::{Harness, NODES, nodes};
 use futures::{StreamExt as _, stream};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const MEMBERS: [u64; 3] = [1, 2, 3];
 const SERVED_AT_ONCE: usize = 16;
 
 /// The flood retries without a pause, so the leader's threads are busy with refusals, and each step
@@ -22,14 +19,10 @@ const FLOOD: Duration = Duration::from_secs(7);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; runs alone"]
 async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_serves() {
-    let mut harness = Harness::idle(3, &MEMBERS, LONG_TIMEOUTS).await;
-    let configs = MEMBERS.map(|id| NodeConfig {
-        sign_requests_max: Some(SERVED_AT_ONCE),
-        ..harness.node_config(id)
-    });
-    harness.form(&configs).await;
+    let settings = format!("api: {{sign-requests-max: {SERVED_AT_ONCE}}}\n{LONG_TIMEOUTS}");
+    let harness = Harness::found(nodes(3).with_settings(&settings)).await;
 
-    let leader = harness.leader(&MEMBERS).await;
+    let leader = harness.leader(&NODES).await;
     let term = harness.metric(leader, "consigner_raft_term").await;
     assert_ne!(term, 0);
 
@@ -38,27 +31,16 @@ async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_se
         .open_connections(leader, 10 * SERVED_AT_ONCE)
         .await;
 
-    let epoch = first_epoch(&harness.chain);
+    let vote = harness.next_vote();
     let end = harness.now() + FLOOD;
     let votes = (0..100_000).take_while(|_| harness.now() < end);
-    let votes = votes.map(|_| {
-        harness.asked(
-            leader,
-            Content::Attestation {
-                source: epoch,
-                target: epoch + 1,
-            },
-            1,
-        )
-    });
+    let votes = votes.map(|_| harness.asked(leader, vote, 1));
     let flood = stream::iter(votes)
         .buffer_unordered(10 * SERVED_AT_ONCE)
         .collect::<BTreeSet<_>>();
 
     let blocks = async {
-        let block = Content::Block {
-            slot: epoch * harness.chain.slots_per_epoch(),
-        };
+        let block = harness.next_block();
         while harness.now() < end {
             assert_eq!(harness.asked(leader, block, 1).await, Some(200));
         }
@@ -70,7 +52,7 @@ async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_se
         BTreeSet::from([Some(200), Some(503)]),
         "every vote is signed or shed"
     );
-    for id in MEMBERS {
+    for id in NODES {
         assert_eq!(
             harness.metric(id, "consigner_raft_term").await,
             term,

@@ -94,8 +94,14 @@ async fn broken_machines_and_worst_days_sign_nothing_twice() {
             3,
             "clock,full-disk,fsync,idle-flood,closed-port+move,freeze+replace,shrink,accept-restart"
         ),
-        holds(3, "put-back,second-cluster,init-again,restore"),
+        holds(3, "second-cluster,init-again,restore"),
     );
+}
+
+#[tokio::test]
+#[ignore = "needs root and iproute2"]
+async fn disks_that_are_put_back_sign_nothing_twice() {
+    holds(3, "put-back").await;
 }
 
 #[tokio::test]

@@ -3,9 +3,9 @@
 //! Uses a single-threaded runtime, so that "after the acknowledgement" is well defined
 //! (`oracle::key_events`).
 
+use crate::common::harness::{Harness, NODES, key, until_signed};
 use crate::common::policy::{apply, everybody};
-use crate::common::world::{NODES, World, key, until_signed};
-use consigner_chaos::faults::until_restarted;
+use consigner_chaos::fleet::Setup;
 use consigner_chaos::invariants::s6::FREEZE;
 use consigner_chaos::invariants::s9::{self, Revocation};
 use consigner_chaos::oracle::{Fault, RequestRecorder};
@@ -17,10 +17,6 @@ use consigner_testkit::wait::until;
 use rustix::process::Signal;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Every certificate of the CA may ask, as far as the node's configuration goes: the policy
-/// decides.
-const OVERLAY: &str = "api: {clients: ['*'], tls: API_TLS}\npeer: {tls: PEER_TLS}\n";
 
 /// Concurrent clients with the revoked identity, over all nodes.
 const CLIENTS: usize = 15;
@@ -58,29 +54,24 @@ enum Frozen {
 #[tokio::test]
 #[ignore = "heavy load"]
 async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
-    let world = World::start(OVERLAY, 6).await;
+    let harness = Harness::found(Setup::new(3, 6)).await;
     let mut inside = vec!["vc-stays", "vc-1", "vc-2", "vc-3", "vc-4"];
-    world.lay(&[("policy.yaml".to_owned(), everybody(&inside))]);
-    world
-        .command(
-            &["policy", "apply"],
-            &[world.cluster.dir().join("policy.yaml").to_str().unwrap()],
-        )
+    let policy = harness.write("policy.yaml", &everybody(&inside));
+    harness
+        .command(&NODES, &["policy", "apply"], &[&policy])
         .await;
 
-    let stays = world.identity("stays", &Subject::client("vc-stays"));
+    let stays = harness.identity("stays", &Subject::client("vc-stays"));
     for ((name, frozen), number) in LEAVERS.into_iter().zip(0..) {
-        let leaver = Leaver::new(&world, name, number);
+        let leaver = Leaver::new(&harness, name, number);
         // Beside a frozen node others fail for reasons of their own.
-        let epoch = world.chain.modern_epoch() + number * 100_000;
         let staying = [key(4), key(5)];
         let others = (frozen == Frozen::Nobody).then(|| {
             Steady::start(
-                &world.recorder_for(&stays.files),
-                &world.chain,
+                &harness.recorder_for(&stays.files),
+                &harness.chain,
                 &staying,
                 &NODES,
-                epoch,
             )
         });
 
@@ -98,32 +89,36 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
     }
 
     // The audit logs of all nodes, frozen ones included, are complete.
-    world.command(&["audit", "verify"], &[]).await;
+    for node in NODES {
+        let config = format!("--config={}", harness.node_config(node).file.display());
+        harness
+            .command(&NODES, &["audit", "verify"], &[&config])
+            .await;
+    }
 }
 
 /// A client that will be taken out.
-struct Leaver<'w> {
-    world: &'w World,
+struct Leaver<'h> {
+    harness: &'h Harness,
     recorder: Arc<RequestRecorder>,
     /// Of its own validator.
     number: u64,
 }
 
-impl<'w> Leaver<'w> {
-    fn new(world: &'w World, name: &str, number: u64) -> Self {
-        let files = world.identity(name, &Subject::client(name)).files;
+impl<'h> Leaver<'h> {
+    fn new(harness: &'h Harness, name: &str, number: u64) -> Self {
+        let files = harness.identity(name, &Subject::client(name)).files;
         Self {
-            world,
-            recorder: world.recorder_for(&files),
+            harness,
+            recorder: harness.recorder_for(&files),
             number,
         }
     }
 
     async fn leaves(&self, inside: &[&str], frozen: Frozen) {
-        let chain = &self.world.chain;
+        let chain = &self.harness.chain;
         let seed = seed();
-        let everything =
-            everything(chain, key(self.number), chain.modern_epoch() + 10, seed).unwrap();
+        let everything = everything(chain, key(self.number), seed).unwrap();
         let mut rush = Rush::start(&self.recorder, &everything, CLIENTS, CALM);
         self.until_answered(&NODES, self.now(), 200).await;
 
@@ -136,7 +131,7 @@ impl<'w> Leaver<'w> {
 
         let sent_at = self.now();
         let policy = everybody(inside);
-        let applied = apply(self.world, self.world.api(reachable.unwrap()), &policy);
+        let applied = apply(self.harness, self.harness.api(reachable.unwrap()), &policy);
         tokio::join!(applied, self.thaw_soon(frozen, freeze.as_ref()));
         let revocation = Revocation {
             sent_at,
@@ -172,13 +167,13 @@ impl<'w> Leaver<'w> {
             shown.is_empty(),
             "{frozen:?} frozen: {}\n{}",
             shown.join("\n"),
-            self.world.cluster.log_tails()
+            self.harness.fleet.log_tails()
         );
     }
 
     /// Stops a node in the middle of signing.
     async fn freeze(&self, frozen: Frozen, rush: &mut Rush) -> Option<Fault> {
-        let leader = self.world.leader().await;
+        let leader = self.harness.leader(&NODES).await;
         let victim = match frozen {
             Frozen::Nobody => return None,
             Frozen::Briefly | Frozen::Follower => {
@@ -192,8 +187,8 @@ impl<'w> Leaver<'w> {
         rush.burst(victim, BURST);
         tokio::task::yield_now().await;
 
-        let pid = self.world.cluster.pid(victim).unwrap();
-        self.world.cluster.signal(pid, Signal::STOP).unwrap();
+        let pid = self.harness.node(victim).pid();
+        self.harness.signal(victim, Signal::STOP);
         let at = self.now();
         Some(Fault {
             name: FREEZE.to_owned(),
@@ -216,8 +211,8 @@ impl<'w> Leaver<'w> {
     }
 
     fn go_on(&self, freeze: &Fault) {
-        for pid in &freeze.pids {
-            self.world.cluster.signal(*pid, Signal::CONT).unwrap();
+        for node in &freeze.nodes {
+            self.harness.signal(*node, Signal::CONT);
         }
     }
 
@@ -229,9 +224,7 @@ impl<'w> Leaver<'w> {
         self.until_answered(&others, self.now(), 403).await;
 
         self.go_on(&freeze);
-        until_restarted(&self.world.cluster, &self.world.recorder(), &[])
-            .await
-            .unwrap();
+        self.harness.until_ready(&NODES).await;
         Fault {
             healed_at: Some(self.now()),
             ..freeze

@@ -2,13 +2,11 @@
 //! rolled back. No duty fails, no node applies rules that another member does not know, and no
 //! signatures conflict.
 
-use crate::common::harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on, key, longest};
-use crate::common::keyholder;
+use crate::common::harness::{ATTACKED, Harness, NODES, PERFORMING, goes_on, key, longest, nodes};
+use crate::common::outcast;
 use consigner_chaos::binary;
-use consigner_chaos::fleet::NodeConfig;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
-use consigner_chaos::oracle::Content;
 use consigner_chaos::storm::Duties;
 use consigner_rules::RULES_VERSION;
 use consigner_testkit::need;
@@ -25,19 +23,17 @@ const NEXT: u64 = RULES_VERSION as u64 + 1;
 /// The newest rules of this one.
 const THIS: u64 = RULES_VERSION as u64;
 
-const MEMBERS: [u64; 3] = [1, 2, 3];
-
 /// The fix that an old binary names.
 const WAY_OUT: &str = "run a newer binary";
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
-    let mut harness = Harness::found(3, &MEMBERS, "").await;
+    let mut harness = Harness::found(nodes(3)).await.watched();
     let next = binary::next_release(harness.fleet.dir()).unwrap();
     let old = harness.fleet.binary().to_owned();
 
-    let load = harness.duties(first_epoch(&harness.chain));
+    let load = harness.duties();
     goes_on(&load).await;
     until("the rules of this binary", async || {
         all_judge_by(&harness, THIS).await
@@ -45,16 +41,16 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     .await;
 
     // The leader first, so that a new binary leads old ones or is led by them by turns.
-    let leader = harness.leader(&MEMBERS).await;
+    let leader = harness.leader(&NODES).await;
     let order = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];
     harness.fleet.upgrade(&next);
-    roll(&mut harness, &load, order[0]).await;
-    roll(&mut harness, &load, order[1]).await;
+    roll(&harness, &load, order[0]).await;
+    roll(&harness, &load, order[1]).await;
     mixed(&harness, &load, order[2]).await;
 
     // Rolls one back, which works because the rules version has not risen.
     harness.fleet.upgrade(&old);
-    roll(&mut harness, &load, order[0]).await;
+    roll(&harness, &load, order[0]).await;
     assert_eq!(
         known(&harness)
             .await
@@ -66,8 +62,8 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     assert!(all_judge_by(&harness, THIS).await);
 
     harness.fleet.upgrade(&next);
-    roll(&mut harness, &load, order[0]).await;
-    roll(&mut harness, &load, order[2]).await;
+    roll(&harness, &load, order[0]).await;
+    roll(&harness, &load, order[2]).await;
     until("the rules of the next binary", async || {
         all_judge_by(&harness, NEXT).await
     })
@@ -75,13 +71,13 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     goes_on(&load).await;
 
     // Now the old binary must refuse to run, and leave the data usable by the new one.
-    let late = harness.follower(&MEMBERS).await;
-    let rest: Vec<u64> = MEMBERS.into_iter().filter(|id| *id != late).collect();
+    let late = harness.follower(&NODES).await;
+    let rest: Vec<u64> = NODES.into_iter().filter(|id| *id != late).collect();
     harness.targets.set(&rest);
     harness.stop(late).await;
     harness.fleet.upgrade(&old);
     let node_config = harness.node_config(late);
-    let output = harness.refused(&node_config, late, &load, WAY_OUT).await;
+    let output = outcast::refused(&harness, &node_config, late, &load, WAY_OUT).await;
     println!(
         "the old binary: {}",
         output.lines().last().unwrap_or_default()
@@ -89,8 +85,8 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
 
     harness.fleet.upgrade(&next);
     harness.start(late);
-    harness.until_ready(&MEMBERS).await;
-    harness.targets.set(&MEMBERS);
+    harness.until_ready(&NODES).await;
+    harness.targets.set(&NODES);
     goes_on(&load).await;
     judged(harness, load).await;
 }
@@ -105,35 +101,24 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
         "set CONSIGNER_PREVIOUS_BIN, as .ci/scheduled does",
     );
 
-    let mut harness = Harness::idle(3, &MEMBERS, "").await;
-    let current = harness.fleet.binary().to_owned();
-    harness.fleet.upgrade(&previous);
-    // The files of a keyholder must open too.
-    let configs = [
-        keyholder::config(&harness, 1, "child"),
-        harness.node_config(2),
-        harness.node_config(3),
-    ];
-    harness.form(&configs).await;
-    let load = harness.duties(first_epoch(&harness.chain));
+    // The last release writes the directory and forms the cluster.
+    let mut harness = Harness::idle_with(&previous, nodes(3)).await.watched();
+    harness.form(|config| config).await;
+    harness.until_floors_pass(1).await;
+    let load = harness.duties();
 
-    let epoch = first_epoch(&harness.chain);
     let mut signed = Vec::new();
-    harness.fleet.upgrade(&current);
-    for upgraded in &configs {
-        roll_with(&mut harness, &load, upgraded).await;
+    harness.fleet.upgrade(&binary::under_test().unwrap());
+    for upgraded in NODES {
+        roll(&harness, &load, upgraded).await;
 
         // Node 1 is upgraded first and node 3 last, so each version leads each mixture.
         for leader in [1, 3] {
             make_leader(&harness, leader).await;
-            let source = epoch + signed.len() as u64;
-            let vote = Content::Attestation {
-                source,
-                target: source + 1,
-            };
+            let vote = harness.next_vote();
             signed.push(vote);
 
-            for node in MEMBERS {
+            for node in NODES {
                 assert_eq!(
                     harness.verdict(node, vote, 1).await,
                     200,
@@ -155,10 +140,10 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
 
 async fn make_leader(harness: &Harness, id: u64) {
     let deadline = Deadline::default();
-    while harness.leader(&MEMBERS).await != id {
+    while harness.leader(&NODES).await != id {
         let output = harness
             .fleet
-            .cli(&MEMBERS)
+            .cli(&NODES)
             .run(&["cluster", "transfer-leader"], &["--to", &id.to_string()])
             .await;
         deadline
@@ -169,16 +154,12 @@ async fn make_leader(harness: &Harness, id: u64) {
 
 /// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only
 /// by its `/ready`.
-async fn roll(harness: &mut Harness, load: &Duties, id: u64) {
-    let config = harness.node_config(id);
-    roll_with(harness, load, &config).await;
-}
-
-async fn roll_with(harness: &mut Harness, load: &Duties, config: &NodeConfig) {
-    harness.stop(config.node).await;
+async fn roll(harness: &Harness, load: &Duties, id: u64) {
+    harness.stop(id).await;
     goes_on(load).await;
-    harness.start_at(config);
-    harness.until_ready(&MEMBERS).await;
+    harness.start(id);
+    harness.until_ready(&NODES).await;
+    harness.fleet.check_mode(&[id]).await.unwrap();
     goes_on(load).await;
 }
 
@@ -188,7 +169,7 @@ async fn mixed(harness: &Harness, load: &Duties, last: u64) {
     let expected = |id: u64| (THIS, if id == last { THIS } else { NEXT });
     assert_eq!(
         seen,
-        MEMBERS.into_iter().map(|id| (id, expected(id))).collect()
+        NODES.into_iter().map(|id| (id, expected(id))).collect()
     );
 
     // Far longer than a leader takes to poll all members: a round of duties per check.
@@ -204,14 +185,14 @@ async fn mixed(harness: &Harness, load: &Duties, last: u64) {
 
 async fn all_judge_by(harness: &Harness, rules: u64) -> bool {
     let known = known(harness).await;
-    known.len() == MEMBERS.len() && known.values().all(|(judges_by, _)| *judges_by == rules)
+    known.len() == NODES.len() && known.values().all(|(judges_by, _)| *judges_by == rules)
 }
 
 /// For each member that answers: its active rules version, and the newest that its binary knows.
 async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
     let output = harness
         .fleet
-        .cli(&MEMBERS)
+        .cli(&NODES)
         .run(&["cluster", "status"], &["--json"])
         .await
         .unwrap();
@@ -230,7 +211,7 @@ async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
 
 /// Every duty was performed, none waited longer than one election, and no signatures conflict.
 async fn judged(harness: Harness, load: Duties) {
-    let (duties, _) = load.stop().await;
+    let duties = load.stop().await;
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
     assert!(
@@ -238,8 +219,8 @@ async fn judged(harness: Harness, load: Duties) {
         "a duty took {longest:?}: longer than an election on a loaded machine"
     );
 
-    harness.until_level(&MEMBERS).await;
-    let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
+    harness.until_level(&NODES).await;
+    let (to, nodes) = (harness.now() + Duration::from_secs(1), NODES.to_vec());
     let evidence = harness.evidence(nodes.clone()).await;
     let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
     assert!(

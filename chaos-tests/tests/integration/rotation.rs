@@ -1,7 +1,9 @@
 //! All certificates of a running cluster are replaced under load: valid clients notice nothing,
 //! revoked ones are cut off.
 
-use crate::common::world::{DEADLINE, NODES, World, key, until_signed};
+use crate::common::callers::LISTS;
+use crate::common::harness::{Harness, NODES, key, until_signed};
+use consigner_chaos::fleet::{DEADLINE, Setup};
 use consigner_chaos::perimeter::caller::CALL_DEADLINE;
 use consigner_chaos::perimeter::credentials::CLIENT;
 use consigner_chaos::perimeter::relay::{Relay, Route};
@@ -12,10 +14,6 @@ use consigner_testkit::wait::until;
 use http::Method;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
-
-/// The test's own certificates; both clients of the loads have the name that `consigner dev` lists,
-/// and so has the one that is revoked.
-const OVERLAY: &str = "api: {tls: API_TLS}\npeer: {tls: PEER_TLS}\n";
 
 /// Signatures between two steps, so that the loads are running fully.
 const SIGNED_MIN: usize = 30;
@@ -33,123 +31,123 @@ const PROMISED: Duration = Duration::from_secs(2);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
-    let next = Credentials::new("2");
+    let settings = format!("api: {{tls: {{crl: {LISTS}}}}}\n");
+    let harness = Harness::idle(Setup::new(3, 4).with_settings(&settings)).await;
+    harness.revoke(&[]);
+    harness.form(|config| config).await;
+    harness.fleet.allow_exits().await.unwrap();
+    harness.until_floors_pass(1).await;
+
     // First, clients must trust the new server CA alongside the old one.
-    let both = |old: &str, new: &str| format!("{old}{new}");
-    let world = World::start_with(OVERLAY, 4, |old| {
-        vec![(
-            "certs/ca.pem".to_owned(),
-            both(old.servers.pem(), next.servers.pem()),
-        )]
-    })
-    .await;
+    let next = Credentials::new("2");
+    let both = |group: &str, new: &str| {
+        std::fs::read_to_string(harness.shelf(&format!("ca/{group}.pem"))).unwrap() + new
+    };
+    let trusted = harness.fleet.signer().ca;
+    std::fs::write(trusted, both("nodes", next.servers.pem())).unwrap();
 
-    let old = &world.credentials;
-    let load = load_of(&world, &world.cluster.manifest().client(), [0, 1]);
+    let load = load_of(&harness, &harness.fleet.signer(), [0, 1]);
     until_signed(&load, SIGNED_MIN).await;
 
-    let before = reloads(&world).await;
-    world.lay(&[
-        (
-            "certs/clients-ca.pem".to_owned(),
-            both(old.clients.pem(), next.clients.pem()),
-        ),
-        (
-            "certs/clients.crl".to_owned(),
-            both(&old.clients.revoked(&[]), &next.clients.revoked(&[])),
-        ),
-        (
-            "certs/peers-ca.pem".to_owned(),
-            both(old.peers.pem(), next.peers.pem()),
-        ),
-    ]);
-    reloaded_since(&world, &before).await;
+    let before = reloads(&harness).await;
+    revoke(&harness, &next, &[]);
+    trust(
+        &harness,
+        &both("clients", next.clients.pem()),
+        &both("nodes", next.peers.pem()),
+    );
+    reloaded_since(&harness, &before).await;
     until_signed(&load, SIGNED_MIN).await;
 
-    let before = reloads(&world).await;
-    world.lay(&next.node_files());
-    reloaded_since(&world, &before).await;
-    only_the_new_servers_are_shown(&world, &next).await;
+    let before = reloads(&harness).await;
+    certify_the_nodes(&harness, &next);
+    reloaded_since(&harness, &before).await;
+    only_the_new_servers_are_shown(&harness, &next).await;
 
-    let renewed = next
-        .client(world.cluster.dir(), "renewed", &Subject::client(CLIENT))
-        .unwrap();
-    let load_renewed = load_of(&world, &renewed.files, [2, 3]);
+    let client = |stem| harness.identity_of(stem, next.clients.issue(&Subject::client(CLIENT)));
+    let renewed = client("renewed");
+    let load_renewed = load_of(&harness, &renewed.files, [2, 3]);
     until_signed(&load, SIGNED_MIN).await;
     until_signed(&load_renewed, SIGNED_MIN).await;
-    without_failure(&world, load).await;
+    without_failure(&harness, load).await;
 
-    let before = reloads(&world).await;
-    world.lay(&[
-        (
-            "certs/clients-ca.pem".to_owned(),
-            next.clients.pem().to_owned(),
-        ),
-        ("certs/peers-ca.pem".to_owned(), next.peers.pem().to_owned()),
-    ]);
-    reloaded_since(&world, &before).await;
+    let before = reloads(&harness).await;
+    trust(&harness, next.clients.pem(), next.peers.pem());
+    reloaded_since(&harness, &before).await;
     until_signed(&load_renewed, SIGNED_MIN).await;
-    nobody_of_the_old_authority_comes_in(&world).await;
+    nobody_of_the_old_authority_comes_in(&harness).await;
 
-    let leaver = next
-        .client(world.cluster.dir(), "leaver", &Subject::client(CLIENT))
-        .unwrap();
-    a_revoked_client_is_out(&world, &next, &leaver).await;
+    let leaver = client("leaver");
+    a_revoked_client_is_out(&harness, &next, &leaver).await;
     until_signed(&load_renewed, SIGNED_MIN).await;
-    without_failure(&world, load_renewed).await;
+    without_failure(&harness, load_renewed).await;
 
-    every_step_is_recorded(&world, &leaver).await;
+    every_step_is_recorded(&harness, &leaver).await;
 }
 
-fn load_of(world: &World, files: &ClientTls, keys: [u64; 2]) -> Steady {
-    let epoch = world.chain.modern_epoch();
+/// Replaces the CAs that every node trusts.
+fn trust(harness: &Harness, clients: &str, nodes: &str) {
+    for node in NODES {
+        harness.write(&format!("node{node}/tls/clients-ca.pem"), clients);
+        harness.write(&format!("node{node}/tls/nodes-ca.pem"), nodes);
+    }
+}
+
+fn certify_the_nodes(harness: &Harness, next: &Credentials) {
+    for node in NODES {
+        let subject = Subject::node(&format!("node{node}"));
+        for (listener, authority) in [("api", &next.servers), ("peer", &next.peers)] {
+            let leaf = authority.issue(&subject);
+            let stem = format!("node{node}/tls/node{node}-{listener}");
+            harness.write(&format!("{stem}.key"), &leaf.key);
+            harness.write(&format!("{stem}.pem"), &leaf.cert);
+        }
+    }
+}
+
+/// Writes the lists of the old and the new CA of the clients; the new one revokes these serials.
+fn revoke(harness: &Harness, next: &Credentials, serials: &[u64]) {
+    let old = harness.authority("clients").revoked(&[]);
+    harness.write("clients.crl", &(old + &next.clients.revoked(serials)));
+}
+
+fn load_of(harness: &Harness, files: &ClientTls, keys: [u64; 2]) -> Steady {
     Steady::start(
-        &world.recorder_for(files),
-        &world.chain,
+        &harness.recorder_for(files),
+        &harness.chain,
         &keys.map(key),
         &NODES,
-        epoch,
     )
 }
 
 /// Ends a load; not one of its requests may have failed.
-async fn without_failure(world: &World, load: Steady) {
+async fn without_failure(harness: &Harness, load: Steady) {
     let (signed, failed) = load.stop().await;
     assert_eq!(
         failed,
         Vec::<String>::new(),
         "beside {signed} signatures\n{}",
-        world.cluster.log_tails()
+        harness.fleet.log_tails()
     );
 }
 
 /// How often each node has reloaded each listener's files.
-async fn reloads(world: &World) -> Vec<f64> {
+async fn reloads(harness: &Harness) -> Vec<u64> {
     let mut counts = Vec::new();
     for node in NODES {
         for listener in LISTENERS {
-            let labels = [
-                format!("door=\"{listener}\""),
-                "outcome=\"reloaded\"".to_owned(),
-            ];
-            counts.push(
-                world
-                    .metric(
-                        node,
-                        "consigner_tls_reloads_total",
-                        &labels.each_ref().map(String::as_str),
-                    )
-                    .await,
-            );
+            let series =
+                format!(r#"consigner_tls_reloads_total{{door="{listener}",outcome="reloaded"}}"#);
+            counts.push(harness.metric(node, &series).await);
         }
     }
     counts
 }
 
 /// A step's files appear at once, and the nodes must notice by themselves.
-async fn reloaded_since(world: &World, before: &[f64]) {
+async fn reloaded_since(harness: &Harness, before: &[u64]) {
     until("all nodes have read their files again", async || {
-        reloads(world)
+        reloads(harness)
             .await
             .iter()
             .zip(before)
@@ -158,33 +156,21 @@ async fn reloaded_since(world: &World, before: &[f64]) {
     .await;
 }
 
-async fn only_the_new_servers_are_shown(world: &World, next: &Credentials) {
-    let dir = world.cluster.dir();
-    world.lay(&[
-        (
-            "identities/old-ca.pem".to_owned(),
-            world.credentials.servers.pem().to_owned(),
-        ),
-        (
-            "identities/new-ca.pem".to_owned(),
-            next.servers.pem().to_owned(),
-        ),
-    ]);
-
-    let client = world.cluster.manifest().client();
+async fn only_the_new_servers_are_shown(harness: &Harness, next: &Credentials) {
     let believing = |ca| {
-        Caller::new(&ClientTls {
-            ca: dir.join("identities").join(ca),
-            ..client.clone()
-        })
-        .unwrap()
+        let client = ClientTls {
+            ca,
+            ..harness.fleet.signer()
+        };
+        Caller::new(&client).unwrap()
     };
-    let (old, new) = (believing("old-ca.pem"), believing("new-ca.pem"));
+    let old = believing(harness.shelf("ca/nodes.pem"));
+    let new = believing(harness.write("new-ca.pem", next.servers.pem()).into());
 
     for node in NODES {
-        let outcome = new.call(world.api(node), &Call::get("/upcheck")).await;
+        let outcome = new.call(harness.api(node), &Call::get("/upcheck")).await;
         assert_eq!(outcome.status(), Some(200), "node {node}: {outcome}");
-        let outcome = old.call(world.api(node), &Call::get("/upcheck")).await;
+        let outcome = old.call(harness.api(node), &Call::get("/upcheck")).await;
         assert!(
             outcome.text().contains("UnknownIssuer"),
             "node {node} shows its old certificate: {outcome}"
@@ -192,21 +178,21 @@ async fn only_the_new_servers_are_shown(world: &World, next: &Credentials) {
     }
 }
 
-async fn nobody_of_the_old_authority_comes_in(world: &World) {
-    let old = Caller::new(&world.cluster.manifest().client()).unwrap();
+async fn nobody_of_the_old_authority_comes_in(harness: &Harness) {
+    let old = Caller::new(&harness.fleet.signer()).unwrap();
     for node in NODES {
-        let outcome = old.call(world.api(node), &Call::get("/upcheck")).await;
+        let outcome = old.call(harness.api(node), &Call::get("/upcheck")).await;
         assert_eq!(outcome.status(), None, "node {node}: {outcome}");
     }
 }
 
 /// A client that talks to all nodes without a pause and holds connections open beside.
-async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Identity) {
+async fn a_revoked_client_is_out(harness: &Harness, next: &Credentials, leaver: &Identity) {
     let caller = Caller::new(&leaver.files).unwrap();
     let mut held = Vec::new();
     for node in NODES {
         let route = Route {
-            to: world.api(node),
+            to: harness.api(node),
             from: Ipv4Addr::LOCALHOST,
             on_behalf_of: None,
         };
@@ -224,15 +210,11 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
         held.push((node, relay, client));
     }
 
-    let lists = [
-        world.credentials.clients.revoked(&[]),
-        next.clients.revoked(&[leaver.leaf.serial]),
-    ];
     let talkers: Vec<_> = NODES
-        .map(|node| tokio::spawn(talk(caller.clone(), world.api(node))))
+        .map(|node| tokio::spawn(talk(caller.clone(), harness.api(node))))
         .into();
 
-    world.lay(&[("certs/clients.crl".to_owned(), lists.concat())]);
+    revoke(harness, next, &[leaver.leaf.serial]);
     let revoked = Instant::now();
     let mut last = revoked;
     for talker in talkers {
@@ -280,12 +262,14 @@ async fn upcheck(client: &HttpsClient, listener: SocketAddr) -> Option<u16> {
 }
 
 /// Each node's audit log is complete, and records the reloads and the disconnected client.
-async fn every_step_is_recorded(world: &World, leaver: &Identity) {
-    // Offline: the certificate of `consigner dev` for operators went with the old authority.
-    world.command(&["audit", "verify"], &["--offline"]).await;
-
+async fn every_step_is_recorded(harness: &Harness, leaver: &Identity) {
     for node in NODES {
-        let dir = world.cluster.dir().join(format!("node{node}/data"));
+        let dir = harness.disk(node);
+        // Offline: the administrator does not know the new CA of the servers.
+        let verify = ["audit", "verify", "--data-dir", dir.to_str().unwrap()];
+        let verified = harness.plainly(&verify).await;
+        assert_eq!(verified.code, Some(0), "node {node}: {verified:?}");
+
         let show = [
             "audit",
             "show",
@@ -294,11 +278,9 @@ async fn every_step_is_recorded(world: &World, leaver: &Identity) {
             dir.to_str().unwrap(),
             "--operation",
         ];
-        let read = world
-            .cli
+        let read = harness
             .plainly(&[&show[..], &["tls_reload", "--outcome", "done"]].concat())
-            .await
-            .unwrap();
+            .await;
         assert!(
             read.stdout.lines().count() >= 2 * LISTENERS.len(),
             "node {node}: {}{}",
@@ -313,11 +295,7 @@ async fn every_step_is_recorded(world: &World, leaver: &Identity) {
             "--identity",
             &leaver.leaf.fingerprint,
         ];
-        let out = world
-            .cli
-            .plainly(&[&show[..], &out].concat())
-            .await
-            .unwrap();
+        let out = harness.plainly(&[&show[..], &out].concat()).await;
         assert!(
             out.stdout.lines().count() >= HELD,
             "node {node}: {}{}",

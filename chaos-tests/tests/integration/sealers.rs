@@ -4,9 +4,8 @@
 //! The services are real servers that speak the real protocols: moto and OpenBao.
 //! Asserted: not one failed signature of a loaded key, whatever happens to the sealers.
 
-use crate::common::bench::Bench;
-use consigner_chaos::cluster::Setup;
-use consigner_chaos::faults::until_restarted;
+use crate::common::harness::{Harness, NODES, until_signed};
+use consigner_chaos::fleet::{KEY_MANAGER, Setup};
 use consigner_chaos::keymanager::{KeyManager, LockedKey};
 use consigner_chaos::services::{Kms, Vault};
 use consigner_chaos::storm::Steady;
@@ -14,10 +13,8 @@ use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::Deadline;
 use http::Method;
+use rustix::process::Signal;
 use serde_json::Value;
-
-/// The file with the token of the nodes, beside the cluster's files.
-const TOKEN_FILE: &str = "vault-token";
 
 /// Keys that move.
 const KEYS: u64 = 5;
@@ -25,65 +22,60 @@ const KEYS: u64 = 5;
 /// Signatures between two steps, so that the load is running fully.
 const SIGNED_MIN: usize = 40;
 
-/// Epochs between two loads on one key, so that the later one begins above the earlier one.
-const EPOCHS_PER_LOAD: u64 = 100_000;
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs moto and OpenBao"]
 async fn keys_move_between_sealers_under_load_and_a_failing_sealer_stops_nobody() {
     let kms = Kms::start().await.unwrap();
     let vault = Vault::start().await.unwrap();
-    let mut world = World::start(kms, vault).await;
+    let scene = Scene::start(kms, vault).await;
 
-    world.moved_under_load("aws-kms").await;
-    world.bench.restart(&[1, 2, 3]).await;
+    scene.moved_under_load("aws-kms").await;
+    scene.harness.restart(&NODES).await;
 
-    world.moved_under_load("vault-transit").await;
-    world.bench.restart(&[1, 2, 3]).await;
+    scene.moved_under_load("vault-transit").await;
+    scene.harness.restart(&NODES).await;
 
-    world.a_hanging_kms_stops_nobody().await;
-    world
+    scene.a_hanging_kms_stops_nobody().await;
+    scene
         .a_node_that_cannot_open_its_keys_waits_for_vault()
         .await;
 
-    world.moved_under_load("local").await;
-    world.bench.restart(&[1, 2, 3]).await;
-    let load = world.load(&[1, 2, 3]);
+    scene.moved_under_load("local").await;
+    scene.harness.restart(&NODES).await;
+    let load = scene.load(&NODES);
     signs_without_failure(load).await;
 
-    world.bench.cluster.stop().await.unwrap();
+    scene.harness.fleet.stop().await.unwrap();
 }
 
 /// A running cluster with three sealers.
-struct World {
-    bench: Bench,
+struct Scene {
+    harness: Harness,
     kms: Kms,
     vault: Vault,
     keys: Vec<PublicKey>,
-    loads: u64,
 }
 
-impl World {
+impl Scene {
     /// Starts the cluster, with all sealers set up and the local one in use, and brings the keys
     /// in.
     async fn start(kms: Kms, vault: Vault) -> Self {
         let (aws, transit) = (kms.section(), vault.section("../vault-token"));
-        let overlay = format!(
-            "keymanager: {{enabled: true}}\nkeys: {{sealer: {{use: local, aws-kms: {aws}, vault-transit: {transit}}}}}\n"
+        let settings = format!(
+            "{KEY_MANAGER}keys: {{sealer: {{use: local, aws-kms: {aws}, vault-transit: {transit}}}}}\n"
         );
-        let setup = Setup {
-            validators: 1,
-            nodes: None,
-            overlay: Some(overlay),
-            private_files: vec![(TOKEN_FILE.to_owned(), vault.token().to_owned())],
-            environment: Kms::environment(),
-        };
-        let bench = Bench::start(&setup, None).await;
+        let setup = Setup::new(3, 1)
+            .with_settings(&settings)
+            .with_environment(Kms::environment());
+        let harness = Harness::idle(setup).await;
+        harness.write("vault-token", vault.token());
+        harness.form(|config| config).await;
+        harness.fleet.allow_exits().await.unwrap();
 
         let locked: Vec<LockedKey> = (0..KEYS)
             .map(|number| LockedKey::new(&interop_secret(2_000 + number), "a password").unwrap())
             .collect();
-        let statuses = KeyManager::new(bench.recorder.clone())
+        let statuses = KeyManager::new(harness.recorder.clone())
             .import(2, &locked, None)
             .await
             .unwrap();
@@ -92,36 +84,29 @@ impl World {
             "{statuses:?}"
         );
 
+        harness.until_floors_pass(1).await;
+
         let keys = locked.iter().map(|key| key.validator).collect();
         Self {
-            bench,
+            harness,
             kms,
             vault,
             keys,
-            loads: 0,
         }
     }
 
-    fn load(&mut self, nodes: &[u64]) -> Steady {
-        self.loads += 1;
-        let epoch = self.bench.chain.modern_epoch() + self.loads * EPOCHS_PER_LOAD;
-        Steady::start(
-            &self.bench.recorder,
-            &self.bench.chain,
-            &self.keys,
-            nodes,
-            epoch,
-        )
+    fn load(&self, nodes: &[u64]) -> Steady {
+        self.harness.steady(&self.keys, nodes)
     }
 
     /// Moves all keys, with signatures before, during and after.
-    async fn moved_under_load(&mut self, kind: &str) {
-        let load = self.load(&[1, 2, 3]);
-        until_signed(&load).await;
+    async fn moved_under_load(&self, kind: &str) {
+        let load = self.load(&NODES);
+        until_signed(&load, SIGNED_MIN).await;
 
         let moved = self
-            .bench
-            .command(&["keys", "rewrap"], &["--to", kind, "--json"])
+            .harness
+            .command(&NODES, &["keys", "rewrap"], &["--to", kind, "--json"])
             .await;
         let report: Value = serde_json::from_str(&moved.stdout).unwrap();
         assert_eq!(report["remaining"], 0, "{report}");
@@ -149,21 +134,21 @@ impl World {
     }
 
     async fn data_keys(&self, node: u64) -> Value {
-        self.bench
+        self.harness
             .must(node, Method::GET, "/admin/v1/keys/data-keys", String::new())
             .await
     }
 
     /// L2 with a service that accepts connections and never answers: no key depends on it, and
     /// creating one that does fails.
-    async fn a_hanging_kms_stops_nobody(&mut self) {
-        let load = self.load(&[1, 2, 3]);
+    async fn a_hanging_kms_stops_nobody(&self) {
+        let load = self.load(&NODES);
         self.kms.hang();
 
         let body = r#"{"sealer":"aws-kms"}"#.to_owned();
         let (status, answer) = self
-            .bench
-            .operate(1, Method::POST, "/admin/v1/keys/data-keys", body)
+            .harness
+            .call(1, Method::POST, "/admin/v1/keys/data-keys", body)
             .await;
         let answer = String::from_utf8_lossy(&answer).into_owned();
         assert!(
@@ -171,35 +156,34 @@ impl World {
             "{status}: {answer}"
         );
 
-        until_signed(&load).await;
+        until_signed(&load, SIGNED_MIN).await;
         self.kms.go_on();
         signs_without_failure(load).await;
     }
 
     /// L2 with access revoked: loaded keys keep signing. A node that starts now cannot unseal them,
     /// is not ready and names the data key; it becomes ready by itself when access is restored.
-    async fn a_node_that_cannot_open_its_keys_waits_for_vault(&mut self) {
+    async fn a_node_that_cannot_open_its_keys_waits_for_vault(&self) {
         let seen = self.data_keys(1).await;
         let id = seen["data"][0]["id"].as_str().unwrap().to_owned();
         let load = self.load(&[1, 2]);
-        until_signed(&load).await;
+        until_signed(&load, SIGNED_MIN).await;
 
         self.vault.revoke().await.unwrap();
-        let victims = self.bench.kill(&[3]);
+        self.harness.signal(3, Signal::KILL);
+        self.harness.fleet.restart(&[3]).await.unwrap();
         let error = self.until_not_opened(&id).await;
         assert!(
             error.contains("decrypt") && error.contains("policy"),
             "no call and no hint in {error}"
         );
         self.until_not_ready_for(&id).await;
-        until_signed(&load).await;
+        until_signed(&load, SIGNED_MIN).await;
         signs_without_failure(load).await;
 
         let load = self.load(&[1, 2]);
         self.vault.restore().await.unwrap();
-        until_restarted(&self.bench.cluster, &self.bench.recorder, &victims)
-            .await
-            .unwrap();
+        self.harness.until_ready(&NODES).await;
         signs_without_failure(load).await;
 
         let load = self.load(&[3]);
@@ -212,8 +196,8 @@ impl World {
         let deadline = Deadline::default();
         loop {
             let (status, text) = self
-                .bench
-                .operate(3, Method::GET, "/ready", String::new())
+                .harness
+                .call(3, Method::GET, "/ready", String::new())
                 .await;
             let text = String::from_utf8_lossy(&text).into_owned();
             assert_eq!(status, 503, "{text}");
@@ -230,9 +214,9 @@ impl World {
     async fn until_not_opened(&self, id: &str) -> String {
         let deadline = Deadline::default();
         loop {
-            let url = &self.bench.recorder.nodes()[2].url;
+            let url = &self.harness.recorder.nodes()[2].url;
             let answer = self
-                .bench
+                .harness
                 .recorder
                 .look(url, "/admin/v1/keys/data-keys")
                 .await;
@@ -245,7 +229,10 @@ impl World {
                     .unwrap_or_default()
                     .into_iter();
                 let this = data_keys.find(|one| one["id"] == id && one["open"] == false);
-                if let Some(error) = this.as_ref().and_then(|one| one["error"].as_str()) {
+                // Until its keyholder has connected, the node has not asked Vault.
+                if let Some(error) = this.as_ref().and_then(|one| one["error"].as_str())
+                    && !error.starts_with("no keyholder")
+                {
                     return error.to_owned();
                 }
             }
@@ -259,20 +246,9 @@ impl World {
     }
 }
 
-/// Waits for so many more signatures.
-async fn until_signed(load: &Steady) {
-    let enough = load.signed() + SIGNED_MIN;
-    let deadline = Deadline::default();
-    while load.signed() < enough {
-        deadline
-            .pause(format!("{} signatures only", load.signed()))
-            .await;
-    }
-}
-
 /// Ends the load after some more signatures; not one request may have failed.
 async fn signs_without_failure(load: Steady) {
-    until_signed(&load).await;
+    until_signed(&load, SIGNED_MIN).await;
     let (signed, failed) = load.stop().await;
     assert_eq!(failed, Vec::<String>::new(), "beside {signed} signatures");
 }

@@ -7,20 +7,17 @@
 //!
 //! With a keyholder, no key is in the memory of the node either.
 
-use crate::common::bench::Bench;
-use crate::common::harness::Harness;
+use crate::common::harness::{Harness, NODES, nodes, until_signed};
 use crate::common::image;
 use crate::common::keyholder;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use consigner_chaos::cluster::{Setup, process};
-use consigner_chaos::fleet::NodeConfig;
+use consigner_chaos::fleet::{KEY_MANAGER, NodeConfig, SEALING_KEY, Setup, process};
 use consigner_chaos::keymanager::{KEYSTORES, KeyManager, LockedKey};
+use consigner_chaos::oracle::RequestRecorder;
 use consigner_chaos::secrecy::{Finding, Needles};
-use consigner_chaos::storm::Steady;
 use consigner_keys::{Keystore, MasterKey, Password, SecretKey};
 use consigner_rules::PublicKey;
 use consigner_testkit::need;
-use consigner_testkit::wait::Deadline;
 use consigner_testkit::wait::until;
 use http::Method;
 use rustix::process::Signal;
@@ -28,21 +25,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The bearer token's file, beside the cluster's files.
 const TOKEN_FILE: &str = "keymanager-token";
 
-/// The sealing key's file, as `consigner dev` makes it.
-const SEALING_KEY: &str = "sealing.key";
-
 /// All logging on, snapshots every few entries.
-const OVERLAY: &str =
+const SETTINGS: &str =
     "log: {level: trace}\nraft: {snapshot-every: 40}\nkeymanager: {enabled: true}\n";
-
-/// The line of a node's configuration that is replaced half-way through, after which calls need the
-/// token.
-const WITHOUT_TOKEN: &str = "\nkeymanager:\n";
-const WITH_TOKEN: &str = "\nkeymanager:\n  token-file: ../keymanager-token\n";
 
 /// Signatures before the search: enough for several snapshots.
 const SIGNED_MIN: usize = 150;
@@ -82,7 +72,7 @@ fn random() -> [u8; 32] {
     bytes
 }
 
-/// The two files that hold secrets by design; both are given to the nodes with mode 0600.
+/// The files that hold secrets by design; all have mode 0600.
 fn may_hold(path: &Path) -> bool {
     path.file_name()
         .is_some_and(|name| name == TOKEN_FILE || name == SEALING_KEY)
@@ -104,30 +94,26 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
     let mut vault = Vault {
         needles: Needles::default(),
     };
-    let token = vault.text("bearer token");
-    let setup = Setup {
-        validators: 1,
-        overlay: Some(OVERLAY.to_owned()),
-        private_files: vec![(TOKEN_FILE.to_owned(), token.clone())],
-        ..Setup::default()
-    };
-    let mut bench = Bench::start(&setup, Some(&token)).await;
-    let sealing_key = std::fs::read_to_string(bench.cluster.dir().join(SEALING_KEY)).unwrap();
+    let mut harness = Harness::idle(Setup::new(3, 1).with_settings(SETTINGS)).await;
+    harness.form(|config| config).await;
+    harness.fleet.allow_exits().await.unwrap();
+
+    let sealing_key = std::fs::read_to_string(harness.shelf(SEALING_KEY)).unwrap();
     vault
         .needles
         .add_bytes("sealing key", &hex::decode(sealing_key.trim()).unwrap());
     let mut heard = Heard::default();
 
-    let deleted = import_by_keystore(&bench, &mut vault, &mut heard).await;
-    let raw = import_in_the_clear(&bench, &mut vault, &mut heard).await;
-    let by_command = import_by_command(&bench, &mut vault, &mut heard).await;
-    let generated = generate(&bench, &mut vault, &mut heard).await;
-    behind_a_token(&bench, &mut vault, &mut heard).await;
-    refused(&bench, &mut vault, &mut heard).await;
-    sign(&bench, &[deleted, raw, by_command, generated], 0).await;
+    let deleted = import_by_keystore(&harness, &mut vault, &mut heard).await;
+    let raw = import_in_the_clear(&harness, &mut vault, &mut heard).await;
+    let by_command = import_by_command(&harness, &mut vault, &mut heard).await;
+    let generated = generate(&harness, &mut vault, &mut heard).await;
+    behind_a_token(&mut harness, &mut vault, &mut heard).await;
+    refused(&harness, &mut vault, &mut heard).await;
+    sign(&harness, &[deleted, raw, by_command, generated]).await;
 
-    let answer = bench
-        .operate(
+    let answer = harness
+        .call(
             1,
             Method::DELETE,
             KEYSTORES,
@@ -137,34 +123,34 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
     assert_eq!(answer.0, 200);
     heard.hear("DELETE", answer.1);
 
-    let moved = bench
-        .command(&["keys", "rewrap"], &["--force-new-data-key"])
+    let moved = harness
+        .command(&NODES, &["keys", "rewrap"], &["--force-new-data-key"])
         .await;
     heard.hear("keys rewrap", moved.stdout + &moved.stderr);
 
-    bench.restart(&[1, 2, 3]).await;
-    sign(&bench, &[raw, by_command], 10_000).await;
-    look_around(&bench, &mut heard).await;
-    hardened(&bench);
+    harness.restart(&NODES).await;
+    sign(&harness, &[raw, by_command]).await;
+    look_around(&harness, &mut heard).await;
+    hardened(&harness);
 
-    bench.cluster.stop().await.unwrap();
-    let found = search(&bench, &vault.needles, &heard);
+    harness.fleet.stop().await.unwrap();
+    let found = search(&harness, &vault.needles, &heard);
     assert_eq!(
         found,
         BTreeSet::new(),
         "files kept in {}",
-        bench.cluster.keep_files().display()
+        harness.fleet.keep_files().display()
     );
-    planted_secrets_are_found(&bench, &vault.needles);
+    planted_secrets_are_found(&harness, &vault.needles);
 }
 
-async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
+async fn import_by_keystore(harness: &Harness, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let ((secret, _), password) = (
         vault.key("key of a keystore"),
         vault.text("password of a keystore"),
     );
     let locked = LockedKey::new(&secret, &password).unwrap();
-    let manager = KeyManager::new(bench.recorder.clone());
+    let manager = KeyManager::new(harness.recorder.clone());
 
     assert_eq!(
         manager
@@ -192,8 +178,8 @@ async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard)
         "keystores": [other.keystore, named.replace("m/12381", "m/1"), &other.keystore[1..], "{}"],
         "passwords": [wrong, password, password, password],
     });
-    let answer = bench
-        .operate(1, Method::POST, KEYSTORES, body.to_string())
+    let answer = harness
+        .call(1, Method::POST, KEYSTORES, body.to_string())
         .await;
     assert_eq!(answer.0, 200, "{}", String::from_utf8_lossy(&answer.1));
     heard.hear("POST of bad keystores", answer.1);
@@ -201,11 +187,11 @@ async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard)
     locked.validator
 }
 
-async fn import_in_the_clear(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
+async fn import_in_the_clear(harness: &Harness, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let (secret, text) = vault.key("key in the clear");
     let body = json!({"keys": [{"secret": format!("0x{text}")}]}).to_string();
 
-    let answer = bench
+    let answer = harness
         .must(1, Method::POST, "/admin/v1/keys/import", body)
         .await;
     assert_eq!(answer["data"][0]["status"], "imported", "{answer}");
@@ -213,7 +199,7 @@ async fn import_in_the_clear(bench: &Bench, vault: &mut Vault, heard: &mut Heard
     secret.public_key()
 }
 
-async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
+async fn import_by_command(harness: &Harness, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let ((secret, _), password) = (
         vault.key("key by command"),
         vault.text("password by command"),
@@ -229,8 +215,9 @@ async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) 
         password_file.to_str().unwrap(),
     );
 
-    let output = bench
-        .cli
+    let output = harness
+        .fleet
+        .cli(&NODES)
         .run(
             &["keys", "import"],
             &["--from", dir, "--password-file", file],
@@ -250,13 +237,14 @@ async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) 
 }
 
 /// A new mnemonic, a key derived from it, a keystore of that, and the key in the cluster.
-async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
+async fn generate(harness: &Harness, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let home = tempfile::tempdir().unwrap();
     let password = vault.text("password of a generated keystore");
     let file = private_file(home.path(), "pw", &password);
     let (out, words) = (home.path().join("out"), home.path().join("words"));
     let (out, words) = (out.to_str().unwrap(), words.to_str().unwrap());
 
+    let network = harness.shelf("network.yaml");
     let of_cluster = ["--import", "--json"];
     let of_keys = [
         "--count",
@@ -264,7 +252,7 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
         "--kdf",
         "pbkdf2",
         "--network",
-        "mainnet",
+        network.to_str().unwrap(),
         "--out",
         out,
     ];
@@ -275,8 +263,9 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
         words,
     ];
 
-    let output = bench
+    let output = harness
         .command(
+            &NODES,
             &["keys", "generate"],
             &[&of_keys[..], &of_secrets, &of_cluster].concat(),
         )
@@ -325,24 +314,33 @@ fn private_file(dir: &Path, name: &str, content: &str) -> PathBuf {
     path
 }
 
-/// From now on the key manager API wants the token, and does not quote a wrong one.
-async fn behind_a_token(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
-    for node in 1..=3 {
-        let file = bench.cluster.dir().join(format!("node{node}/config.yaml"));
-        let config = std::fs::read_to_string(&file).unwrap();
-        assert!(config.contains(WITHOUT_TOKEN), "{config}");
-        std::fs::write(&file, config.replace(WITHOUT_TOKEN, WITH_TOKEN)).unwrap();
-    }
+/// A client whose calls as the operator carry this token.
+fn with_bearer(harness: &Harness, token: &str) -> Arc<RequestRecorder> {
+    let recorder = harness
+        .fleet
+        .recorder_for(&harness.fleet.signer(), Vec::new());
+    Arc::new(recorder.unwrap().with_bearer(token))
+}
 
-    bench.restart(&[1, 2, 3]).await;
-    let wrong = vault.text("wrong token");
-    let answer = bench.operate_with(&wrong, 1, Method::GET, KEYSTORES).await;
+/// From now on the key manager API wants the token, and does not quote a wrong one.
+async fn behind_a_token(harness: &mut Harness, vault: &mut Vault, heard: &mut Heard) {
+    let token = vault.text("bearer token");
+    harness.write(TOKEN_FILE, &token);
+    let with_token = format!("enabled: true, token-file: ../{TOKEN_FILE}");
+    let settings = SETTINGS.replace("enabled: true", &with_token);
+    let change = |setup: Setup| setup.with_settings(&settings);
+    harness.fleet.reconfigure(change).await.unwrap();
+    harness.restart(&NODES).await;
+
+    harness.recorder = with_bearer(harness, &vault.text("wrong token"));
+    let answer = harness.call(1, Method::GET, KEYSTORES, String::new()).await;
+    harness.recorder = with_bearer(harness, &token);
     assert!(matches!(answer.0, 401 | 403), "{}", answer.0);
     heard.hear("a wrong token", answer.1);
 
     assert_eq!(
-        bench
-            .operate(1, Method::GET, KEYSTORES, String::new())
+        harness
+            .call(1, Method::GET, KEYSTORES, String::new())
             .await
             .0,
         200,
@@ -352,7 +350,7 @@ async fn behind_a_token(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
 
 /// Refused calls with secrets where a careless parser would quote them. Public fields (`pubkeys`,
 /// `data_key`, `sealer`) are left out: their values are quoted, but only to the caller.
-async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
+async fn refused(harness: &Harness, vault: &mut Vault, heard: &mut Heard) {
     let (_, refused) = vault.key("key in a refused body");
     let password = vault.text("password in a refused body");
 
@@ -405,9 +403,9 @@ async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
     ];
 
     for (method, path, body) in bodies {
-        let (status, answer) = bench.operate(1, method.clone(), path, body).await;
+        let (status, answer) = harness.call(1, method.clone(), path, body).await;
         assert!(
-            (400..500).contains(&status),
+            (400..500).contains(&status) && !matches!(status, 401 | 403),
             "{method} {path}: {status} {}",
             String::from_utf8_lossy(&answer)
         );
@@ -423,34 +421,32 @@ async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
         "0".repeat(64),
     ] {
         let body = json!({"keys": [{"secret": secret}]}).to_string();
-        let (_, answer) = bench
-            .operate(1, Method::POST, "/admin/v1/keys/import", body)
+        let (_, answer) = harness
+            .call(1, Method::POST, "/admin/v1/keys/import", body)
             .await;
         heard.hear("a refusal of a secret", answer);
     }
 }
 
-async fn sign(bench: &Bench, keys: &[PublicKey], epochs: u64) {
-    let epoch = bench.chain.modern_epoch() + epochs;
-    let load = Steady::start(&bench.recorder, &bench.chain, keys, &[1, 2, 3], epoch);
-
-    let deadline = Deadline::default();
-    while load.signed() < SIGNED_MIN {
-        deadline
-            .pause(format!("{} signatures only", load.signed()))
-            .await;
-    }
+async fn sign(harness: &Harness, keys: &[PublicKey]) {
+    harness.until_floors_pass(1).await;
+    let load = harness.steady(keys, &NODES);
+    until_signed(&load, SIGNED_MIN).await;
     load.stop().await;
 }
 
 /// Collects everything that can be queried, and all answers so far.
-async fn look_around(bench: &Bench, heard: &mut Heard) {
-    for node in &bench.cluster.manifest().nodes {
-        let metrics = bench.recorder.look(&node.metrics_url, "").await.unwrap();
+async fn look_around(harness: &Harness, heard: &mut Heard) {
+    for node in NODES {
+        let metrics = harness
+            .recorder
+            .look(&harness.node_config(node).metrics_url(), "")
+            .await
+            .unwrap();
         assert!(metrics.status == 200 && !metrics.body.is_empty());
         heard.hear("metrics", metrics.body);
 
-        let pid = bench.cluster.pid(node.id).unwrap();
+        let pid = harness.node(node).pid();
         heard.hear(
             "a command line",
             std::fs::read(format!("/proc/{pid}/cmdline")).unwrap(),
@@ -469,21 +465,18 @@ async fn look_around(bench: &Bench, heard: &mut Heard) {
         {
             heard.hear(
                 path,
-                bench
-                    .operate(node.id, Method::GET, path, String::new())
-                    .await
-                    .1,
+                harness.call(node, Method::GET, path, String::new()).await.1,
             );
         }
     }
 
-    for exchange in bench.recorder.history().exchanges() {
+    for exchange in harness.recorder.history().exchanges() {
         heard.hear("an answer to a request to sign", exchange.to_string());
     }
 }
 
-fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> {
-    let searched = needles.find_below(bench.cluster.dir(), &may_hold).unwrap();
+fn search(harness: &Harness, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> {
+    let searched = needles.find_below(harness.fleet.home(), &may_hold).unwrap();
     let (files, bytes) = (searched.files.len(), searched.bytes);
     println!(
         "{} forms searched for in {files} files of {bytes} bytes, {} answers",
@@ -503,8 +496,8 @@ fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> 
         "data/log/",
         "data/state/sled",
         "data/snapshots/",
-        "cluster.json",
-        "config.yaml",
+        "plan.json",
+        "consigner.yaml",
     ] {
         assert!(
             seen(part) > 0,
@@ -521,9 +514,9 @@ fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> 
 }
 
 /// Shows that the search works, by planting secrets beside the clean files.
-fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
-    let key = std::fs::read_to_string(bench.cluster.dir().join(SEALING_KEY)).unwrap();
-    let file = bench.cluster.dir().join("node1/data/planted");
+fn planted_secrets_are_found(harness: &Harness, needles: &Needles) {
+    let key = std::fs::read_to_string(harness.shelf(SEALING_KEY)).unwrap();
+    let file = harness.shelf("node1/data/planted");
     let forms = [
         key.trim().as_bytes().to_vec(),
         hex::decode(key.trim()).unwrap(),
@@ -545,7 +538,7 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
 
     std::fs::remove_file(&file).unwrap();
     for name in [SEALING_KEY, TOKEN_FILE] {
-        let mode = std::fs::metadata(bench.cluster.dir().join(name))
+        let mode = std::fs::metadata(harness.shelf(name))
             .unwrap()
             .permissions()
             .mode();
@@ -554,7 +547,7 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
 }
 
 /// No core dump can be written, and other processes of the same user cannot inspect the nodes.
-fn hardened(bench: &Bench) {
+fn hardened(harness: &Harness) {
     // Hardens this process like a node, to learn what hardening achieves on this system.
     let own = consigner_keys::harden_process();
     assert!(own.is_complete(), "{own}");
@@ -566,8 +559,8 @@ fn hardened(bench: &Bench) {
         );
     }
 
-    for node in 1..=3 {
-        let pid = bench.cluster.pid(node).unwrap();
+    for node in NODES {
+        let pid = harness.node(node).pid();
         let limits = std::fs::read_to_string(format!("/proc/{pid}/limits")).unwrap();
         let core = limits
             .lines()
@@ -602,7 +595,7 @@ fn equals_can_look_into(pid: u32) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
-    let mut harness = Harness::idle(1, &[1], "").await;
+    let mut harness = Harness::idle(nodes(1).with_settings(KEY_MANAGER)).await;
 
     let mut needles = Needles::default();
     let [imported, in_directory] = ["imported key", "key of the directory"].map(|name| {
@@ -619,19 +612,21 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
         &in_directory.keystore,
     );
     private_file(harness.fleet.dir(), "password", &in_directory.password);
+    let (keystores, password) = (harness.shelf("keystores"), harness.shelf("password"));
     let with_source = |config: NodeConfig| {
-        config.with_keys(
-            "source: {keystores-path: ../keystores, keystores-password-file: ../password}",
-        )
+        config
+            .with("keys.source.keystores-path", keystores.display())
+            .with("keys.source.keystores-password-file", password.display())
     };
 
-    let with_keyholder = with_source(keyholder::config(&harness, 1, "child"));
-    harness.form(std::slice::from_ref(&with_keyholder)).await;
+    harness.form(with_source).await;
+    harness.fleet.allow_exits().await.unwrap();
     KeyManager::new(harness.recorder.clone())
         .import(1, &[imported], None)
         .await
         .unwrap();
-    sign_with_all(&harness, &keys, 0).await;
+    harness.until_floors_pass(1).await;
+    sign_with_all(&harness, &keys).await;
 
     let node = harness.node(1).pid();
     let first = match image_of(&harness, node).await {
@@ -653,22 +648,20 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     let none = BTreeSet::new();
     assert_eq!(find(&needles, &first), none, "after the imports");
 
-    harness.kill(1).await;
-    harness.start_at(&with_keyholder);
-    harness.until_ready(&[1]).await;
+    harness.restart(&[1]).await;
 
     let node = harness.node(1).pid();
     let held_by =
         async |harness: &Harness, pid| find(&needles, &image_of(harness, pid).await.unwrap());
     assert_eq!(held_by(&harness, node).await, none, "after a restart");
-    sign_with_all(&harness, &keys, 1).await;
+    sign_with_all(&harness, &keys).await;
     assert_eq!(held_by(&harness, node).await, none, "after signing");
 
-    let child = keyholder::child(&mut harness, 1).await;
+    let child = keyholder::child(&harness, 1).await;
     let in_keyholder = held_by(&harness, child).await;
     keyholder::signal(&harness, child, Signal::KILL);
-    keyholder::until_replaced(&mut harness, 1, child).await;
-    sign_with_all(&harness, &keys, 2).await;
+    keyholder::until_replaced(&harness, 1, child).await;
+    sign_with_all(&harness, &keys).await;
     assert_eq!(
         held_by(&harness, node).await,
         none,
@@ -676,9 +669,9 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     );
 
     // The controls: the search finds the keys where they are.
-    harness.kill(1).await;
-    harness.start_at(&with_source(harness.node_config(1)));
-    harness.until_ready(&[1]).await;
+    let change = |setup: Setup| setup.without_keyholder("the control");
+    harness.fleet.reconfigure(change).await.unwrap();
+    harness.restart(&[1]).await;
     let node = harness.node(1).pid();
 
     for found in [in_keyholder, held_by(&harness, node).await] {
@@ -703,11 +696,10 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     }
 }
 
-/// Waits until each key has signed. `step` rises from call to call.
-async fn sign_with_all(harness: &Harness, keys: &[PublicKey], step: u64) {
+/// Waits until each key has signed.
+async fn sign_with_all(harness: &Harness, keys: &[PublicKey]) {
     let since = harness.now();
-    let epoch = harness.chain.modern_epoch() + step * 10_000;
-    let load = Steady::start(&harness.recorder, &harness.chain, keys, &[1], epoch);
+    let load = harness.steady(keys, &[1]);
     let signed = |key| {
         harness
             .recorder
@@ -726,7 +718,7 @@ async fn sign_with_all(harness: &Harness, keys: &[PublicKey], step: u64) {
 
 /// Stops the process meanwhile, so that no secret moves from what is not read yet to what is.
 async fn image_of(harness: &Harness, pid: u32) -> std::io::Result<image::Image> {
-    let signal = |signal| process::signal(pid, harness.fleet.dir(), signal).unwrap();
+    let signal = |signal| process::signal(pid, harness.fleet.home(), signal).unwrap();
 
     signal(Signal::STOP);
     until("all threads to stop", async || image::is_stopped(pid)).await;
@@ -763,7 +755,7 @@ async fn data_keys(
     let header = [
         &[1][..],
         &fingerprint,
-        &hex::decode(&config.cluster_id).unwrap(),
+        &hex::decode(harness.fleet.cluster_id().unwrap()).unwrap(),
     ]
     .concat();
 

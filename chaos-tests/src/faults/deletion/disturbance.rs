@@ -23,7 +23,7 @@ pub enum Disturbance {
     Frozen,
     /// A follower is frozen for less than its lease lasts: it must be waited for, whoever leads.
     Hiccup,
-    /// A follower is killed, and started again by the supervisor.
+    /// A follower is killed, and started again after the acknowledgement.
     Killed,
     /// A follower is frozen until the log behind it is gone, so that it learns of the deletion from
     /// a snapshot.
@@ -37,7 +37,7 @@ const HICCUP: Duration = Duration::from_millis(350);
 const BURST: usize = 200;
 
 /// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see
-/// [`crate::scenario::Scenario::overlay`].
+/// [`crate::scenario::Scenario::settings`].
 pub const SNAPSHOT_EVERY: u64 = 40;
 
 /// The most log entries behind a snapshot: five intervals are kept, and the rest is purged two at a
@@ -85,23 +85,23 @@ async fn frozen(
     mut rush: Rush,
 ) -> Result<(Deleted, Rush), FaultError> {
     let victim = stage.victim().await?;
-    stage.field.recorder.open_connections(victim.0, BURST).await;
-    rush.burst(victim.0, BURST);
+    stage.field.recorder.open_connections(victim, BURST).await;
+    rush.burst(victim, BURST);
     // Half of the burst is answered, so the rest is spread over all stages of signing.
     stage
-        .until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true)
+        .until_node_answered(victim, stage.field.now(), BURST / 2, |_| true)
         .await?;
 
-    rush.burst(victim.0, BURST);
+    rush.burst(victim, BURST);
     tokio::task::yield_now().await;
-    stage.field.cluster.signal(victim.1, Signal::STOP)?;
+    stage.field.fleet.signal(victim, Signal::STOP)?;
     let fault = stage.field.begin(FREEZE, &[victim]);
 
     let deleted = stage.delete(1).await?;
     let others: Vec<u64> = stage
         .nodes()
         .into_iter()
-        .filter(|node| *node != victim.0)
+        .filter(|node| *node != victim)
         .collect();
     for node in others {
         stage
@@ -119,8 +119,8 @@ async fn frozen(
         halted.push(std::mem::replace(&mut rush, resumed));
     }
 
-    stage.field.cluster.signal(victim.1, Signal::CONT)?;
-    stage.field.until_restarted(&[]).await?;
+    stage.field.fleet.signal(victim, Signal::CONT)?;
+    stage.field.until_ready().await?;
     stage.field.healed(fault);
     for clients in halted {
         clients.stop().await;
@@ -131,26 +131,26 @@ async fn frozen(
 
 async fn hiccup(stage: &mut Stage<'_, '_>, rush: &mut Rush) -> Result<Deleted, FaultError> {
     let victim = stage.victim().await?;
-    stage.field.recorder.open_connections(victim.0, BURST).await;
-    rush.burst(victim.0, BURST);
+    stage.field.recorder.open_connections(victim, BURST).await;
+    rush.burst(victim, BURST);
     stage
-        .until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true)
+        .until_node_answered(victim, stage.field.now(), BURST / 2, |_| true)
         .await?;
 
-    rush.burst(victim.0, BURST);
+    rush.burst(victim, BURST);
     tokio::task::yield_now().await;
-    stage.field.cluster.signal(victim.1, Signal::STOP)?;
+    stage.field.fleet.signal(victim, Signal::STOP)?;
     let fault = stage.field.begin(FREEZE, &[victim]);
 
     let thaw = async {
         // Not synchronisation: the length of the pause is the fault.
         tokio::time::sleep(HICCUP).await;
-        stage.field.cluster.signal(victim.1, Signal::CONT)
+        stage.field.fleet.signal(victim, Signal::CONT)
     };
     let (deleted, thawed) = tokio::join!(stage.delete(1), thaw);
     thawed?;
 
-    stage.field.until_restarted(&[]).await?;
+    stage.field.until_ready().await?;
     stage.field.healed(fault);
     deleted
 }
@@ -158,20 +158,20 @@ async fn hiccup(stage: &mut Stage<'_, '_>, rush: &mut Rush) -> Result<Deleted, F
 async fn killed(stage: &mut Stage<'_, '_>, rush: Rush) -> Result<(Deleted, Rush), FaultError> {
     let victim = stage.victim().await?;
     let fault = stage.field.begin("kill-follower", &[victim]);
-    stage.field.cluster.signal(victim.1, Signal::KILL)?;
+    stage.field.fleet.signal(victim, Signal::KILL)?;
 
     let deleted = stage.delete(1).await?;
-    stage.field.until_restarted(&[victim]).await?;
+    stage.field.fleet.restart(&[victim]).await?;
+    stage.field.until_ready().await?;
     stage.field.healed(fault);
     Ok((deleted, rush))
 }
 
 impl Stage<'_, '_> {
-    /// A follower that is not the node which is asked to delete, and its process.
-    async fn victim(&self) -> Result<(u64, u32), FaultError> {
-        let (leader, _) = self.field.leader().await?;
-        let node = if leader == 3 { 2 } else { 3 };
-        Ok((node, self.field.cluster.pid(node)?))
+    /// A follower that is not the node which is asked to delete.
+    async fn victim(&self) -> Result<u64, FaultError> {
+        let leader = self.field.leader().await?;
+        Ok(if leader == 3 { 2 } else { 3 })
     }
 
     /// Another key signs until the log that the frozen node would need is gone.
@@ -199,7 +199,7 @@ impl Stage<'_, '_> {
         let frozen_index =
             frozen_index.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
 
-        let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.field.seed);
+        let messages = everything(&self.chain, key, self.field.seed);
         let writers = Rush::start(
             &self.field.recorder,
             &messages.map_err(|error| broken("a message", error))?,
@@ -241,33 +241,18 @@ impl Stage<'_, '_> {
             .await;
         let keys = keys.map_err(|error| broken("the list of keys", error))?;
         let keys: Value = serde_json::from_slice(&keys.body).unwrap_or_default();
-        let expected = keys["data"].as_array().map_or(0, Vec::len).to_string();
+        let expected = keys["data"].as_array().map_or(0, Vec::len) as u64;
 
         let deadline = Instant::now() + HEAL_MAX;
-        for node in &self.field.cluster.manifest().nodes {
+        for node in self.nodes() {
             loop {
-                let text = self
-                    .field
-                    .recorder
-                    .look(&node.metrics_url, "")
-                    .await
-                    .map(|answer| answer.body);
-                let text =
-                    String::from_utf8_lossy(text.as_deref().unwrap_or_default()).into_owned();
-                let loaded = text
-                    .lines()
-                    .find_map(|line| line.strip_prefix(LOADED))
-                    .map(str::trim)
-                    .map(str::to_owned);
-                if loaded.as_ref() == Some(&expected) {
+                let loaded = self.field.fleet.metric(node, LOADED).await?;
+                if loaded == expected {
                     break;
                 }
 
                 if Instant::now() > deadline {
-                    let seen = format!(
-                        "node {} holds {loaded:?}, the cluster has {expected}",
-                        node.id
-                    );
+                    let seen = format!("node {node} holds {loaded}, the cluster has {expected}");
                     return Err(FaultError::Late {
                         what: "removal of the deleted key from memory",
                         seen,

@@ -2,7 +2,7 @@
 //! nodes to sign with it. Then it is imported again with the exported history.
 //!
 //! ```text
-//! clients ask at or below a history -> import with that history (node 2) -> sign at once (node 3)
+//! clients ask at or below a history -> import with that history (node 2) -> sign above it (node 3)
 //!  -> 50 clients on all nodes -> disturb one node -> DELETE (node 1) -> wait -> node recovers -> all answer 404
 //!  -> DELETE again (node 3): the same history -> import with it (node 3) -> nothing at or below it is signed
 //! ```
@@ -19,7 +19,7 @@ use crate::oracle::observation;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Marks, Phase, Reply};
 use crate::storm::rush::{CALM, EAGER, at_or_below, everything};
-use crate::storm::{Chain, Rush};
+use crate::storm::{Chain, Rush, vote_for};
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
 use std::sync::Arc;
@@ -43,8 +43,9 @@ const KEY: u64 = 1_000;
 /// Index of the interop key that goes on signing, to make the log grow.
 const OTHER_KEY: u64 = 1_001;
 
-/// The imported history ends this many epochs after the newest fork.
-const EPOCHS_OF_HISTORY: u64 = 1_000;
+/// The imported history ends this many epochs ahead of the clock, which is still below the ceiling.
+/// An import that takes less long then sets no floor, so that only the history refuses the rivals.
+const HISTORY_AHEAD: u64 = 150;
 
 /// Head values that give distinct roots to the messages before the deletion and after the second
 /// import.
@@ -63,7 +64,7 @@ pub(super) async fn run(
     disturbance: Disturbance,
 ) -> Result<(), FaultError> {
     let manager = KeyManager::new(field.recorder.clone());
-    let chain = Chain::mainnet().ok_or_else(|| broken("mainnet", "unknown to the rules"))?;
+    let chain = field.fleet.chain().clone();
     let locked = LockedKey::new(&interop_secret(KEY), "a password")
         .map_err(|error| broken("a keystore", error))?;
     let mut stage = Stage {
@@ -73,8 +74,8 @@ pub(super) async fn run(
         locked,
     };
 
-    let marks = stage.come_with_a_history().await?;
-    let rush = stage.everybody_asks(&marks).await?;
+    stage.come_with_a_history().await?;
+    let rush = stage.everybody_asks().await?;
     let deleted = disturbance::run(&mut stage, disturbance, rush).await?;
     stage.delete_again(&deleted).await?;
     stage.come_back(&deleted).await
@@ -94,10 +95,10 @@ impl Stage<'_, '_> {
             .collect()
     }
 
-    /// Import through node 2 while clients ask for what the history forbids; then node 3 signs at
-    /// once.
-    async fn come_with_a_history(&self) -> Result<Marks, FaultError> {
-        let epoch = self.chain.modern_epoch() + EPOCHS_OF_HISTORY;
+    /// Import through node 2 while clients ask for what the history forbids; then node 3 signs
+    /// above it.
+    async fn come_with_a_history(&self) -> Result<(), FaultError> {
+        let epoch = self.chain.epoch() + HISTORY_AHEAD;
         let slot = epoch * self.chain.slots_per_epoch();
         let marks = Marks {
             block: Some((slot, None)),
@@ -112,16 +113,11 @@ impl Stage<'_, '_> {
         );
 
         self.import_under_fire(2, &text, &marks, HEADS[0]).await?;
-        let content = Content::Attestation {
-            source: epoch,
-            target: epoch + 2,
-        };
-        self.must_sign(3, content).await?;
-        Ok(marks)
+        self.must_sign(3, vote_for(self.chain.epoch())).await
     }
 
     /// Imports the key through a node while clients ask every node for what the history forbids,
-    /// until every node gives a final refusal.
+    /// until every node gives a final refusal. Then waits until the clock has passed the history.
     async fn import_under_fire(
         &self,
         node: u64,
@@ -147,7 +143,7 @@ impl Stage<'_, '_> {
         self.until_answered(self.field.now(), ANSWERS_MIN, |status| status == 412)
             .await?;
         rivals.stop().await;
-        Ok(())
+        Ok(self.field.fleet.until_floors_pass(node).await?)
     }
 
     /// The import was acknowledged, so every node holds the key and must sign. Only a missing
@@ -184,10 +180,9 @@ impl Stage<'_, '_> {
     }
 
     /// Starts all clients and waits until the key has signed enough.
-    async fn everybody_asks(&self, marks: &Marks) -> Result<Rush, FaultError> {
+    async fn everybody_asks(&self) -> Result<Rush, FaultError> {
         let begun = self.field.now();
-        let above = marks.target.map_or(0, |(target, _)| target) + EPOCHS_OF_HISTORY;
-        let everything = everything(&self.chain, self.key(), above, self.field.seed);
+        let everything = everything(&self.chain, self.key(), self.field.seed);
         let rush = Rush::start(
             &self.field.recorder,
             &everything.map_err(|error| broken("a message", error))?,
@@ -234,17 +229,10 @@ impl Stage<'_, '_> {
         self.import_under_fire(3, &deleted.interchange, &marks, HEADS[1])
             .await?;
 
-        let source = marks.source.unwrap_or(0);
-        let target = marks.target.map_or(1, |(target, _)| target);
-        for (node, step) in self.nodes().into_iter().zip(1..) {
-            self.must_sign(
-                node,
-                Content::Attestation {
-                    source,
-                    target: target + step,
-                },
-            )
-            .await?;
+        let mut target = 0;
+        for node in self.nodes() {
+            target = self.chain.epoch_after(target);
+            self.must_sign(node, vote_for(target)).await?;
         }
         Ok(())
     }

@@ -1,39 +1,25 @@
 //! A cluster that lost its quorum, and its restore by an operator.
 
 use super::harness::{ATTACKED, Harness, PERFORMING, key};
-use consigner_chaos::fleet::{NodeConfig, new_cluster_id};
 use consigner_chaos::oracle::recorder::Agent;
-use consigner_chaos::oracle::{Content, Exchange, Message, Phase, Reply};
-use consigner_rules::{Epoch, PublicKey};
+use consigner_chaos::oracle::{Phase, Reply};
+use consigner_rules::PublicKey;
 use consigner_testkit::wait::until;
-use rustix::process::Signal;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-/// Mainnet's genesis (Unix time) and the seconds of an epoch, for computing the current epoch.
-const GENESIS: u64 = 1_606_824_023;
-const EPOCH_SECONDS: u64 = 32 * 12;
-
-/// How far past the current epoch the new cluster resumes: more than the required margin.
-const MARGIN: Epoch = 4;
 
 /// A backup and its secret.
 pub struct Backup {
-    file: PathBuf,
-    passphrase: PathBuf,
+    file: String,
+    passphrase: String,
 }
 
 /// `cluster backup` from a running cluster, and `verify`.
 pub async fn back_up(harness: &Harness, members: &[u64]) -> Backup {
-    let (file, passphrase) = (
-        harness.shelf("cluster.backup"),
-        harness.shelf("backup.pass"),
-    );
-    private(&passphrase, "six words that nobody would guess");
+    let file = harness.shelf("cluster.backup").display().to_string();
+    let passphrase = harness.write("backup.pass", "six words that nobody would guess");
 
-    let flags = ["--to", text(&file), "--passphrase-file", text(&passphrase)];
+    let flags = ["--to", &file, "--passphrase-file", &passphrase];
     harness
         .command(members, &["cluster", "backup"], &flags)
         .await;
@@ -42,96 +28,62 @@ pub async fn back_up(harness: &Harness, members: &[u64]) -> Backup {
         "cluster",
         "backup",
         "verify",
-        text(&file),
+        &file,
         "--passphrase-file",
-        text(&passphrase),
+        &passphrase,
     ];
     plainly(harness, &verify).await;
 
     Backup { file, passphrase }
 }
 
-/// Freezes the node, so that it misses all later entries.
-pub fn freeze(harness: &mut Harness, id: u64) {
-    harness.node(id).signal(Signal::STOP).unwrap();
-}
-
-/// A new cluster of one node, made of the backup and the survivor's disk; it runs and signs
-/// nothing.
-pub async fn restored(
-    harness: &mut Harness,
-    id: u64,
-    backup: &Backup,
-    survivor: u64,
-) -> NodeConfig {
-    let mut node_config = harness.fleet.node_config(id);
-    node_config.cluster_id = new_cluster_id().unwrap();
-    let config = harness.fleet.configure(&node_config).unwrap();
+/// Makes a new cluster of one node from the backup and the survivor's disk; it runs and signs
+/// nothing. Returns the report of `cluster restore`.
+pub async fn restored(harness: &Harness, id: u64, backup: &Backup, survivor: u64) -> String {
+    let node_config = harness.fleet.init_restore(id).await.unwrap();
 
     let disk = harness.disk(survivor);
-    let (file, passphrase) = (text(&backup.file), text(&backup.passphrase));
-    let sources = [
+    let restore = [
+        "cluster",
+        "restore",
+        "--yes",
+        "--config",
+        text(&node_config.file),
         "--backup",
-        file,
+        &backup.file,
         "--passphrase-file",
-        passphrase,
+        &backup.passphrase,
         "--survivor",
         text(&disk),
     ];
-    let restore: Vec<&str> = ["cluster", "restore", "--yes", "--config", text(&config)]
-        .into_iter()
-        .chain(sources)
-        .collect();
     let report = plainly(harness, &restore).await;
     println!("{report}");
 
     harness.start_at(&node_config);
     let waits = async || {
-        let reply = ask(
-            harness,
-            &node_config,
-            &fresh(harness, ATTACKED, present() + 100),
-        )
-        .await;
+        let reply = harness.ask(id, key(0), harness.next_vote(), u64::MAX).await;
         matches!(reply, Some(Reply::Answer { status: 503, body, .. })
             if String::from_utf8_lossy(&body).contains("cluster resume"))
     };
     until("a refusal to sign that names `cluster resume`", waits).await;
 
-    node_config
+    report
 }
 
-/// Runs `cluster resume` at an epoch past everything, and returns the first epoch that may be
-/// signed.
-pub async fn resumed(harness: &Harness, node_config: &NodeConfig) -> Epoch {
-    let epoch = present() + MARGIN;
-    let signed = harness
-        .recorder
-        .history()
-        .exchanges()
-        .into_iter()
-        .filter_map(|one| target(&one))
-        .max();
-    assert!(
-        signed < Some(epoch),
-        "the load of this test has left the present behind"
-    );
-
-    harness
-        .command(
-            &[node_config.node],
-            &["cluster", "resume"],
-            &["--at-epoch", &epoch.to_string()],
-        )
+/// Runs `cluster resume`, and returns its output.
+pub async fn resumed(harness: &Harness, id: u64) -> String {
+    let output = harness
+        .command(&[id], &["cluster", "resume"], &["--at-epoch", "now"])
         .await;
-    harness.until_ready(&[node_config.node]).await;
+    harness.until_ready(&[id]).await;
+    harness.fleet.check_mode(&[id]).await.unwrap();
 
-    epoch
+    output.stdout + &output.stderr
 }
 
 /// The newest message of every validator and a rival of it are both refused, as the signed roots
 /// are no longer known.
-pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &NodeConfig) {
+pub async fn nothing_from_before_is_signed(harness: &Harness, id: u64) {
     let exchanges = harness.recorder.history().exchanges();
     let keys: Vec<PublicKey> = (0..ATTACKED + PERFORMING).map(key).collect();
 
@@ -149,7 +101,10 @@ pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &Node
             .unwrap();
 
         for message in [newest.message.clone(), Arc::new(rival)] {
-            let reply = ask(harness, node_config, &message).await;
+            let reply = harness
+                .recorder
+                .ask(id, &message, Agent::Unknown, Phase::Storm)
+                .await;
             assert!(
                 matches!(reply, Some(Reply::Answer { status: 412, .. })),
                 "{message}: {reply:?}"
@@ -158,43 +113,8 @@ pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &Node
     }
 }
 
-fn fresh(harness: &Harness, validator: u64, target: Epoch) -> Arc<Message> {
-    let content = Content::Attestation {
-        source: target - 1,
-        target,
-    };
-    Arc::new(
-        harness
-            .chain
-            .message(key(validator), content, u64::MAX)
-            .unwrap(),
-    )
-}
-
-async fn ask(harness: &Harness, node_config: &NodeConfig, message: &Arc<Message>) -> Option<Reply> {
-    harness
-        .recorder
-        .ask(node_config.node, message, Agent::Unknown, Phase::Storm)
-        .await
-}
-
-fn target(exchange: &Exchange) -> Option<Epoch> {
-    match exchange.message.content {
-        Content::Attestation { target, .. } if exchange.is_ok() => Some(target),
-        Content::Attestation { .. } | Content::Block { .. } | Content::Unslashable { .. } => None,
-    }
-}
-
-/// The epoch by the network's clock.
-fn present() -> Epoch {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or(Duration::ZERO);
-    (since.as_secs() - GENESIS) / EPOCH_SECONDS
-}
-
 async fn plainly(harness: &Harness, arguments: &[&str]) -> String {
-    let output = harness.fleet.cli(&[1]).plainly(arguments).await.unwrap();
+    let output = harness.plainly(arguments).await;
     assert_eq!(
         output.code,
         Some(0),
@@ -203,18 +123,7 @@ async fn plainly(harness: &Harness, arguments: &[&str]) -> String {
         output.stderr
     );
 
-    output.stdout
-}
-
-fn private(file: &Path, content: &str) {
-    let mut options = std::fs::File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(file)
-        .unwrap();
-    std::io::Write::write_all(&mut file, content.as_bytes()).unwrap();
+    output.stdout + &output.stderr
 }
 
 fn text(path: &Path) -> &str {

@@ -1,13 +1,14 @@
 //! Nodes that join and leave a running cluster, by the commands of an operator.
 
 use super::harness::Harness;
-use consigner_chaos::fleet::NodeConfig;
+use consigner_chaos::fleet::{DEADLINE, NodeConfig};
 use consigner_testkit::wait::until;
+use rustix::process::Signal;
 use serde_json::Value;
 
 /// Starts node `id` with a join token and adds it through `members`, until it is a voter.
-pub async fn add(harness: &mut Harness, members: &[u64], id: u64) {
-    let node_config = newcomer(harness, members, id).await;
+pub async fn add(harness: &Harness, members: &[u64], id: u64) {
+    let node_config = newcomer(harness, members, id, None).await;
 
     let (peer, url) = (node_config.peer_addr(), node_config.api_url());
     let number = id.to_string();
@@ -26,11 +27,12 @@ pub async fn add(harness: &mut Harness, members: &[u64], id: u64) {
     all.push(id);
     harness.until_ready(&all).await;
     is_voter(harness, members, id).await;
+    harness.fleet.check_mode(&[id]).await.unwrap();
 }
 
 /// Puts node `new` in the place of `old`, which is gone.
-pub async fn replace(harness: &mut Harness, rest: &[u64], old: u64, new: u64) {
-    let node_config = newcomer(harness, rest, new).await;
+pub async fn replace(harness: &Harness, rest: &[u64], old: u64, new: u64) {
+    let node_config = newcomer(harness, rest, new, Some(old)).await;
 
     let (peer, url) = (node_config.peer_addr(), node_config.api_url());
     let (old, number) = (old.to_string(), new.to_string());
@@ -51,10 +53,11 @@ pub async fn replace(harness: &mut Harness, rest: &[u64], old: u64, new: u64) {
     all.push(new);
     harness.until_ready(&all).await;
     is_voter(harness, rest, new).await;
+    harness.fleet.check_mode(&[new]).await.unwrap();
 }
 
 /// Removes node `id` through `rest`, those that stay, and stops its process.
-pub async fn remove(harness: &mut Harness, rest: &[u64], id: u64) {
+pub async fn remove(harness: &Harness, rest: &[u64], id: u64) {
     harness
         .command(
             rest,
@@ -71,27 +74,25 @@ pub async fn remove(harness: &mut Harness, rest: &[u64], id: u64) {
     };
     until("the removal in the status", gone).await;
 
-    harness.dismiss(id).await;
+    // It may have learnt of its removal and exited.
+    let node = harness.node(id);
+    let _over_already = node.signal(Signal::TERM);
+    node.ended(DEADLINE).await.unwrap();
 }
 
 /// A fresh node that waits to be added, with a token of its own.
-async fn newcomer(harness: &mut Harness, members: &[u64], id: u64) -> NodeConfig {
-    let issued = harness
-        .command(
-            members,
-            &["cluster", "join-token"],
-            &["--id", &id.to_string(), "--json"],
-        )
+async fn newcomer(
+    harness: &Harness,
+    members: &[u64],
+    id: u64,
+    replaces: Option<u64>,
+) -> NodeConfig {
+    let node_config = harness.fleet.init_node(id, replaces).await.unwrap();
+    let token = node_config.dir.join("join-token");
+    let flags = ["--id", &id.to_string(), "--to", token.to_str().unwrap()];
+    harness
+        .command(members, &["cluster", "join-token"], &flags)
         .await;
-    let issued: Value = serde_json::from_str(&issued.stdout).unwrap();
-
-    let file = harness.shelf(&format!("join-{id}.token"));
-    let token = issued["token"]
-        .as_str()
-        .unwrap_or_else(|| panic!("no token in {issued}"));
-    private(&file, token);
-
-    let node_config = harness.node_config(id).joining_by(&file);
     harness.start_at(&node_config);
 
     let url = node_config.api_url();
@@ -129,16 +130,4 @@ async fn is_voter(harness: &Harness, through: &[u64], id: u64) {
         })
     };
     until("the newcomer's vote", is_voter).await;
-}
-
-fn private(file: &std::path::Path, content: &str) {
-    use std::os::unix::fs::OpenOptionsExt as _;
-    let mut options = std::fs::File::options();
-    let opened = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(file);
-    std::io::Write::write_all(&mut opened.unwrap(), content.as_bytes()).unwrap();
 }

@@ -1,29 +1,34 @@
-//! A cluster whose nodes are started, stopped and disturbed individually, under load, while the
-//! oracle records.
+//! The one harness of these tests: a fleet with its clients, whose failures fail the test.
+//!
+//! Its nodes are what `consigner init` writes, unless the test's [`Setup`] says otherwise and why.
 
 use consigner_chaos::binary;
 use consigner_chaos::cli::CommandOutput;
-use consigner_chaos::fleet::{Fleet, Node, NodeConfig};
-use consigner_chaos::oracle::history::Clock;
+use consigner_chaos::fleet::{DEADLINE, Fleet, Node, NodeConfig, Setup};
 use consigner_chaos::oracle::recorder::Agent;
-use consigner_chaos::oracle::{
-    Content, Evidence, Fault, History, Phase, Reply, RequestRecorder, Watch,
-};
-use consigner_chaos::storm::{Chain, Duties, Duty, Steady, Targets};
+use consigner_chaos::oracle::{Content, Evidence, Fault, Phase, Reply, RequestRecorder, Watch};
+use consigner_chaos::perimeter::credentials;
+use consigner_chaos::storm::{Chain, Duties, Duty, Steady, Targets, vote_for};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, PublicKey};
-use consigner_testkit::wait::Deadline;
-use consigner_testkit::wait::until;
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use consigner_testkit::wait::{Deadline, until};
+use http::Method;
+use rustix::process::Signal;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Allows for a loaded machine with debug binaries.
-pub const DEADLINE: Duration = Duration::from_secs(180);
+/// The nodes of the usual cluster.
+pub const NODES: [u64; 3] = [1, 2, 3];
+
+/// For tests that allow no elections but those that they cause. With the default lease, nodes on a
+/// busy machine may suspect a leader that merely was not scheduled.
+pub const LONG_LEASE: &str = "raft: {lease: 3s}\n";
 
 /// Enough duties to show that a cluster keeps signing.
-pub const SOME_DUTIES: usize = 20;
+const SOME_DUTIES: usize = 20;
 
 /// Interop validators that a storm attacks; the last one gives its pulse.
 pub const ATTACKED: u64 = 4;
@@ -34,133 +39,109 @@ pub const PERFORMING: u64 = 4;
 /// The interop validator used for requests to nodes that must not sign.
 pub const BAIT: u64 = ATTACKED + PERFORMING;
 
-/// The first epoch of all loads: in the past, so that a floor at the current epoch is above all of
-/// them.
-pub fn first_epoch(chain: &Chain) -> Epoch {
-    chain.modern_epoch()
+/// The timeout of an admin call; a key change waits for every member.
+const CALL_DEADLINE: Duration = Duration::from_secs(120);
+
+/// A cluster of so many nodes, with the validators above.
+pub const fn nodes(count: u16) -> Setup {
+    Setup::new(count, BAIT + 1)
 }
 
 /// A cluster with its clients and its recorded history.
 pub struct Harness {
-    /// Running processes by node id; dropped before their files.
-    nodes: BTreeMap<u64, Node>,
-    /// Files, ports, certificates.
+    /// Files, ports, certificates and processes.
     pub fleet: Fleet,
     /// Sends requests to every node.
     pub recorder: Arc<RequestRecorder>,
-    /// Samples every node continuously.
-    pub watch: Watch,
     /// The chain.
     pub chain: Chain,
     /// The nodes that clients use.
     pub targets: Targets,
     /// The injected faults.
-    pub faults: Vec<Fault>,
-    /// Extra sections for every node's configuration.
-    pub overlay: String,
+    faults: Vec<Fault>,
+    watch: Option<Watch>,
+    /// That of the last vote or block that was handed out.
+    last_epoch: AtomicU64,
 }
 
 impl Harness {
-    /// Prepares a fleet of the given size, starts `members` and forms a cluster of them.
-    pub async fn found(machines: u16, members: &[u64], overlay: &str) -> Self {
-        let mut harness = Self::idle(machines, members, overlay).await;
-        harness
-            .form(
-                &members
-                    .iter()
-                    .map(|id| harness.node_config(*id))
-                    .collect::<Vec<_>>(),
-            )
-            .await;
+    /// Starts a cluster, and waits until its keys can sign.
+    pub async fn found(setup: Setup) -> Self {
+        let harness = Self::idle(setup).await;
+        harness.form(|config| config).await;
+        harness.until_floors_pass(1).await;
         harness
     }
 
-    /// Prepares a fleet of the given size, and starts nothing.
-    pub async fn idle(machines: u16, members: &[u64], overlay: &str) -> Self {
-        let binary = binary::under_test().unwrap();
-        let fleet = Fleet::new(&binary, machines).unwrap();
-        let recorder = Arc::new(
-            fleet
-                .recorder(Arc::new(History::new(Clock::start())))
-                .unwrap(),
-        );
-        let (chain, targets) = (Chain::mainnet().unwrap(), Targets::to(members));
-        let watch = Watch::start(recorder.clone());
-        let overlay = overlay.to_owned();
+    /// Writes the cluster's files, and starts nothing.
+    pub async fn idle(setup: Setup) -> Self {
+        Self::idle_with(&binary::under_test().unwrap(), setup).await
+    }
 
+    /// The same with another program than the one under test.
+    pub async fn idle_with(binary: &Path, setup: Setup) -> Self {
+        let fleet = Fleet::new(binary, setup).await.unwrap();
         Self {
-            nodes: BTreeMap::new(),
+            recorder: fleet.recorder().clone(),
+            chain: fleet.chain().clone(),
+            targets: Targets::to(&fleet.founders()),
             fleet,
-            recorder,
-            watch,
-            chain,
-            targets,
             faults: Vec::new(),
-            overlay,
+            watch: None,
+            last_epoch: AtomicU64::new(0),
         }
     }
 
-    /// Starts nodes with these configurations, and forms a cluster of them.
-    pub async fn form(&mut self, node_configs: &[NodeConfig]) {
-        node_configs
-            .iter()
-            .for_each(|node_config| self.start_at(node_config));
-
-        let members: Vec<u64> = node_configs
-            .iter()
-            .map(|node_config| node_config.node)
-            .collect();
-        self.fleet.init(&members).await.unwrap();
-        self.until_ready(&members).await;
+    /// Starts the founders, each with its changed configuration, and [forms](Fleet::form) the
+    /// cluster.
+    pub async fn form(&self, change: impl Fn(NodeConfig) -> NodeConfig) {
+        for id in self.fleet.founders() {
+            self.start_at(&change(self.node_config(id)));
+        }
+        self.fleet.form().await.unwrap();
     }
 
-    /// A node's default configuration.
+    /// Samples every node from now on, for [`Self::evidence`]. The samples appear in the audit logs.
+    pub fn watched(mut self) -> Self {
+        self.watch = Some(Watch::start(self.recorder.clone()));
+        self
+    }
+
+    pub fn watch(&self) -> &Watch {
+        self.watch.as_ref().expect("the harness is not watched")
+    }
+
+    /// A node as `init` has configured it.
     pub fn node_config(&self, id: u64) -> NodeConfig {
-        self.fleet
-            .node_config(id)
-            .with_validators(BAIT + 1)
-            .with(&self.overlay)
+        self.fleet.node_config(id)
     }
 
-    /// Starts a node with its default configuration.
-    pub fn start(&mut self, id: u64) {
-        let node_config = self.node_config(id);
-        self.start_at(&node_config);
+    /// Starts a node as `init` has configured it.
+    pub fn start(&self, id: u64) {
+        self.start_at(&self.node_config(id));
     }
 
-    /// Starts a node with this configuration; it counts as running until it is stopped here.
-    pub fn start_at(&mut self, node_config: &NodeConfig) {
-        let node = self.fleet.start(node_config).unwrap();
-        self.nodes.insert(node_config.node, node);
+    pub fn start_at(&self, node_config: &NodeConfig) {
+        self.fleet.start(node_config).unwrap();
     }
 
-    /// A node's process.
-    pub fn node(&mut self, id: u64) -> &mut Node {
-        self.nodes.get_mut(&id).unwrap()
+    /// The process that a node started last.
+    pub fn node(&self, id: u64) -> Arc<Node> {
+        self.fleet.node(id).unwrap()
+    }
+
+    pub fn signal(&self, id: u64, signal: Signal) {
+        self.fleet.signal(id, signal).unwrap();
     }
 
     /// Sends SIGTERM; the node must exit successfully.
-    pub async fn stop(&mut self, id: u64) {
-        let node = self.nodes.remove(&id).unwrap();
-        let status = node.stop(DEADLINE).await.unwrap();
-        assert!(
-            status.success(),
-            "node {id} ended with {status}\n{}",
-            self.fleet.tail(id)
-        );
-    }
-
-    /// Stops the process of a removed node, unless it has already exited.
-    pub async fn dismiss(&mut self, id: u64) {
-        let mut node = self.nodes.remove(&id).unwrap();
-        if !node.is_over() {
-            node.stop(DEADLINE).await.unwrap();
-        }
+    pub async fn stop(&self, id: u64) {
+        self.node(id).stop(DEADLINE).await.unwrap();
     }
 
     /// `kill -9`.
-    pub async fn kill(&mut self, id: u64) {
-        self.nodes.remove(&id).unwrap().kill().await.unwrap();
+    pub async fn kill(&self, id: u64) {
+        self.node(id).kill().await.unwrap();
     }
 
     /// `kill -9`, recorded as a fault that leaves a quorum.
@@ -177,14 +158,31 @@ impl Harness {
         self.kill(id).await;
     }
 
+    /// Kills these nodes at once, starts them again, and waits until they can sign.
+    pub async fn restart(&self, ids: &[u64]) {
+        for id in ids {
+            self.signal(*id, Signal::KILL);
+        }
+        self.fleet.restart(ids).await.unwrap();
+
+        // On a starved machine the outage may have lasted long enough for a floor.
+        self.until_ready(ids).await;
+        self.until_floors_pass(ids[0]).await;
+    }
+
     /// Waits until these nodes are ready.
     pub async fn until_ready(&self, ids: &[u64]) {
-        self.fleet.until_ready(&self.recorder, ids).await.unwrap();
+        self.fleet.until_ready(ids).await.unwrap();
+    }
+
+    /// Waits until no floor that this node knows refuses a current duty.
+    pub async fn until_floors_pass(&self, id: u64) {
+        self.fleet.until_floors_pass(id).await.unwrap();
     }
 
     /// The leader among these nodes.
     pub async fn leader(&self, ids: &[u64]) -> u64 {
-        self.fleet.leader(&self.recorder, ids).await.unwrap()
+        self.fleet.leader(ids).await.unwrap()
     }
 
     /// A follower among these nodes.
@@ -193,14 +191,25 @@ impl Harness {
         ids.iter().copied().find(|id| *id != leader).unwrap()
     }
 
-    /// Where a node's disk is.
-    pub fn disk(&self, id: u64) -> PathBuf {
-        self.fleet.data(&self.node_config(id))
+    /// The value of a series; 0 if there is none.
+    pub async fn metric(&self, id: u64, series: &str) -> u64 {
+        self.fleet.metric(id, series).await.unwrap()
     }
 
-    /// A path for storing a disk outside any node.
+    /// Where a node's disk is.
+    pub fn disk(&self, id: u64) -> PathBuf {
+        self.node_config(id).data()
+    }
+
+    /// A path beside the nodes' folders.
     pub fn shelf(&self, name: &str) -> PathBuf {
         self.fleet.dir().join(name)
+    }
+
+    /// Atomically writes a private file beside the nodes' folders, and returns its path.
+    pub fn write(&self, name: &str, content: &str) -> String {
+        credentials::lay(self.fleet.dir(), &[(name.to_owned(), content.to_owned())]).unwrap();
+        self.shelf(name).display().to_string()
     }
 
     /// Time on the clock of the history.
@@ -208,16 +217,76 @@ impl Harness {
         self.recorder.history().clock().now()
     }
 
-    /// Starts validator clients that perform duties.
-    pub fn duties(&self, epoch: Epoch) -> Duties {
-        let keys: Vec<PublicKey> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
-        Duties::start(&self.recorder, &self.chain, &keys, &self.targets, epoch)
+    /// The current epoch, or a later one if this has been handed out before.
+    pub fn next_epoch(&self) -> Epoch {
+        let epoch = self
+            .chain
+            .epoch_after(self.last_epoch.load(Ordering::Relaxed));
+        self.last_epoch.store(epoch, Ordering::Relaxed);
+        epoch
     }
 
-    /// Starts a client that requests signatures from one node's port, whichever process listens
-    /// there.
-    pub fn asking(&self, place: u64, epoch: Epoch) -> Steady {
-        Steady::start(&self.recorder, &self.chain, &[key(BAIT)], &[place], epoch)
+    /// A current vote, above all earlier ones.
+    pub fn next_vote(&self) -> Content {
+        vote_for(self.next_epoch())
+    }
+
+    /// A current block, above all earlier ones.
+    pub fn next_block(&self) -> Content {
+        self.chain.block_of(self.next_epoch())
+    }
+
+    /// Starts validator clients that perform duties.
+    pub fn duties(&self) -> Duties {
+        let keys: Vec<PublicKey> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
+        Duties::start(&self.recorder, &self.chain, &keys, &self.targets)
+    }
+
+    /// Starts a steady load of these keys on these nodes. It includes exits and deposits.
+    pub fn steady(&self, keys: &[PublicKey], nodes: &[u64]) -> Steady {
+        Steady::start(&self.recorder, &self.chain, keys, nodes)
+    }
+
+    /// Asks one node to sign, and returns the reply.
+    pub async fn ask(
+        &self,
+        node: u64,
+        validator: PublicKey,
+        content: Content,
+        root: u64,
+    ) -> Option<Reply> {
+        let message = Arc::new(self.chain.message(validator, content, root).unwrap());
+        self.recorder
+            .ask(node, &message, Agent::Unknown, Phase::Storm)
+            .await
+    }
+
+    /// Asks one node to sign for the last attacked validator, and returns the status.
+    pub async fn asked(&self, node: u64, content: Content, root: u64) -> Option<u16> {
+        status(self.ask(node, key(ATTACKED - 1), content, root).await)
+    }
+
+    /// Like [`Harness::asked`], but asks again while the cluster cannot decide.
+    pub async fn verdict(&self, node: u64, content: Content, root: u64) -> u16 {
+        let deadline = Deadline::default();
+        loop {
+            match self.asked(node, content, root).await {
+                None | Some(503) => {
+                    deadline
+                        .pause(format!("no verdict of node {node} on {content}"))
+                        .await
+                }
+                Some(status) => return status,
+            }
+        }
+    }
+
+    /// Asks for the current vote until one is signed.
+    pub async fn until_voting(&self, node: u64) {
+        until(&format!("a vote signed by node {node}"), async || {
+            self.asked(node, self.next_vote(), 1).await == Some(200)
+        })
+        .await;
     }
 
     /// An operator's command through these nodes that must succeed.
@@ -239,154 +308,38 @@ impl Harness {
         output
     }
 
-    /// Starts a node with this configuration while a client asks it for signatures. It must refuse
-    /// to run, name the fix and sign nothing, while the cluster keeps signing. Returns its output.
-    pub async fn refused(
-        &mut self,
-        node_config: &NodeConfig,
-        place: u64,
-        load: &Duties,
-        way_out: &str,
-    ) -> String {
-        let (since, asking) = (self.now(), self.asking(place, self.bait()));
-
-        let mut node = self.fleet.start(node_config).unwrap();
-        let ended = node.ended(DEADLINE).await;
-        let output = node.said();
-        let status = ended.unwrap_or_else(|error| {
-            panic!("{}: {error}\n{}", node_config.name, self.statuses(place))
-        });
-
-        assert!(
-            !status.success(),
-            "{} ended with {status}:\n{output}",
-            node_config.name
-        );
-        assert!(
-            output.contains(way_out),
-            "{} does not name {way_out:?}:\n{output}",
-            node_config.name
-        );
-
-        self.signs_nothing(place, since, asking, load, &output)
-            .await;
-        output
+    /// A command that needs no cluster.
+    pub async fn plainly(&self, arguments: &[&str]) -> CommandOutput {
+        self.fleet.cli(&[]).plainly(arguments).await.unwrap()
     }
 
-    /// Like [`Harness::refused`], for a node with an empty disk, which knows no peer that it could
-    /// trust to tell it to exit. It stays isolated, names the fix and signs nothing.
-    pub async fn left_alone(
-        &mut self,
-        node_config: &NodeConfig,
-        place: u64,
-        load: &Duties,
-        way_out: &str,
-    ) -> String {
-        let (since, asking) = (self.now(), self.asking(place, self.bait()));
-
-        let mut node = self.fleet.start(node_config).unwrap();
-        until("the way out to be named", async || {
-            node.said().contains(way_out)
-        })
-        .await;
-        assert!(
-            !node.is_over(),
-            "{} ended:\n{}",
-            node_config.name,
-            node.said()
-        );
-
-        let output = node.said();
-        self.signs_nothing(place, since, asking, load, &output)
-            .await;
-        node.kill().await.unwrap();
-        output
-    }
-
-    /// Asserts that this node signs nothing while the cluster keeps signing.
-    async fn signs_nothing(
+    /// An operator's call; status and body.
+    pub async fn call(
         &self,
-        place: u64,
-        since: Duration,
-        asking: Steady,
-        load: &Duties,
-        output: &str,
-    ) {
-        goes_on(load).await;
-        asking.stop().await;
-
-        let exchanges = self.recorder.history().exchanges();
-        let mut signed = exchanges
-            .iter()
-            .filter(|one| one.node == place && one.sent_at >= since && one.is_ok());
-        assert!(signed.next().is_none(), "place {place} signed:\n{output}");
-    }
-
-    /// An epoch for requests that must not be signed: above all requested for that key so far.
-    fn bait(&self) -> Epoch {
-        first_epoch(&self.chain) + self.recorder.history().exchanges().len() as u64
-    }
-
-    /// The value of a series; 0 if there is none.
-    pub async fn metric(&self, id: u64, series: &str) -> u64 {
-        let response = self
+        node: u64,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> (u16, Vec<u8>) {
+        let answer = self
             .recorder
-            .look(&self.node_config(id).metrics_url(), "")
+            .operate(node, method, path, body.into(), CALL_DEADLINE)
             .await
             .unwrap();
-        let text = String::from_utf8_lossy(&response.body);
-        text.lines()
-            .find_map(|line| line.strip_prefix(series))
-            .map_or(0, |value| value.trim().parse().unwrap())
+        (answer.status.as_u16(), answer.body.to_vec())
     }
 
-    /// Asks one node to sign for the last attacked validator, and returns the status.
-    pub async fn asked(&self, node: u64, content: Content, root: u64) -> Option<u16> {
-        let message = Arc::new(
-            self.chain
-                .message(key(ATTACKED - 1), content, root)
-                .unwrap(),
-        );
-
-        match self
-            .recorder
-            .ask(node, &message, Agent::Unknown, Phase::Storm)
-            .await
-        {
-            Some(Reply::Answer { status, .. }) => Some(status),
-            _ => None,
-        }
-    }
-
-    /// Like [`Harness::asked`], but asks again while the cluster cannot decide.
-    pub async fn verdict(&self, node: u64, content: Content, root: u64) -> u16 {
-        let deadline = Deadline::default();
-        loop {
-            match self.asked(node, content, root).await {
-                None | Some(503) => {
-                    deadline
-                        .pause(format!("no verdict of node {node} on {content}"))
-                        .await
-                }
-                Some(status) => return status,
-            }
-        }
-    }
-
-    fn statuses(&self, place: u64) -> String {
-        let seen = self.watch.seen().statuses;
-        let of_place = seen
-            .iter()
-            .rev()
-            .filter(|sample| sample.node == place)
-            .take(3);
-        of_place.map(|sample| format!("{sample:?}\n")).collect()
+    /// An operator's call that must succeed.
+    pub async fn must(&self, node: u64, method: Method, path: &str, body: String) -> Value {
+        let (status, body) = self.call(node, method, path, body).await;
+        assert_eq!(status, 200, "{path}: {}", String::from_utf8_lossy(&body));
+        serde_json::from_slice(&body).unwrap()
     }
 
     /// Waits until these nodes have applied the same index, and samples all of them.
     pub async fn until_level(&self, ids: &[u64]) {
         let level = async || {
-            let states = self.watch.states().await;
+            let states = self.watch().states().await;
             let own: Vec<_> = states
                 .iter()
                 .filter(|state| ids.contains(&state.node))
@@ -398,18 +351,17 @@ impl Harness {
         };
 
         until("one applied index on all nodes", level).await;
-        self.watch.look_once().await;
+        self.watch().look_once().await;
     }
 
     /// Everything that was seen. `nodes` must have been asked at the end.
     pub async fn evidence(self, nodes: Vec<u64>) -> Evidence {
-        let history = self.recorder.clone();
-        let seen = self.watch.stop().await;
+        let seen = self.watch.expect("the harness is not watched").stop().await;
         assert_eq!(seen.problems, Vec::<String>::new());
 
         Evidence::new(
             nodes,
-            history.history(),
+            self.recorder.history(),
             seen.exports,
             seen.statuses,
             self.faults,
@@ -422,12 +374,26 @@ pub fn key(number: u64) -> PublicKey {
     interop_secret(number).public_key()
 }
 
+/// The status of a reply, if it is an answer.
+pub fn status(reply: Option<Reply>) -> Option<u16> {
+    match reply? {
+        Reply::Answer { status, .. } => Some(status),
+        Reply::Lost(_) => None,
+    }
+}
+
 /// Asserts that duties are still being signed.
 pub async fn goes_on(load: &Duties) {
     assert!(
         load.more(SOME_DUTIES, DEADLINE).await,
         "the cluster does not sign any more"
     );
+}
+
+/// Waits for so many more signatures of a load.
+pub async fn until_signed(load: &Steady, more: usize) {
+    let enough = load.signed() + more;
+    until("signatures of a load", async || load.signed() >= enough).await;
 }
 
 /// The longest that any duty took; all must have been performed.

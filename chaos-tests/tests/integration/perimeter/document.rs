@@ -3,31 +3,25 @@
 use consigner_rules::PublicKey;
 
 /// The node's own lists: wider than the policy's in some places, narrower in others.
-pub const OVERLAY: &str = r"
+pub const SETTINGS: &str = r"
 api:
-  tls:
-    cert: api.pem
-    key: api-key.pem
-    client-ca: ../certs/clients-ca.pem
-    admin-ca: ../certs/admins-ca.pem
-    crl: [../certs/clients.crl, ../certs/admins.crl]
-  clients: [dev-client, vc-cn, vc-dns, vc-spiffe, vc-pinned, vc-votes, vc-exits, viewer]
-  admins: [dev-admin, old-admin]
+  tls: {crl: [../clients.crl, ../admins.crl]}
+  clients: [main-client, vc-cn, vc-dns, vc-spiffe, vc-pinned, vc-votes, vc-exits, viewer]
+  admins: [main-admin, old-admin]
   host-allowlist: [localhost, 127.0.0.1, signer.example, extra.example]
   ip-allowlist: [127.0.0.0/29]
   balancers: [127.0.0.5]
-peer: {tls: PEER_TLS}
 keymanager: {enabled: true, rate: {per-second: 0}}
-limits: {failed-credentials: {free: 0}}
+limits: {admin: {per-second: 0}, keymanager: {per-second: 0}, failed-credentials: {free: 0}}
 audit: {checkpoint-lines: 20, checkpoint-interval: 1s, anchor-interval: 1s}
-oauth: {issuer: 'https://idp.example', audience: [consigner], jwks-file: ../certs/jwks.json}
+oauth: {issuer: 'https://idp.example', audience: [consigner], jwks-file: ../jwks.json}
 ";
 
 /// The fee recipient of the policy, which is the one that `Chain` names.
 pub const FEE_RECIPIENT: &str = "0x12de2496781293fe205125dcea91f49a274d217d";
 
-/// Slots ahead of the clock: nearly four years, the most that a policy takes, so that no machine's
-/// clock makes a message of the newest fork one of too far ahead.
+/// Slots ahead of the clock: the most that a policy takes, so that a message of the newest fork is
+/// never too far ahead.
 pub const FUTURE_SLOTS: u64 = 10_000_000;
 
 /// The document. `pinned` is a fingerprint.
@@ -56,7 +50,7 @@ roles:
   keeper: {{operations: [keymanager.list]}}
   operator: {{operations: ["admin.*", "keymanager.*"]}}
 clients:
-  - {{name: ops, certificate: {{common-name: dev-admin}}, roles: [operator]}}
+  - {{name: ops, certificate: {{common-name: main-admin}}, roles: [operator]}}
   - {{name: ops-by-token, jwt: {{issuer: "https://idp.example", claims: {{groups: consigner-ops}}}}, roles: [operator]}}
   - {{name: vc-cn, certificate: {{common-name: vc-cn}}, roles: [validator]}}
   - {{name: vc-dns, certificate: {{dns: vc.example}}, roles: [validator]}}

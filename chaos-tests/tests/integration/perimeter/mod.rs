@@ -6,13 +6,12 @@ mod row;
 mod scene;
 mod table;
 
-use crate::common::world::{NODES, key};
+use crate::common::harness::{NODES, key};
 use consigner_chaos::oracle::RequestRecorder;
 use consigner_chaos::storm::Steady;
 use consigner_net::ClientTls;
 use consigner_testkit::wait::until;
 use row::{Listener, Row};
-use rustix::process::Signal;
 use scene::{Phase, Scene};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -38,7 +37,7 @@ async fn every_node_answers_and_records_as_the_table_says_before_and_after_a_pol
     );
 
     // Not the leader, and not node 1, through which the policy is applied.
-    let leader = scene.world.leader().await;
+    let leader = scene.harness.leader(&NODES).await;
     let down = NODES
         .into_iter()
         .find(|node| *node != leader && *node != 1)
@@ -82,38 +81,25 @@ async fn as_the_table_says(scene: &Scene, nodes: &[u64], phase: Phase) {
 /// time.
 struct Absent {
     node: u64,
-    pid: u32,
     recorder: Arc<RequestRecorder>,
     asking: Steady,
 }
 
 impl Absent {
-    /// Starts the client and takes the node down. The supervisor keeps restarting it without a
-    /// configuration.
+    /// Starts the client and takes the node down.
     async fn go(scene: &Scene, node: u64) -> Self {
-        let (world, last) = (&scene.world, key(scene::VALIDATORS - 1));
-        let recorder = world.recorder_for(&scene.client());
-        let asking = Steady::start(
-            &recorder,
-            &world.chain,
-            &[last],
-            &[node],
-            world.chain.modern_epoch(),
-        );
+        let (harness, last) = (&scene.harness, key(scene::VALIDATORS - 1));
+        let recorder = harness.recorder_for(&harness.fleet.signer());
+        let asking = Steady::start(&recorder, &harness.chain, &[last], &[node]);
         until("signatures of the node that will be down", async || {
             asking.signed() >= ANSWERS_MIN
         })
         .await;
 
-        let pid = world.cluster.pid(node).unwrap();
-        let file = scene.config(node);
-        std::fs::rename(&file, file.with_extension("away")).unwrap();
-        world.cluster.signal(pid, Signal::KILL).unwrap();
-        scene.until_gone(pid).await;
+        harness.kill(node).await;
 
         Self {
             node,
-            pid,
             recorder,
             asking,
         }
@@ -123,11 +109,10 @@ impl Absent {
         self.recorder.history().clock().now()
     }
 
-    /// Gives the node its configuration back; from its first answer on it refuses the client.
+    /// Starts the node again; from its first answer on it refuses the client.
     async fn comes_back(self, scene: &Scene, acknowledged: Duration) {
-        let file = scene.config(self.node);
-        std::fs::rename(file.with_extension("away"), &file).unwrap();
-        scene.until_back(&[(self.node, self.pid)]).await;
+        scene.harness.fleet.restart(&[self.node]).await.unwrap();
+        scene.harness.until_ready(&NODES).await;
 
         let answers = || {
             self.recorder
@@ -171,13 +156,13 @@ async fn every_chain_is_whole(scene: &Scene) {
         );
 
         let other = scene.address(node % 3 + 1, Listener::Admin);
-        let dir = scene.world.cluster.dir().join(format!("node{node}/data"));
+        let dir = scene.harness.disk(node);
         let verify = [
             &["audit", "verify", "--data-dir", dir.to_str().unwrap()][..],
             &operator(scene, other),
         ]
         .concat();
-        let output = scene.world.cli.plainly(&verify).await.unwrap();
+        let output = scene.harness.plainly(&verify).await;
         assert_eq!(
             output.code,
             Some(0),
@@ -194,7 +179,7 @@ async fn every_chain_is_whole(scene: &Scene) {
 
 /// Flags for a command that asks a node.
 fn operator(scene: &Scene, listener: SocketAddr) -> Vec<&'static str> {
-    let ClientTls { cert, key, ca } = scene.world.cluster.manifest().admin();
+    let ClientTls { cert, key, ca } = scene.harness.fleet.operator();
     let file = |path: PathBuf| path.to_str().unwrap().to_owned();
     let flags = [
         "--endpoint".to_owned(),
@@ -214,32 +199,32 @@ fn operator(scene: &Scene, listener: SocketAddr) -> Vec<&'static str> {
 /// An operator can find out why a request was refused.
 async fn why_was_it_refused(scene: &Scene) {
     let second = key(2).to_string();
-    let output = scene
-        .world
-        .cli
-        .run(
-            &["audit", "show"],
-            &["--key", &second, "--outcome", "refused", "--json"],
-        )
-        .await;
-    let output = output.unwrap();
+    for node in NODES {
+        let dir = format!("--data-dir={}", scene.harness.disk(node).display());
+        let show = [
+            "audit",
+            "show",
+            &dir,
+            "--key",
+            &second,
+            "--outcome",
+            "refused",
+            "--json",
+        ];
+        let output = scene.harness.plainly(&show).await;
 
-    let lines: Vec<&str> = output
-        .stdout
-        .lines()
-        .filter(|line| line.contains("does not grant ATTESTATION"))
-        .collect();
-    assert!(
-        output.code == Some(0) && lines.len() >= NODES.len(),
-        "{}{}",
-        output.stdout,
-        output.stderr
-    );
+        assert!(
+            output.code == Some(0) && output.stdout.contains("does not grant ATTESTATION"),
+            "node {node}: {}{}",
+            output.stdout,
+            output.stderr
+        );
+    }
 }
 
 async fn a_line_less_is_noticed(scene: &Scene) {
-    let copy = scene.world.cluster.dir().join("a-line-less");
-    let whole = scene.world.cluster.dir().join("node1/data/audit");
+    let copy = scene.harness.shelf("a-line-less");
+    let whole = scene.harness.shelf("node1/data/audit");
     std::fs::create_dir(&copy).unwrap();
 
     let mut removed = String::new();
@@ -266,11 +251,9 @@ async fn a_line_less_is_noticed(scene: &Scene) {
     };
 
     let output = scene
-        .world
-        .cli
+        .harness
         .plainly(&["audit", "verify", "--data-dir", copy.to_str().unwrap()])
-        .await
-        .unwrap();
+        .await;
     let said = format!("{}{}", output.stdout, output.stderr);
     assert!(
         output.code == Some(1) && said.contains(&removed_from),

@@ -1,20 +1,17 @@
 //! The cluster that the table runs against, its callers and its audit logs.
 
-use super::document::{OVERLAY, policy};
+use super::document::{SETTINGS, policy};
 use super::row::{Ask, CUT, Line, Listener, Row, Shows};
+use crate::common::harness::{Harness, NODES, key};
 use crate::common::policy::apply;
-use crate::common::world::{NODES, POLL, World, key};
 use bytes::Bytes;
-use consigner_chaos::faults::until_restarted;
+use consigner_chaos::fleet::{NodeConfig, Setup};
 use consigner_chaos::oracle::Content;
 use consigner_chaos::perimeter::credentials::{self, ADMIN};
 use consigner_chaos::perimeter::jwt::{AUDIENCE, ISSUER, Issuer};
 use consigner_chaos::perimeter::{Authority, Call, CallOutcome, Caller, Identity, Subject, Tool};
-use consigner_net::ClientTls;
 use consigner_rules::SigningType;
-use consigner_testkit::wait::until;
 use http::Method;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,6 +23,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 pub const VALIDATORS: u64 = 4;
 
 /// Port offsets of the dedicated listeners from the API port.
+const METRICS_OFFSET: u16 = 2;
 const KEYMANAGER_OFFSET: u16 = 3;
 const ADMIN_OFFSET: u16 = 4;
 const TOKEN_OFFSET: u16 = 5;
@@ -36,10 +34,13 @@ const DIFFERENCES_MAX: usize = 12;
 /// Audit lines are written by another thread, so they may lag the answer.
 const LINE_DEADLINE: Duration = Duration::from_secs(60);
 
+/// The polling interval.
+const POLL: Duration = Duration::from_millis(50);
+
 /// Callers whose certificates are outside their validity period.
 const UNTIMELY: [&str; 2] = ["early", "expired"];
 
-/// A slot of many centuries ahead.
+/// A slot of centuries ahead.
 const FAR_AHEAD: u64 = 1 << 40;
 
 /// Whether there is a policy yet.
@@ -54,7 +55,7 @@ pub enum Phase {
 /// The cluster and its callers.
 pub struct Scene {
     /// The cluster.
-    pub world: World,
+    pub harness: Harness,
     callers: BTreeMap<&'static str, Caller>,
     /// Callers that need curl.
     untimely: BTreeMap<&'static str, Identity>,
@@ -69,19 +70,24 @@ impl Scene {
     /// Starts the cluster with listeners of their own for key managers, operators and tokens.
     pub async fn start() -> Self {
         let issuer = Issuer::new("first").unwrap();
-        let admins = Authority::new("administrators");
-        let mut files = vec![
-            ("certs/jwks.json".to_owned(), issuer.jwks()),
-            ("certs/admins-ca.pem".to_owned(), admins.pem().to_owned()),
-            ("certs/admins.crl".to_owned(), admins.revoked(&[])),
-        ];
-        files.extend(credentials::pair(
-            "certs/admin",
-            admins.issue(&Subject::client(ADMIN)),
-        ));
-        let world = World::start_with(OVERLAY, VALIDATORS, |_| files).await;
+        let setup = Setup::new(3, VALIDATORS)
+            .with_settings(SETTINGS)
+            .without_policy("the table compares the answers before and after the first one");
+        let harness = Harness::idle(setup).await;
+        harness.write("jwks.json", &issuer.jwks());
 
-        let (identities, revoked) = identities(&world, &admins);
+        let (identities, revoked) = identities(&harness);
+        harness.revoke(&[revoked]);
+        harness.form(|config| config).await;
+        harness.until_floors_pass(1).await;
+
+        // One at a time, so that no outage sets a floor.
+        for node in NODES {
+            harness.stop(node).await;
+            harness.start_at(&with_listeners(harness.node_config(node)));
+            harness.until_ready(&NODES).await;
+        }
+
         let pinned = identities["vc-pinned"].leaf.fingerprint.clone();
         let (untimely, timely): (BTreeMap<_, _>, BTreeMap<_, _>) = identities
             .into_iter()
@@ -90,93 +96,38 @@ impl Scene {
             .into_iter()
             .map(|(stem, identity)| (stem, Caller::new(&identity.files).unwrap()))
             .collect();
-        callers.insert(
-            "dev-client",
-            Caller::new(&world.cluster.manifest().client()).unwrap(),
-        );
-        callers.insert("dev-admin", world.admin());
+        callers.insert("main-client", Caller::new(&harness.fleet.signer()).unwrap());
+        callers.insert("main-admin", harness.admin());
 
         let curl = Tool::need("curl");
-        let scene = Self {
-            world,
+        Self {
+            harness,
             callers,
             untimely,
             texts: texts(&issuer),
             curl,
             pinned,
             steps: AtomicU64::new(1),
-        };
-
-        let list = scene.world.credentials.clients.revoked(&[revoked]);
-        scene.world.lay(&[("certs/clients.crl".to_owned(), list)]);
-        scene.open_listeners().await;
-        scene
-    }
-
-    /// Gives each node ports of its own, which no overlay can, and starts all of them again.
-    async fn open_listeners(&self) {
-        for node in NODES {
-            let file = self.config(node);
-            let listen = |offset| format!("  listen: {}\n", self.listener(node, offset));
-            let text = std::fs::read_to_string(&file).unwrap();
-            let text = text.replace(
-                "\nkeymanager:\n",
-                &format!("\nkeymanager:\n{}", listen(KEYMANAGER_OFFSET)),
-            );
-            let text = format!(
-                "{text}\nadmin:\n{}token-door:\n{}",
-                listen(ADMIN_OFFSET),
-                listen(TOKEN_OFFSET)
-            );
-            std::fs::write(&file, text).unwrap();
         }
-
-        let victims: Vec<(u64, u32)> = NODES
-            .map(|node| (node, self.world.cluster.pid(node).unwrap()))
-            .into();
-        for (_, pid) in &victims {
-            self.world.cluster.signal(*pid, Signal::TERM).unwrap();
-        }
-        self.until_back(&victims).await;
-    }
-
-    /// Waits until the nodes have been restarted and all are ready.
-    pub async fn until_back(&self, victims: &[(u64, u32)]) {
-        until_restarted(&self.world.cluster, &self.world.recorder(), victims)
-            .await
-            .unwrap();
-    }
-
-    /// A node's configuration.
-    pub fn config(&self, node: u64) -> PathBuf {
-        self.world
-            .cluster
-            .dir()
-            .join(format!("node{node}/config.yaml"))
-    }
-
-    fn listener(&self, node: u64, offset: u16) -> SocketAddr {
-        let mut address = self.world.api(node);
-        address.set_port(address.port() + offset);
-        address
     }
 
     /// The address of a listener.
     pub fn address(&self, node: u64, listener: Listener) -> SocketAddr {
-        match listener {
-            Listener::Api => self.world.api(node),
-            Listener::KeyManager => self.listener(node, KEYMANAGER_OFFSET),
-            Listener::Admin => self.listener(node, ADMIN_OFFSET),
-            Listener::Token => self.listener(node, TOKEN_OFFSET),
-            Listener::Metrics => self.world.metrics_address(node),
-        }
+        let offset = match listener {
+            Listener::Api => 0,
+            Listener::KeyManager => KEYMANAGER_OFFSET,
+            Listener::Admin => ADMIN_OFFSET,
+            Listener::Token => TOKEN_OFFSET,
+            Listener::Metrics => METRICS_OFFSET,
+        };
+        self.harness.node_config(node).listener(offset)
     }
 
     /// Applies the policy of the table through a node.
     pub async fn apply(&self, node: u64) {
         let keys: Vec<_> = (0..VALIDATORS).map(key).collect();
         apply(
-            &self.world,
+            &self.harness,
             self.address(node, Listener::Admin),
             &policy(&keys, &self.pinned),
         )
@@ -200,7 +151,7 @@ impl Scene {
 
     async fn operate(&self, node: u64, path: &str, body: String) -> Value {
         let outcome = self
-            .world
+            .harness
             .admin()
             .call(self.address(node, Listener::Admin), &Call::post(path, body))
             .await;
@@ -249,7 +200,7 @@ impl Scene {
         let address = self.address(node, row.listener);
         let call = self.call(row);
         if row.listener == Listener::Metrics {
-            return self.callers["dev-client"]
+            return self.callers["main-client"]
                 .call_plainly(address, &call)
                 .await;
         }
@@ -258,7 +209,7 @@ impl Scene {
             return caller.call(address, &call).await;
         }
 
-        let ca = self.world.cluster.dir().join("certs/ca.pem");
+        let ca = self.harness.fleet.signer().ca;
         let own = self.untimely.get(row.who).map(|identity| &identity.files);
         assert!(own.is_some() || row.who.is_empty(), "nobody is {}", row.who);
         call.by_curl(&self.curl, address, &ca, own).await
@@ -302,24 +253,11 @@ impl Scene {
     /// Each message is new, so that none is treated as a repeat.
     fn signing(&self, ask: Ask) -> Call {
         let step = self.steps.fetch_add(1, Ordering::Relaxed);
-        let (chain, epoch) = (&self.world.chain, self.world.chain.modern_epoch() + step);
+        let chain = &self.harness.chain;
         let unslashable = |kind| Content::Unslashable { kind };
         let (number, content, head) = match ask {
-            Ask::Vote(number) => (
-                number,
-                Content::Attestation {
-                    source: epoch,
-                    target: epoch + 1,
-                },
-                step,
-            ),
-            Ask::Block(number) => (
-                number,
-                Content::Block {
-                    slot: epoch * chain.slots_per_epoch(),
-                },
-                step,
-            ),
+            Ask::Vote(number) => (number, self.harness.next_vote(), step),
+            Ask::Block(number) => (number, self.harness.next_block(), step),
             Ask::Sync(number) => (number, unslashable(SigningType::SyncCommitteeMessage), step),
             Ask::Ahead(number) => (
                 number,
@@ -350,11 +288,7 @@ impl Scene {
 
     /// The event lines of a node's audit log.
     pub fn audit(&self, node: u64) -> Vec<String> {
-        let dir = self
-            .world
-            .cluster
-            .dir()
-            .join(format!("node{node}/data/audit"));
+        let dir = self.harness.disk(node).join("audit");
         let Ok(entries) = std::fs::read_dir(dir) else {
             return Vec::new();
         };
@@ -396,19 +330,15 @@ impl Scene {
             tokio::time::sleep(POLL).await;
         }
     }
+}
 
-    /// The files of the client that the policy does not know.
-    pub fn client(&self) -> ClientTls {
-        self.world.cluster.manifest().client()
-    }
-
-    /// Waits until the process of a node is gone.
-    pub async fn until_gone(&self, pid: u32) {
-        until("the end of a node", async || {
-            self.world.cluster.signal(pid, Signal::CONT).is_err()
-        })
-        .await;
-    }
+/// Gives a node listeners of their own for key managers, operators and tokens.
+fn with_listeners(config: NodeConfig) -> NodeConfig {
+    config
+        .clone()
+        .with("keymanager.listen", config.listener(KEYMANAGER_OFFSET))
+        .with("admin.listen", config.listener(ADMIN_OFFSET))
+        .with("token-door.listen", config.listener(TOKEN_OFFSET))
 }
 
 fn is_like(text: &str, line: Line) -> bool {
@@ -428,7 +358,7 @@ fn is_like(text: &str, line: Line) -> bool {
 }
 
 /// All identities, and the serial number of the revoked one.
-fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Identity>, u64) {
+fn identities(harness: &Harness) -> (BTreeMap<&'static str, Identity>, u64) {
     let client = Subject::client;
     let subjects = [
         ("vc-cn", client("vc-cn")),
@@ -450,21 +380,16 @@ fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Iden
 
     let mut identities: BTreeMap<&'static str, Identity> = subjects
         .into_iter()
-        .map(|(stem, subject)| (stem, world.identity(stem, &subject)))
+        .map(|(stem, subject)| (stem, harness.identity(stem, &subject)))
         .collect();
+    let admins = harness.authority("admins");
     for stem in ["old-admin", "auditor", "keeper", "visitor"] {
         let leaf = admins.issue(&client(stem));
-        identities.insert(
-            stem,
-            credentials::identity(world.cluster.dir(), stem, leaf).unwrap(),
-        );
+        identities.insert(stem, harness.identity_of(stem, leaf));
     }
 
     let stranger = Authority::new("strangers").issue(&client("vc-cn"));
-    identities.insert(
-        "foreign",
-        credentials::identity(world.cluster.dir(), "foreign", stranger).unwrap(),
-    );
+    identities.insert("foreign", harness.identity_of("foreign", stranger));
 
     let revoked = identities["revoked"].leaf.serial;
     (identities, revoked)

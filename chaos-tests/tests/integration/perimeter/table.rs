@@ -24,11 +24,11 @@ pub const SIGNING: &[Row] = &[
     row(
         "listed by the node, not in the policy",
         Api,
-        "dev-client",
+        "main-client",
         Vote(0),
     )
     .brings(200, 403)
-    .line_after("access", "refused", "dev-client"),
+    .line_after("access", "refused", "main-client"),
     row("by common name", Api, "vc-cn", Vote(0)),
     row("a duty that is not slashable", Api, "vc-cn", Sync(0)),
     row("a block is worth a line", Api, "vc-cn", Block(1)).line("BLOCK_V2", "done", "vc-cn"),
@@ -181,7 +181,7 @@ pub const AROUND: &[Row] = &[
 
 /// Operators: their own listeners.
 pub const OPERATING: &[Row] = &[
-    row("status by an operator", Admin, "dev-admin", STATUS),
+    row("status by an operator", Admin, "main-admin", STATUS),
     row("status by who lost it", Admin, "old-admin", STATUS)
         .brings(200, 403)
         .line_after("admin_access", "refused", "old-admin"),
@@ -192,7 +192,7 @@ pub const OPERATING: &[Row] = &[
         STATUS,
     )
     .brings(403, 403)
-    .line("admin_access", "refused", "dev-admin"),
+    .line("admin_access", "refused", "main-admin"),
     row(
         "the same at the key manager",
         KeyManager,
@@ -200,7 +200,7 @@ pub const OPERATING: &[Row] = &[
         KEYSTORES,
     )
     .brings(403, 403)
-    .line("keymanager_access", "refused", "dev-admin"),
+    .line("keymanager_access", "refused", "main-admin"),
     row("status by who may only look", Admin, "auditor", STATUS)
         .brings(403, 200)
         .line_before("admin_access", "refused", "auditor"),
@@ -224,11 +224,11 @@ pub const OPERATING: &[Row] = &[
     row("status by a client", Admin, "vc-cn", STATUS)
         .brings(403, 403)
         .line("admin_access", "refused", "vc-cn"),
-    row("operators from their address", Admin, "dev-admin", STATUS).from(4),
+    row("operators from their address", Admin, "main-admin", STATUS).from(4),
     row(
         "operators from a client's address",
         Admin,
-        "dev-admin",
+        "main-admin",
         STATUS,
     )
     .from(2)
@@ -237,14 +237,14 @@ pub const OPERATING: &[Row] = &[
     row(
         "administration is not served to clients' port",
         Api,
-        "dev-admin",
+        "main-admin",
         STATUS,
     )
     .brings(404, 404),
     row(
         "keystores by an operator",
         KeyManager,
-        "dev-admin",
+        "main-admin",
         KEYSTORES,
     ),
     row(
@@ -269,7 +269,7 @@ pub const OPERATING: &[Row] = &[
     row(
         "keystores from elsewhere",
         KeyManager,
-        "dev-admin",
+        "main-admin",
         KEYSTORES,
     )
     .from(2)
@@ -278,7 +278,7 @@ pub const OPERATING: &[Row] = &[
     row(
         "keystores on the clients' port",
         Api,
-        "dev-admin",
+        "main-admin",
         KEYSTORES,
     )
     .brings(404, 404),
@@ -313,16 +313,16 @@ pub const TOKENS: &[Row] = &[
     row(
         "a token as a password on the API port",
         Api,
-        "dev-client",
+        "main-client",
         Vote(0),
     )
     .shows(Shows::Password("signer"))
     .brings(200, 401)
-    .line_after("access", "refused", "dev-client"),
+    .line_after("access", "refused", "main-client"),
     row(
         "a token on top of a certificate",
         Api,
-        "dev-client",
+        "main-client",
         Vote(0),
     )
     .shows(Shows::Token("signer"))

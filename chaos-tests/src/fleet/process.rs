@@ -1,7 +1,7 @@
 //! Sends signals to processes of the cluster under test, and to no others.
 //!
-//! A process id from `cluster.json` may have been reused, so the process must name the cluster's
-//! directory on its command line.
+//! A process id may have been reused, so the process must name the cluster's directory on its
+//! command line.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::ffi::OsStrExt as _;

@@ -1,0 +1,20 @@
+//! The harness notices a node that runs in another mode than the test has asked for.
+
+use crate::common::harness::Harness;
+use consigner_chaos::fleet::{FleetError, Mode, Setup};
+
+#[tokio::test]
+async fn a_development_node_is_not_taken_for_one_from_init() {
+    let harness = Harness::idle(Setup::new(1, 0)).await;
+    harness.start_at(&harness.node_config(1).with("keys.import.interop-count", 1));
+
+    let wrong = Mode {
+        has_gap_rule: false,
+        ..Mode::OF_INIT
+    };
+    let formed = harness.fleet.form().await;
+    assert!(
+        matches!(formed, Err(FleetError::Mode { found, .. }) if found == wrong),
+        "{formed:?}"
+    );
+}
