@@ -13,12 +13,14 @@ use consigner_net::{ClientError, Response};
 use consigner_rules::PublicKey;
 use http::Method;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The path of the API.
 pub const KEYSTORES: &str = "/eth/v1/keystores";
+
+const ADMIN_IMPORT: &str = "/admin/v1/keys/import";
 
 /// Longer than a deletion waits for the lease of a node that does not answer, on a loaded machine.
 const CALL_DEADLINE: Duration = Duration::from_secs(120);
@@ -134,19 +136,44 @@ impl KeyManager {
         keys: &[LockedKey],
         interchange: Option<&str>,
     ) -> Result<Vec<String>, KeyManagerError> {
+        let body = json!({
+            "keystores": keys.iter().map(|key| key.keystore.as_str()).collect::<Vec<_>>(),
+            "passwords": keys.iter().map(|key| key.password.as_str()).collect::<Vec<_>>(),
+        });
+        let validators: Vec<PublicKey> = keys.iter().map(|key| key.validator).collect();
+        self.post_import(node, KEYSTORES, body, &validators, interchange)
+            .await
+    }
+
+    /// Like [`Self::import`], for a deleted key whose history is older than ten epochs. Only the
+    /// admin API lets the operator confirm that it has not signed elsewhere since.
+    pub async fn import_again(
+        &self,
+        node: u64,
+        secret: &SecretKey,
+        interchange: &str,
+    ) -> Result<Vec<String>, KeyManagerError> {
+        let validators = [secret.public_key()];
+        let body = json!({"keys": [{"secret": *secret.expose_hex()}], "accept": validators});
+        self.post_import(node, ADMIN_IMPORT, body, &validators, Some(interchange))
+            .await
+    }
+
+    async fn post_import(
+        &self,
+        node: u64,
+        path: &str,
+        mut body: Value,
+        validators: &[PublicKey],
+        interchange: Option<&str>,
+    ) -> Result<Vec<String>, KeyManagerError> {
         let history = self.recorder.history();
         let marks = interchange
             .and_then(|text| observation::marks(text.as_bytes()).ok())
             .unwrap_or_default();
-        let begin = |key: &LockedKey| {
-            history.importing(node, key.validator, marks.get(&key.validator).copied())
-        };
-        let indexes: Vec<usize> = keys.iter().map(begin).collect();
+        let begin = |key: &PublicKey| history.importing(node, *key, marks.get(key).copied());
+        let indexes: Vec<usize> = validators.iter().map(begin).collect();
 
-        let mut body = json!({
-            "keystores": keys.iter().map(|key| key.keystore.as_str()).collect::<Vec<_>>(),
-            "passwords": keys.iter().map(|key| key.password.as_str()).collect::<Vec<_>>(),
-        });
         if let Some(text) = interchange {
             body["slashing_protection"] = text.into();
         }
@@ -157,7 +184,7 @@ impl KeyManager {
         // Without a quorum the keys may or may not be imported. The retries count as one import in
         // the history.
         let answer = loop {
-            let response = self.call(node, Method::POST, body.clone()).await;
+            let response = self.call(node, Method::POST, path, body.clone()).await;
             let answer: Result<Statuses, _> = response.and_then(|response| read(&response));
             let is_undecided = match &answer {
                 Ok(answer) => answer.data.iter().any(Status::is_undecided),
@@ -190,7 +217,12 @@ impl KeyManager {
             .collect();
 
         let response = self
-            .call(node, Method::DELETE, json!({"pubkeys": keys}).to_string())
+            .call(
+                node,
+                Method::DELETE,
+                KEYSTORES,
+                json!({"pubkeys": keys}).to_string(),
+            )
             .await?;
         let at = history.acknowledged().await;
 
@@ -248,11 +280,12 @@ impl KeyManager {
         &self,
         node: u64,
         method: Method,
+        path: &str,
         body: String,
     ) -> Result<Response, KeyManagerError> {
         let response = self
             .recorder
-            .operate(node, method, KEYSTORES, Bytes::from(body), CALL_DEADLINE)
+            .operate(node, method, path, Bytes::from(body), CALL_DEADLINE)
             .await?;
         if response.status == 200 {
             return Ok(response);

@@ -14,7 +14,7 @@ mod interchange;
 pub use disturbance::{Disturbance, SNAPSHOT_EVERY};
 
 use super::{FaultContext, FaultError, HEAL_MAX, POLL};
-use crate::keymanager::{Deleted, KeyManager, LockedKey};
+use crate::keymanager::{Deleted, KeyManager, KeyManagerError, LockedKey};
 use crate::oracle::observation;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Marks, Phase, Reply};
@@ -112,16 +112,18 @@ impl Stage<'_, '_> {
             epoch,
         );
 
-        self.import_under_fire(2, &text, &marks, HEADS[0]).await?;
+        let import = self
+            .manager
+            .import(2, std::slice::from_ref(&self.locked), Some(&text));
+        self.import_under_fire(import, &marks, HEADS[0]).await?;
         self.must_sign(3, vote_for(self.chain.epoch())).await
     }
 
-    /// Imports the key through a node while clients ask every node for what the history forbids,
+    /// Runs an import of the key while clients ask every node for what the history forbids,
     /// until every node gives a final refusal. Then waits until the clock has passed the history.
     async fn import_under_fire(
         &self,
-        node: u64,
-        interchange: &str,
+        import: impl Future<Output = Result<Vec<String>, KeyManagerError>>,
         marks: &Marks,
         head: u64,
     ) -> Result<(), FaultError> {
@@ -131,11 +133,7 @@ impl Stage<'_, '_> {
         self.until_answered(self.field.now(), ANSWERS_MIN, |_| true)
             .await?;
 
-        let statuses = self
-            .manager
-            .import(node, std::slice::from_ref(&self.locked), Some(interchange))
-            .await;
-        let statuses = statuses.map_err(|error| broken("an import", error))?;
+        let statuses = import.await.map_err(|error| broken("an import", error))?;
         if statuses != ["imported"] {
             return Err(broken("an import", format!("{statuses:?}")));
         }
@@ -143,7 +141,7 @@ impl Stage<'_, '_> {
         self.until_answered(self.field.now(), ANSWERS_MIN, |status| status == 412)
             .await?;
         rivals.stop().await;
-        Ok(self.field.fleet.until_floors_pass(node).await?)
+        Ok(self.field.fleet.until_floors_pass(1).await?)
     }
 
     /// The import was acknowledged, so every node holds the key and must sign. Only a missing
@@ -226,13 +224,15 @@ impl Stage<'_, '_> {
         let by_validator = observation::marks(deleted.interchange.as_bytes())
             .map_err(|error| broken("the history", error))?;
         let marks = by_validator.get(&self.key()).copied().unwrap_or_default();
-        self.import_under_fire(3, &deleted.interchange, &marks, HEADS[1])
-            .await?;
+        let secret = interop_secret(KEY);
+        let import = self.manager.import_again(3, &secret, &deleted.interchange);
+        self.import_under_fire(import, &marks, HEADS[1]).await?;
 
-        let mut target = 0;
+        let mut epoch = 0;
         for node in self.nodes() {
-            target = self.chain.epoch_after(target);
-            self.must_sign(node, vote_for(target)).await?;
+            epoch = self.chain.epoch_after(epoch);
+            self.must_sign(node, vote_for(epoch)).await?;
+            self.must_sign(node, self.chain.block_of(epoch)).await?;
         }
         Ok(())
     }
