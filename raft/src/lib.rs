@@ -84,6 +84,6 @@ pub use status::description::{
     Sealing, TimeStatus,
 };
 pub use types::{
-    Election, Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role,
-    TimeSettings, Timing, Unavailable,
+    Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role, TimeSettings,
+    Timing, Unavailable,
 };

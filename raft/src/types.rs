@@ -41,10 +41,6 @@ pub struct Timing {
     /// Heartbeat interval of the leader while the cluster is not
     /// [stable](crate::Cluster::is_stable).
     pub heartbeat: Duration,
-    /// Lower bound of the election timeout; for [`Election::Builtin`].
-    pub election_min: Duration,
-    /// Upper bound of the election timeout; for [`Election::Builtin`].
-    pub election_max: Duration,
     /// How long a node may release signatures after it last heard of a leader with a quorum.
     pub lease: Duration,
     /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up
@@ -52,19 +48,6 @@ pub struct Timing {
     pub leader_wait: Duration,
     /// Timeout for one attempt to forward an intent.
     pub forward_try: Duration,
-    /// Who decides when to stand for election.
-    pub election: Election,
-}
-
-/// Who decides when a node stands for election.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Election {
-    /// This crate: a silent leader is suspected after [`Timing::lease`], a dead process at once;
-    /// peers are asked first.
-    #[default]
-    Driver,
-    /// openraft's timers, between [`Timing::election_min`] and [`Timing::election_max`].
-    Builtin,
 }
 
 impl Timing {
@@ -78,20 +61,14 @@ impl Timing {
     /// its upper election timeout.
     #[must_use]
     pub fn voter_lease(&self) -> Duration {
-        match self.election {
-            // Just longer than openraft's tick (1.5 heartbeats), because it bounds every failover.
-            Election::Driver => self.heartbeat * 8 / 5,
-            Election::Builtin => self.election_max,
-        }
+        // Just longer than openraft's tick (1.5 heartbeats), because it bounds every failover.
+        self.heartbeat * 8 / 5
     }
 
-    /// openraft's lower election timeout; under the driver only the deadline of a vote.
+    /// openraft's lower election timeout, which serves only as the deadline of a vote.
     #[must_use]
     pub fn vote_deadline(&self) -> Duration {
-        match self.election {
-            Election::Driver => self.heartbeat * 6 / 5,
-            Election::Builtin => self.election_min,
-        }
+        self.heartbeat * 6 / 5
     }
 }
 
@@ -99,12 +76,9 @@ impl Default for Timing {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),
-            election_min: Duration::from_millis(350),
-            election_max: Duration::from_millis(400),
             lease: Duration::from_millis(750),
             leader_wait: Duration::from_millis(2_000),
             forward_try: Duration::from_millis(150),
-            election: Election::Driver,
         }
     }
 }

@@ -4,6 +4,7 @@ mod alerts;
 mod container;
 mod log;
 mod network;
+mod obsolete;
 mod start;
 mod web3signer;
 

@@ -16,7 +16,7 @@ use super::values::LogFormat;
 use consigner_api::Limits;
 use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::OAuth;
-use consigner_raft::{Election, Timing};
+use consigner_raft::Timing;
 use consigner_rules::primitives::{ClusterId, Root};
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -322,33 +322,16 @@ impl Resolver<'_> {
 
     fn timing(&mut self) -> Timing {
         let section = &TABLE.raft;
-        let timing = Timing {
-            heartbeat: self.get_or_default(&section.heartbeat),
-            election_min: self.get_or_default(&section.election_min),
-            election_max: self.get_or_default(&section.election_max),
-            lease: self.get_or_default(&section.lease),
-            leader_wait: self.get_or_default(&section.leader_wait),
-            forward_try: self.get_or_default(&section.forward_try),
-            election: self.get_or_default(&section.election),
-        };
+        let mut heartbeat = self.get_or_default(&section.heartbeat);
+        let lease = self.get_or_default(&section.lease);
 
-        let Timing {
-            heartbeat,
-            election_min,
-            election_max,
-            lease,
-            ..
-        } = timing;
-        self.require(
-            election_min > heartbeat * 2,
-            &section.election_min,
-            "must be more than twice raft.heartbeat",
-        );
-        self.require(
-            election_max > election_min,
-            &section.election_max,
-            "must be greater than raft.election-min",
-        );
+        // The obsolete timers have no effect, but must still be durations.
+        self.get(&section.election_min);
+        self.get(&section.election_max);
+        // Raft's own timers allowed a shorter heartbeat, and such a configuration must still start.
+        if self.get_or_default(&section.election) == "builtin" {
+            heartbeat = heartbeat.max(HEARTBEAT_MIN);
+        }
 
         let message = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
         self.require(LEASE.contains(&lease), &section.lease, message);
@@ -362,16 +345,18 @@ impl Resolver<'_> {
             &section.heartbeat,
             message,
         );
+        self.require(
+            heartbeat >= HEARTBEAT_MIN,
+            &section.heartbeat,
+            format!("must be at least {HEARTBEAT_MIN:?}"),
+        );
 
-        if timing.election == Election::Driver {
-            self.require(
-                heartbeat >= HEARTBEAT_MIN,
-                &section.heartbeat,
-                format!("must be at least {HEARTBEAT_MIN:?}"),
-            );
+        Timing {
+            heartbeat,
+            lease,
+            leader_wait: self.get_or_default(&section.leader_wait),
+            forward_try: self.get_or_default(&section.forward_try),
         }
-
-        timing
     }
 
     fn disk(&mut self) -> DiskConfig {

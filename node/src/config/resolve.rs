@@ -85,15 +85,11 @@ impl Resolver<'_> {
         );
     }
 
-    /// Reports those of `keys` that are set, because they have no effect without `enabling_key`. A value
-    /// equal to the default is accepted, because copies of an earlier example file list all
-    /// defaults.
+    /// Reports those of `keys` that are set, because they have no effect without `enabling_key`.
     pub(super) fn report_ineffective(&mut self, keys: &[&Key], enabling_key: &Key, effect: &str) {
         for key in keys {
-            let is_overridden =
-                self.is_set(key) && key.default != Some(&self.settings.texts(key.path).join(","));
             self.require(
-                !is_overridden,
+                !self.settings.is_overridden(key),
                 key,
                 format!("set without {enabling_key}: {effect}"),
             );

@@ -80,6 +80,13 @@ impl Settings {
         self.by_path.contains_key(path)
     }
 
+    /// Whether a key was set to something other than its default. Copies of an earlier example file
+    /// list all defaults.
+    #[must_use]
+    pub fn is_overridden(&self, key: &Key) -> bool {
+        self.is_set(key.path) && key.default != Some(&self.texts(key.path).join(","))
+    }
+
     /// Where a key was set; the file as a whole if it was not set.
     #[must_use]
     pub fn origin(&self, path: &str) -> Origin {

@@ -233,7 +233,6 @@ impl Parts {
             proposals: Arc::clone(proposals),
             peers: Arc::clone(peers),
             liveness: Arc::clone(liveness),
-            disk: Arc::clone(disk),
         };
         let placement = Placement {
             consensus: consensus.clone(),

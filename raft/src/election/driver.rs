@@ -529,7 +529,7 @@ impl Driver {
 
     fn decide_actions(&mut self, now: Now) -> Vec<Action> {
         self.next_wake = None;
-        if !self.settings.campaigns || self.view.leads || !self.may_stand() {
+        if self.view.leads || !self.may_stand() {
             self.reset_campaign();
             return Vec::new();
         }

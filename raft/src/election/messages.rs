@@ -18,8 +18,6 @@ pub struct Settings {
     pub silence: Duration,
     /// How long after a leader's last append openraft's voters refuse other candidates.
     pub lease: Duration,
-    /// Whether this driver starts elections. If not, openraft's own timers do.
-    pub campaigns: bool,
     /// Seed of the jitter.
     pub seed: u64,
 }

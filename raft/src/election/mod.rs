@@ -1,7 +1,6 @@
 //! When to stand for election, and how leadership moves on purpose.
 //!
-//! Timing here affects liveness, never safety: votes, terms and logs are openraft's. With
-//! `raft.election: builtin` openraft's own timers decide when to stand; the rest still applies.
+//! Timing here affects liveness, never safety: votes, terms and logs are openraft's.
 
 pub mod driver;
 pub mod messages;

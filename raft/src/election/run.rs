@@ -11,7 +11,7 @@ use crate::peer::Peers;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
 use crate::rejoin::Rejoin;
-use crate::types::{Election, Leadership, Member};
+use crate::types::{Leadership, Member};
 use consigner_base::time::until_next_multiple;
 use consigner_storage::log::WalStats;
 use openraft::ServerState;
@@ -73,11 +73,6 @@ impl Elector {
         } else {
             Input::Retire
         });
-        self.consensus.raft.runtime_config().elect(
-            may_stand
-                && self.rejoin.guard.may_stand(self.consensus.wal.last())
-                && self.liveness.timing.election == Election::Builtin,
-        );
     }
 
     /// Handles a peer's notice that it is stopping.

@@ -4,7 +4,7 @@ use crate::clock;
 use crate::consensus::raft_types::Vote;
 use crate::election::driver::Driver;
 use crate::election::messages::{Action, Input, Now, PreVote, Settings};
-use crate::types::{Election, Timing};
+use crate::types::Timing;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -47,7 +47,6 @@ impl Elections {
             me,
             silence: timing.lease,
             lease: timing.voter_lease(),
-            campaigns: timing.election == Election::Driver,
             seed,
         };
 

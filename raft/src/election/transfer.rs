@@ -5,12 +5,11 @@
 
 use crate::consensus::Consensus;
 use crate::consensus::raft_types::Metrics;
-use crate::disk::guard::DiskGuard;
 use crate::liveness::Liveness;
 use crate::peer::latency::Work;
 use crate::peer::{Peers, wire};
 use crate::proposals::Proposals;
-use crate::types::{Election, Leadership, Member};
+use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
 use openraft::ServerState;
 use std::collections::BTreeSet;
@@ -67,10 +66,9 @@ pub struct Handover {
     pub proposals: Arc<Proposals>,
     pub peers: Arc<Peers>,
     pub liveness: Arc<Liveness>,
-    pub disk: Arc<DiskGuard>,
 }
 
-/// Held during a transfer; on drop, enables heartbeats and elections again.
+/// Held during a transfer; on drop, enables heartbeats again.
 struct TransferGuard<'c>(&'c Handover);
 
 impl<'c> TransferGuard<'c> {
@@ -94,16 +92,7 @@ impl<'c> TransferGuard<'c> {
 impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
         let handover = self.0;
-        let is_stopping = handover.liveness.is_stopping();
         handover.consensus.raft.runtime_config().heartbeat(true);
-
-        let stands = !is_stopping && !handover.disk.is_stopped();
-        handover
-            .consensus
-            .raft
-            .runtime_config()
-            .elect(handover.liveness.timing.election == Election::Builtin && stands);
-
         handover
             .liveness
             .elections
@@ -174,7 +163,6 @@ impl Handover {
     /// See [`crate::Cluster::step_aside`].
     pub async fn step_aside(&self, time_limit: Duration) {
         self.liveness.elections.retire();
-        self.consensus.raft.runtime_config().elect(false);
 
         match self.hand_over(None, time_limit).await {
             Ok(_) | Err(TransferError::NotLeader | TransferError::NobodyElse) => {}
@@ -192,7 +180,6 @@ impl Handover {
     ) -> Option<u64> {
         // With no entry in flight and no new one proposed, the end of the log stays where it is.
         let _pause = self.proposals.batcher.pause().await;
-        self.consensus.raft.runtime_config().elect(false);
 
         let mut tried = BTreeSet::new();
         let mut refused = BTreeSet::new();

@@ -40,7 +40,7 @@ use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
 use crate::status::record_elections;
 use crate::tasks::Tasks;
-use crate::types::{Election, Member, Timing};
+use crate::types::{Member, Timing};
 use consigner_base::error::{Context as _, Error};
 use consigner_storage::LogPosition;
 use consigner_storage::log::WalOptions;
@@ -138,10 +138,6 @@ impl Cluster {
             Raft::new(options.node_id, config, network, log, machine),
         );
         let raft = raft.await.context("raft could not start")?;
-
-        // Until this node is admitted, openraft's own timers must not start an election either.
-        raft.runtime_config()
-            .elect(rejoin.guard.is_admitted() && options.timing.election == Election::Builtin);
 
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
             .context("the file `floor-due` in the data directory cannot be read")?;
@@ -315,7 +311,8 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
         heartbeat_interval: millis(timing.heartbeat),
         election_timeout_min: millis(timing.vote_deadline()).max(millis(timing.heartbeat) + 1),
         election_timeout_max: millis(timing.voter_lease()),
-        enable_elect: timing.election == Election::Builtin,
+        // The election driver decides when to stand.
+        enable_elect: false,
         install_snapshot_timeout: millis(SNAPSHOT_CHUNK_TIMEOUT),
         max_payload_entries: APPEND_ENTRIES_MAX,
         replication_lag_threshold: snapshot_every.saturating_mul(2),

@@ -4,7 +4,7 @@ use crate::consensus::Consensus;
 use crate::liveness::Liveness;
 use crate::peer::Peers;
 use crate::status::readiness::Readiness;
-use crate::types::{Election, Leadership};
+use crate::types::Leadership;
 use std::sync::Arc;
 
 /// A voter calls every other voter at least once in two renewal intervals. The third interval is a
@@ -38,11 +38,10 @@ impl StabilityCheck {
             Leadership::Unknown => return false,
         };
 
-        // openraft's own elections need its tick, and learners get no renewals.
+        // Learners get no renewals.
         let membership = self.consensus.membership();
-        let needs_tick = self.liveness.timing.election == Election::Builtin
-            || membership.learner_ids().next().is_some()
-            || membership.get_joint_config().len() > 1;
+        let needs_tick =
+            membership.learner_ids().next().is_some() || membership.get_joint_config().len() > 1;
 
         !needs_tick
             && self.liveness.lease.is_fresh_under(leader)

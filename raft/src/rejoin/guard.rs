@@ -235,11 +235,6 @@ impl RejoinGuard {
             .is_some_and(|required| last < Some(required))
     }
 
-    /// Whether this node, whose log ends at `last`, may stand for election.
-    pub fn may_stand(&self, last: Option<LogPosition>) -> bool {
-        self.is_admitted() && !self.lacks_required_entries(last)
-    }
-
     /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at
     /// `other_last`.
     pub fn may_vote_for_or_follow(

@@ -18,7 +18,7 @@ use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::same_network::compare::NetworkWatch;
 use crate::status::StatusReporter;
 use crate::tasks::Tasks;
-use crate::types::{Election, Member};
+use crate::types::Member;
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -499,15 +499,9 @@ impl Rejoiner {
         }
     }
 
-    /// Called once this node is admitted: clears the waiting gauge, and enables openraft's own
-    /// elections if they are configured.
+    /// Called once this node is admitted: clears the waiting gauge.
     pub(super) fn finish_admission(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
-        if self.liveness.timing.election == Election::Builtin
-            && self.rejoin.guard.may_stand(self.consensus.wal.last())
-        {
-            self.consensus.raft.runtime_config().elect(true);
-        }
     }
 
     /// See [`crate::Cluster::accept_restart`].

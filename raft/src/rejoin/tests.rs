@@ -151,13 +151,14 @@ fn the_operator_overrides_silence_but_no_refusal() {
 }
 
 #[test]
-fn a_node_stands_only_when_it_is_admitted_and_has_the_required_entries() {
+fn an_admitted_node_lags_until_it_has_the_required_entries() {
     let guard = RejoinGuard::new(false);
-    assert!(!guard.may_stand(at(2, 20)));
+    assert!(!guard.is_admitted());
 
     guard.admit(at(2, 20));
-    assert!(!guard.may_stand(at(2, 19)));
-    assert!(guard.may_stand(at(2, 20)));
+    assert!(guard.is_admitted());
+    assert!(guard.lacks_required_entries(at(2, 19)));
+    assert!(!guard.lacks_required_entries(at(2, 20)));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Leader transfer and failover; a leader without a quorum serves nothing.
 
 use crate::support::{DEADLINE, Lab, attestation, sign, try_sign};
-use consigner_raft::{AuthorizeError, Election, Leadership, Role, Timing, TransferError};
+use consigner_raft::{AuthorizeError, Leadership, Role, Timing, TransferError};
 use consigner_rules::Root;
 use consigner_testkit::wait::{Deadline, until};
 
@@ -73,17 +73,16 @@ async fn leader_and_term(lab: &Lab) -> (u64, u64) {
 
 /// Timers under which a request outlasts an election on a loaded machine. These tests assert an
 /// answer, not its speed.
-fn patient(election: Election) -> Timing {
+fn patient() -> Timing {
     Timing {
         leader_wait: DEADLINE,
-        election,
         ..Timing::default()
     }
 }
 
-async fn patient_lab(nodes: u64, election: Election) -> Lab {
+async fn patient_lab(nodes: u64) -> Lab {
     let mut lab = Lab::new(nodes, 1_000);
-    lab.timing = patient(election);
+    lab.timing = patient();
     lab.found().await;
     lab
 }
@@ -132,7 +131,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_to_the_wanted_node_and_back() {
-    let lab = patient_lab(3, Election::Driver).await;
+    let lab = patient_lab(3).await;
     moves_without_a_failed_request(&lab).await;
 
     assert_eq!(
@@ -154,22 +153,8 @@ async fn leadership_moves_to_the_wanted_node_and_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_five_nodes_a_third_voter_agrees_in_time() {
-    let lab = patient_lab(5, Election::Driver).await;
+    let lab = patient_lab(5).await;
     moves_without_a_failed_request(&lab).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn openrafts_own_timers_do_it_too() {
-    let mut lab = patient_lab(3, Election::Builtin).await;
-    moves_without_a_failed_request(&lab).await;
-
-    let leader = lab.leader().await;
-    lab.stop(leader).await;
-    let survivor = *lab.nodes.keys().next().unwrap();
-    assert_eq!(
-        sign(lab.cluster(survivor), &attestation(1, 200, 1)).await,
-        Ok(Root([1; 32]))
-    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use consigner_keyholder::attestation::Pcr;
 use consigner_keys::remote::AzureAuthMode;
 use consigner_net::tls::{CipherSuites, ClientAuth, StaleCrl, TlsVersion};
 use consigner_net::{Balancers, HostAllowlist, IpAllowlist, ListenerLimits};
-use consigner_raft::{DiskOptions, Election, Timing};
+use consigner_raft::{DiskOptions, Timing};
 use consigner_rules::primitives::{ClusterId, Root};
 use consigner_storage::database::ChannelBinding;
 use std::net::SocketAddr;
@@ -544,14 +544,13 @@ section! {
         /// Interval between the leader's heartbeats, which pause while the cluster is stable; at
         /// most a fifth of the lease.
         heartbeat: Defaulted<Duration> = defaulted(duration(), time(Timing::default().heartbeat)),
-        /// What starts elections: Consigner's own logic (driver) or Raft's timers (builtin).
-        election: Defaulted<Election> = choice(ELECTIONS, Timing::default().election),
-        /// Shortest election timeout of Raft's timers.
-        election_min: Defaulted<Duration> =
-            defaulted(duration(), time(Timing::default().election_min)),
-        /// Longest election timeout of Raft's timers.
-        election_max: Defaulted<Duration> =
-            defaulted(duration(), time(Timing::default().election_max)),
+        /// Obsolete: Consigner's own logic (driver) starts all elections, and builtin only causes a
+        /// warning.
+        election: Defaulted<&'static str> = defaulted(word(ELECTIONS), "driver"),
+        /// Obsolete: another value only causes a warning.
+        election_min: Defaulted<Duration> = defaulted(duration(), "350ms"),
+        /// Obsolete: another value only causes a warning.
+        election_max: Defaulted<Duration> = defaulted(duration(), "400ms"),
         /// Time without contact after which followers suspect that the leader has failed, and an
         /// isolated node stops signing. Use the same value on all nodes.
         lease: Defaulted<Duration> = defaulted(duration(), time(Timing::default().lease)),
@@ -600,8 +599,7 @@ const CHANNEL_BINDINGS: &[(&str, ChannelBinding)] = &[
 ];
 const LOG_LEVELS: &[&str] = &["off", "error", "warn", "info", "debug", "trace"];
 const LOG_FORMATS: &[(&str, LogFormat)] = &[("text", LogFormat::Text), ("json", LogFormat::Json)];
-const ELECTIONS: &[(&str, Election)] =
-    &[("driver", Election::Driver), ("builtin", Election::Builtin)];
+const ELECTIONS: &[&str] = &["driver", "builtin"];
 
 /// Where Kubernetes mounts the token of a pod's service account.
 const JWT_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";

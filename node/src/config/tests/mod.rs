@@ -379,18 +379,7 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
         "raft.heartbeat",
         "a duration with a unit",
     ),
-    (
-        "raft: {election-min: 100ms}",
-        1,
-        "raft.election-min",
-        "more than twice raft.heartbeat",
-    ),
-    (
-        "raft: {election-max: 350ms}",
-        1,
-        "raft.election-max",
-        "greater than raft.election-min",
-    ),
+    ("raft: {election: bultin}", 1, "raft.election", "is invalid"),
     (
         "raft: {snapshot-every: 0}",
         1,

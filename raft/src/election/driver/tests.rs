@@ -318,7 +318,6 @@ fn failing_elections_back_off() {
         me: others[0],
         silence: X,
         lease: LEASE,
-        campaigns: true,
         seed: 3,
     };
     let mut driver = Driver::new(settings, ms(0));
@@ -489,7 +488,6 @@ fn a_late_loop_excuses_silence_a_few_times_only() {
         me: 1,
         silence: X,
         lease: LEASE,
-        campaigns: true,
         seed: 3,
     };
     let mut driver = Driver::new(settings, ms(0));
@@ -541,7 +539,6 @@ fn a_leader_gives_slow_disks_the_time_that_they_take() {
             me: 1,
             silence: X,
             lease: LEASE,
-            campaigns: true,
             seed: 3,
         };
         Driver::new(settings, ms(0)).step(ms(10), Input::Look(view))
@@ -559,7 +556,6 @@ fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
             me: 1,
             silence: X,
             lease: LEASE,
-            campaigns: true,
             seed: 3,
         },
         ms(0),
@@ -587,7 +583,6 @@ fn an_append_from_before_the_death_proves_nothing() {
         me: 1,
         silence: X,
         lease: LEASE,
-        campaigns: true,
         seed: 3,
     };
     let mut driver = Driver::new(settings, ms(0));
@@ -641,7 +636,6 @@ fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
         me: 3,
         silence: ms(750),
         lease: ms(80),
-        campaigns: true,
         seed: 1,
     };
     let mut driver = Driver::new(settings, Duration::ZERO);

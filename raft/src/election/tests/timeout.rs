@@ -21,7 +21,6 @@ impl Follower {
             me: 1,
             silence: X,
             lease: LEASE,
-            campaigns: true,
             seed: 3,
         };
         let view = RaftView {

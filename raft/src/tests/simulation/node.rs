@@ -150,7 +150,6 @@ impl Node {
                     me: id,
                     silence: X,
                     lease: LEASE,
-                    campaigns: true,
                     seed,
                 },
                 now,
