@@ -270,19 +270,10 @@ impl ClientCertVerifier for ClientVerifier {
             return verify_tls12_signature(message, cert, dss, &self.algorithms);
         };
 
-        // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
-        let scheme = self
-            .algorithms
-            .mapping
-            .iter()
-            .find(|(scheme, _)| *scheme == dss.scheme);
-        if scheme
-            .is_some_and(|(_, algorithms)| key.has_signed(message, dss.signature(), algorithms))
-        {
-            Ok(HandshakeSignatureValid::assertion())
-        } else {
-            Err(CertificateError::BadSignature.into())
-        }
+        let supported = self.algorithms.mapping;
+        key.has_signed_tls12(message, dss.signature(), dss.scheme, supported)
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(

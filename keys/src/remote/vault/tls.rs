@@ -156,18 +156,10 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
-        let scheme = self
-            .algorithms
-            .mapping
-            .iter()
-            .find(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid = scheme
-            .is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
-        if is_valid {
-            Ok(HandshakeSignatureValid::assertion())
-        } else {
-            Err(CertificateError::BadSignature.into())
-        }
+        let supported = self.algorithms.mapping;
+        key.has_signed_tls12(message, signed.signature(), signed.scheme, supported)
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
