@@ -50,18 +50,23 @@ impl Verifier {
         })
     }
 
-    /// Verifies a chain that rustls has rejected, by libpq's more lenient rules. A CA with name
-    /// constraints is never accepted here, because only rustls can evaluate those.
+    /// Verifies a chain that rustls has rejected with `rejection`, by libpq's more lenient rules. A
+    /// CA with name constraints is never accepted here, because only rustls can evaluate those.
     fn check_plain_chain(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
+        rejection: &Error,
     ) -> Result<(), CertificateError> {
         let mut certificate = parse(leaf)?;
         check_usable(&certificate, now)?;
+        // The operator has configured this very certificate, so there is no path to validate.
         if self.trusted.iter().any(|trusted| trusted == leaf) {
             return Ok(());
+        }
+        if !libpq_tolerates(rejection) {
+            return Err(CertificateError::UnknownIssuer);
         }
 
         for cas_below in 0..=INTERMEDIATES_MAX {
@@ -104,6 +109,32 @@ impl Verifier {
                 self.algorithms.all,
             )
     }
+}
+
+/// Whether libpq accepts certificates that WebPKI rejects with this error. Any other rejection is
+/// final.
+fn libpq_tolerates(rejection: &Error) -> bool {
+    let Error::InvalidCertificate(fault) = rejection else {
+        return false;
+    };
+
+    if let CertificateError::Other(other) = fault {
+        return matches!(
+            other.0.downcast_ref(),
+            Some(webpki::Error::UnsupportedCertVersion | webpki::Error::CaUsedAsEndEntity)
+        );
+    }
+
+    matches!(
+        fault,
+        // The host may be the common name.
+        CertificateError::NotValidForNameContext { .. }
+            // WebPKI parses only a part of X.509: no date before 1970, for example.
+            | CertificateError::BadEncoding
+            // It also knows only one encoding of each algorithm's parameters. The signature must
+            // still be valid under one of its algorithms.
+            | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+    )
 }
 
 /// Explains to the operator why the [`Verifier`] rejected a certificate.
@@ -267,8 +298,8 @@ impl ServerCertVerifier for Verifier {
             }
         });
 
-        if webpki_result.is_err() {
-            self.check_plain_chain(leaf, intermediates, now)?;
+        if let Err(rejection) = webpki_result {
+            self.check_plain_chain(leaf, intermediates, now, &rejection)?;
             if self.mode == Verify::Full && !matches_host(&parse(leaf)?, &host.to_str()) {
                 return Err(CertificateError::NotValidForName.into());
             }
