@@ -160,6 +160,10 @@ impl Kms {
             Duration::from_millis(now_ms),
         )));
 
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "TLS to KMS ends in the enclave, by the attested clock"
+        )]
         let builder = ClientConfig::builder_with_details(provider, clock)
             .with_safe_default_protocol_versions()
             .ok()?;

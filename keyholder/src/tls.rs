@@ -62,6 +62,10 @@ impl TlsKey {
     }
 
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor> {
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the keyholder sets up its own TLS"
+        )]
         let builder = ServerConfig::builder_with_provider(default_provider().into())
             .with_protocol_versions(&[&TLS13])?;
         let key = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&self.key));
@@ -74,9 +78,17 @@ impl TlsKey {
 
     /// The node's side of the handshake.
     pub fn connector(&self) -> Result<TlsConnector> {
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the keyholder sets up its own TLS"
+        )]
         let builder = ClientConfig::builder_with_provider(default_provider().into())
             .with_protocol_versions(&[&TLS13])?;
         let key = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&self.key));
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the key is checked right after the handshake"
+        )]
         let builder = builder
             .dangerous()
             .with_custom_certificate_verifier(AnyKeyVerifier::new());

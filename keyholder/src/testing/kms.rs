@@ -56,6 +56,7 @@ impl TestKms {
             "kms.eu-west-1.amazonaws.com",
         ];
         let identity = rcgen::generate_simple_self_signed(names.map(str::to_owned))?;
+        #[expect(clippy::disallowed_methods, reason = "a stand-in for KMS")]
         let config = ServerConfig::builder_with_provider(Arc::new(
             rustls::crypto::aws_lc_rs::default_provider(),
         ))

@@ -33,6 +33,7 @@ impl LoadedClient {
             &certified_key.cert,
         )?);
 
+        #[expect(clippy::disallowed_methods, reason = "net sets up TLS")]
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(TlsVersions::default().supported())?
             .with_root_certificates(authorities.store)
@@ -70,6 +71,7 @@ pub fn anonymous_client(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError
 /// Presents no certificate and trusts these roots.
 pub(crate) fn anonymous_config(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = crypto_provider(TlsVersions::default(), &CipherSuites::default())?;
+    #[expect(clippy::disallowed_methods, reason = "net sets up TLS")]
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(TlsVersions::default().supported())?
         .with_root_certificates(roots)

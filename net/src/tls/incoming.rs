@@ -69,6 +69,7 @@ impl TlsSettings for ListenerTls {
         let mut expiries = certificates::chain_expiries(path, &key.cert)?;
         let clients = Arc::new(ClientVerifier::load(self, &provider, &mut expiries)?);
 
+        #[expect(clippy::disallowed_methods, reason = "net sets up TLS")]
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(self.versions.supported())?
             .with_client_cert_verifier(clients.clone())

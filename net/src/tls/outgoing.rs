@@ -86,6 +86,7 @@ impl TlsSettings for OutgoingTls {
         expiries.extend(authorities.expiries.into_iter().chain(crls.expiries));
 
         let algorithms = provider.signature_verification_algorithms;
+        #[expect(clippy::disallowed_methods, reason = "net sets up TLS")]
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(self.versions.supported())?;
         Ok(Generation {
@@ -114,6 +115,10 @@ impl ReloadableClientTls {
     pub fn config(&self) -> Arc<ClientConfig> {
         let in_use = Arc::new(InUse(self.generation.clone()));
         let builder = self.current_generation().side.builder.clone();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the verifier is WebPKI's, of the current generation"
+        )]
         let builder = builder
             .dangerous()
             .with_custom_certificate_verifier(in_use.clone());

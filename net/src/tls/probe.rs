@@ -38,8 +38,10 @@ pub async fn anonymous(
 
     let recorder = Arc::new(Recorder::default());
     let handshake = async {
+        #[expect(clippy::disallowed_methods, reason = "net sets up TLS")]
         let builder = ClientConfig::builder_with_provider(default_provider().into())
             .with_protocol_versions(&[version]);
+        #[expect(clippy::disallowed_methods, reason = "the probe sends no data")]
         let config = builder
             .ok()?
             .dangerous()

@@ -260,6 +260,7 @@ fn with_chain(
     let chain = std::iter::once(own).chain(more.iter().cloned()).collect();
 
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    #[expect(clippy::disallowed_methods, reason = "a client that chooses its chain")]
     let client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .unwrap();

@@ -134,6 +134,10 @@ impl Pki {
             .unwrap();
 
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "a client that net did not configure"
+        )]
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
             .unwrap()

@@ -24,6 +24,10 @@ pub(super) fn config(
 
     let verifier = Verifier::new(read_pem(ca, pem::certificates_in)?, mode)
         .map_err(|error| file_fault(ca, error.to_string()))?;
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "Postgres is verified by libpq's rules"
+    )]
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
         .map_err(|error| file_fault(ca, error.to_string()))?

@@ -61,9 +61,14 @@ pub(super) fn config(
         trust,
         algorithms: provider.signature_verification_algorithms,
     };
+    #[expect(clippy::disallowed_methods, reason = "keys may not import net")]
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .context("TLS")?;
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "Vault's certificate may be pinned or self-signed"
+    )]
     let builder = builder
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
