@@ -6,7 +6,7 @@ use crate::{init, output};
 use clap::Args;
 use consigner_api::client::ClusterClient;
 use consigner_api::wire::InitMember;
-use consigner_devnet::deployment::Deployment;
+use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::profile::Profile;

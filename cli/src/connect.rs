@@ -7,7 +7,7 @@ use clap::Args;
 use consigner_connect::{
     self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen,
 };
-use consigner_devnet::deployment::Deployment;
+use consigner_dev::deployment::Deployment;
 use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::config::{LogConfig, LogFormat, values};
 use consigner_node::serve::logging;

@@ -4,7 +4,7 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::platform::require_linux;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use consigner_devnet::dev::{self, DevError, DevOptions};
+use consigner_dev::dev::{self, DevError, DevOptions};
 use consigner_node::config::keys::{Form, NETWORKS, TABLE};
 use consigner_rules::primitives::Root;
 use std::path::{Path, PathBuf};

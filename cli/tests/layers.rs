@@ -43,7 +43,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ),
     ("connect", 3, &["base", "rules", "net"]),
     (
-        "devnet",
+        "dev",
         6,
         &["base", "rules", "net", "keys", "storage", "api", "node"],
     ),
@@ -61,7 +61,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "api",
             "node",
             "connect",
-            "devnet",
+            "dev",
         ],
     ),
     // The oracle stands outside the cluster and reads only what it answers.
@@ -98,7 +98,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("axum", &["api"]),
     ("clap", &["cli", "chaos-tests"]),
-    ("hdrhistogram", &["devnet"]),
+    ("hdrhistogram", &["dev"]),
 ];
 
 /// Process-wide facilities, and the crate that installs each. Tests of other crates may use them to

@@ -3,7 +3,7 @@
 use crate::exit::{CommandResult, usage};
 use crate::run::load_config;
 use clap::Args;
-use consigner_devnet::deployment::Deployment;
+use consigner_dev::deployment::Deployment;
 use consigner_storage::audit::Expect;
 use std::path::{Path, PathBuf};
 

@@ -21,7 +21,7 @@ use crate::exit::{CommandResult, usage};
 use catalog::{CHECKS, Group};
 use checks::{access, cluster, keyholder};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::deployment::Deployment;
+use consigner_dev::deployment::Deployment;
 use consigner_node::config::ConfigError;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::user::User;

@@ -3,7 +3,7 @@
 
 use crate::common::{STOP, deployment, mainnet, output, start_dev};
 use consigner_api::client::{ClusterClient, keys};
-use consigner_devnet::signing::{Chain, Duty, Signed, public_keys, sign};
+use consigner_dev::signing::{Chain, Duty, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::wait::eventually;

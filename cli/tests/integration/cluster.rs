@@ -3,7 +3,7 @@
 
 use crate::common::{STOP, consigner, deployment, mainnet, output, patiently, start_dev};
 use consigner_api::wire::{IdleReason, IdleReport};
-use consigner_devnet::signing::{Duty, Vote};
+use consigner_dev::signing::{Duty, Vote};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::eventually;
@@ -253,7 +253,7 @@ fn watch(dir: &Path) {
         .count();
     assert_eq!(tables, 2);
 
-    consigner_devnet::dev::signal_pid(child.id(), Signal::INT);
+    consigner_dev::dev::signal_pid(child.id(), Signal::INT);
     let status = eventually("the end of the watch", || child.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
 }

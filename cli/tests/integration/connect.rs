@@ -3,10 +3,10 @@
 
 use crate::common::{STOP, attestation, consigner, deployment, mainnet, output, start_dev};
 use bytes::Bytes;
-use consigner_devnet::deployment::Deployment;
-use consigner_devnet::dev::signal_pid;
-use consigner_devnet::faults;
-use consigner_devnet::signing::{Chain, Duty, public_keys};
+use consigner_dev::deployment::Deployment;
+use consigner_dev::dev::signal_pid;
+use consigner_dev::faults;
+use consigner_dev::signing::{Chain, Duty, public_keys};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::Kdf;
 use consigner_keys::{Keystore, Password};

@@ -1,8 +1,8 @@
 //! `consigner dev` as a user runs it: the real binary, real processes, real files.
 
 use crate::common::{START, STOP, attestation, deployment, mainnet, output, patiently, start_dev};
-use consigner_devnet::faults;
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::faults;
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::alive;

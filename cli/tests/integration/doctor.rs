@@ -429,12 +429,12 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
     });
     assert_eq!(finding(&report, "host.volume")["status"], "SKIP");
 
-    consigner_devnet::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::STOP);
+    consigner_dev::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::STOP);
     let seen = eventually("a node that hangs is seen", || {
         let (code, report) = doctor(&through);
         (findings(&report, "cluster.ready").first()?["status"] == "FAIL").then_some((code, report))
     });
-    consigner_devnet::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::CONT);
+    consigner_dev::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::CONT);
     assert_eq!(seen.0, 1);
     assert_eq!(
         finding(&seen.1, "cluster.size")["status"],

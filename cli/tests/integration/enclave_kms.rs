@@ -3,7 +3,7 @@
 #![cfg(feature = "aws")]
 
 use crate::common::{self, attestation, consigner, mainnet, output, start_dev};
-use consigner_devnet::signing::Signed;
+use consigner_dev::signing::Signed;
 use consigner_keyholder::attestation::{Expected, Pcr, read_unverified};
 use consigner_keyholder::testing::kms::{KEY, SECRET_ACCESS_KEY, TestKms};
 use consigner_keyholder::testing::nsm::{self, Serving, TestNsm, TestRoot};

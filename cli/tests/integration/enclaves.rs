@@ -3,9 +3,9 @@
 
 use crate::common::{self, START, attestation, consigner, mainnet, output};
 use bytes::Bytes;
-use consigner_devnet::deployment::{Deployment, NodeEntry};
-use consigner_devnet::faults;
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::deployment::{Deployment, NodeEntry};
+use consigner_dev::faults;
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_keyholder::testing::nsm::{Serving, TestNsm, TestRoot};
 use consigner_keyholder::tls::TlsKey;
 use consigner_keyholder::{Settings, connection};

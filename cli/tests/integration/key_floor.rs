@@ -3,7 +3,7 @@
 
 use crate::common;
 use crate::common::{consigner, deployment, mainnet, output, patiently, start_dev};
-use consigner_devnet::signing::{Chain, Duty, Signed, Vote};
+use consigner_dev::signing::{Chain, Duty, Signed, Vote};
 use consigner_keys::development::interop_secret;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;

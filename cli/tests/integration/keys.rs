@@ -11,8 +11,8 @@ use crate::common::{
     START, attestation, consigner, deployment, mainnet, output, patiently, start_dev,
 };
 use consigner_api::client::ClusterClient;
-use consigner_devnet::deployment::Deployment;
-use consigner_devnet::signing::{Signed, public_keys, sign};
+use consigner_dev::deployment::Deployment;
+use consigner_dev::signing::{Signed, public_keys, sign};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
@@ -202,7 +202,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
 }
 
 /// A history in which the first vote of [`attestation`] is used up.
-fn history_of(public_key: &PublicKey, chain: &consigner_devnet::signing::Chain) -> String {
+fn history_of(public_key: &PublicKey, chain: &consigner_dev::signing::Chain) -> String {
     let target = chain.newest_fork_epoch() + 10;
     let root = chain.network().genesis_validators_root().unwrap();
     format!(
@@ -948,7 +948,7 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
         hex::encode([7_u8, 1].repeat(16)),
     )
     .unwrap();
-    consigner_devnet::dev::signal_pid(deployment.nodes[2].pid, rustix::process::Signal::KILL);
+    consigner_dev::dev::signal_pid(deployment.nodes[2].pid, rustix::process::Signal::KILL);
     let third = deployment
         .signer(1)
         .unwrap()

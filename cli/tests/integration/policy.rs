@@ -1,8 +1,8 @@
 //! `consigner policy` as an operator uses it: the real binary against three real nodes.
 
 use crate::common::{attestation, deployment, mainnet, output, start_dev};
-use consigner_devnet::deployment::Deployment;
-use consigner_devnet::signing::{Signed, public_keys, sign};
+use consigner_dev::deployment::Deployment;
+use consigner_dev::signing::{Signed, public_keys, sign};
 use consigner_keys::development::interop_secret;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;

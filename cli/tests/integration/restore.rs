@@ -4,7 +4,7 @@
 use crate::common;
 use crate::common::{attestation, binary, deployment, mainnet, output};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
+use consigner_dev::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
 use consigner_raft::NodeStatus;
 use consigner_rules::PublicKey;
@@ -133,7 +133,7 @@ impl Drop for Drill {
                 .ok()
                 .and_then(|text| text.trim().parse().ok());
             if let Some(pid) = pid.filter(|pid| is_ours(*pid, self.dir.path())) {
-                consigner_devnet::dev::signal_pid(pid, rustix::process::Signal::KILL);
+                consigner_dev::dev::signal_pid(pid, rustix::process::Signal::KILL);
             }
         }
     }

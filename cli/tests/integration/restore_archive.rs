@@ -4,7 +4,7 @@
 
 use crate::common;
 use crate::common::{attestation, deployment, mainnet, output, patiently, start_dev};
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;

@@ -147,7 +147,7 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
     );
     metrics_answer(&deployment).await;
 
-    consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
+    consigner_dev::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
     let status = eventually("the end of the node", || node.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
     assert!(!pid_file.exists());
@@ -213,12 +213,12 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
+    consigner_dev::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
     let status = eventually("the end of the node", || node.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
 }
 
-fn client_tls(deployment: &consigner_devnet::deployment::Deployment) -> consigner_net::ClientTls {
+fn client_tls(deployment: &consigner_dev::deployment::Deployment) -> consigner_net::ClientTls {
     let cert = deployment.client_cert.clone();
     let key = deployment.client_key.clone();
     let ca = deployment.ca.clone();
@@ -226,7 +226,7 @@ fn client_tls(deployment: &consigner_devnet::deployment::Deployment) -> consigne
 }
 
 /// The metrics of the first node.
-async fn scrape(deployment: &consigner_devnet::deployment::Deployment) -> String {
+async fn scrape(deployment: &consigner_dev::deployment::Deployment) -> String {
     let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
     let answer = client
         .request(
@@ -240,7 +240,7 @@ async fn scrape(deployment: &consigner_devnet::deployment::Deployment) -> String
     String::from_utf8(answer.unwrap().body.to_vec()).unwrap()
 }
 
-async fn metrics_answer(deployment: &consigner_devnet::deployment::Deployment) {
+async fn metrics_answer(deployment: &consigner_dev::deployment::Deployment) {
     let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
     let url = deployment.nodes[0].metrics_url.clone();
     let get = async |headers: &[(http::HeaderName, http::HeaderValue)]| {

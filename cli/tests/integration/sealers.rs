@@ -14,9 +14,9 @@ use crate::common::{
     START, STOP, attestation, deployment, mainnet, output, start_dev, start_dev_with,
 };
 use consigner_api::client::ClusterClient;
-use consigner_devnet::dev::signal_pid;
-use consigner_devnet::faults;
-use consigner_devnet::signing::{Chain, Signed, public_keys, sign};
+use consigner_dev::dev::signal_pid;
+use consigner_dev::faults;
+use consigner_dev::signing::{Chain, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::need;

@@ -79,7 +79,7 @@ fn hang_up(dir: &Path) {
         .trim()
         .parse()
         .unwrap();
-    consigner_devnet::dev::signal_pid(pid, rustix::process::Signal::HUP);
+    consigner_dev::dev::signal_pid(pid, rustix::process::Signal::HUP);
 }
 
 fn log(dir: &Path) -> String {

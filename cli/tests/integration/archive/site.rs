@@ -3,8 +3,8 @@
 use crate::archive_db::archive_db;
 use crate::common::{START, STOP, attestation, deployment, mainnet, output, start_dev};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::faults;
-use consigner_devnet::signing::{Chain, Signed, public_keys, sign};
+use consigner_dev::faults;
+use consigner_dev::signing::{Chain, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_storage::archive::{Archive, Roles, migrate, verify};
 use consigner_testkit::cluster::Dev;

@@ -10,7 +10,7 @@ mod database;
 mod segments;
 
 use crate::common::{attestation, deployment, mainnet, output};
-use consigner_devnet::signing::{Signed, public_keys, sign};
+use consigner_dev::signing::{Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use serde_json::Value;

@@ -8,8 +8,8 @@
 )]
 
 use consigner_api::client::ClusterClient;
-use consigner_devnet::deployment::Deployment;
-use consigner_devnet::signing::{Chain, Duty, Signed, Vote, sign};
+use consigner_dev::deployment::Deployment;
+use consigner_dev::signing::{Chain, Duty, Signed, Vote, sign};
 use consigner_rules::{Network, PublicKey};
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::cluster::Dev;

@@ -8,7 +8,7 @@ mod moves;
 mod web3signer;
 
 use crate::common::{attestation, consigner, deployment, mainnet, patiently, start_dev};
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_rules::interchange::Interchange;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;

@@ -5,7 +5,7 @@ use super::dev;
 use super::web3signer::{DATABASE, SCHEMA};
 use crate::common::{START, attestation, consigner, deployment, mainnet, patiently};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::signing::{Chain, Signed};
+use consigner_dev::signing::{Chain, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};

@@ -3,7 +3,7 @@
 
 use super::{assert_schema, dev, history, json_of};
 use crate::common::{attestation, deployment, mainnet, patiently};
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_rules::PublicKey;
 use consigner_testkit::postgres::{PASSWORD, Postgres, ROLE};
 use std::collections::BTreeMap;

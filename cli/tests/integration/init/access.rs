@@ -4,7 +4,7 @@ use super::running::formed_alone;
 use super::site::{PROFILE, Site, assert_says};
 use crate::common::{mainnet, patiently};
 use consigner_api::client::CallError;
-use consigner_devnet::signing::{Duty, Signed, public_keys};
+use consigner_dev::signing::{Duty, Signed, public_keys};
 use consigner_testkit::wait::until;
 use http::StatusCode;
 use serde_json::{Value, json};

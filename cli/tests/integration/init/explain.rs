@@ -3,7 +3,7 @@
 use super::site::{Site, assert_says};
 use crate::common::{mainnet, patiently};
 use consigner_base::time::now_ms;
-use consigner_devnet::signing::{Duty, Signed, Vote};
+use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::eventually;

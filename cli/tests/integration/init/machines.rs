@@ -2,7 +2,7 @@
 
 use super::site::{Site, VARIABLES, ended};
 use crate::common::binary;
-use consigner_devnet::signing::{Chain, Duty};
+use consigner_dev::signing::{Chain, Duty};
 use consigner_rules::Network;
 use consigner_testkit::need;
 use std::path::Path;

@@ -3,7 +3,7 @@
 use crate::common::{consigner, mainnet, patiently};
 use consigner_api::client::ClusterClient;
 use consigner_base::pem;
-use consigner_devnet::signing::{Duty, Signed, public_keys};
+use consigner_dev::signing::{Duty, Signed, public_keys};
 use consigner_net::ClientTls;
 use consigner_net::tls::CertificateInfo;
 use consigner_testkit::capacity::wait_for_room;

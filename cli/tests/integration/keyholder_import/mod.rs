@@ -8,7 +8,7 @@ use crate::common::{START, consigner, mainnet, output, patiently};
 use balancers::ByRequest;
 use consigner_api::client::{CallError, keyholder, keys};
 use consigner_api::wire::{Data, KeyStatus, ParcelText, path};
-use consigner_devnet::signing::{Duty, Signed};
+use consigner_dev::signing::{Duty, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};

@@ -3,7 +3,7 @@
 use crate::common::{consigner, output};
 use consigner_api::client::{ClusterClient, keyholder};
 use consigner_base::durable;
-use consigner_devnet::deployment::{Deployment, NodeEntry};
+use consigner_dev::deployment::{Deployment, NodeEntry};
 use consigner_keyholder::attestation::Pcr;
 use consigner_keyholder::testing::nsm::{Serving, TestNsm, TestRoot};
 use consigner_keys::{LocalSealer, MasterKey, SecretKey};

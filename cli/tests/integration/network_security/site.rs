@@ -3,7 +3,7 @@
 use crate::common::{STOP, deployment, start_dev};
 use bytes::Bytes;
 use consigner_api::client::ClusterClient;
-use consigner_devnet::deployment::Deployment;
+use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
 use consigner_testkit::cluster::Dev;
@@ -112,7 +112,7 @@ impl Site {
             .trim()
             .parse()
             .unwrap();
-        consigner_devnet::dev::signal_pid(pid, Signal::HUP);
+        consigner_dev::dev::signal_pid(pid, Signal::HUP);
     }
 
     pub fn log(&self) -> String {

@@ -8,8 +8,8 @@ use crate::common::{START, consigner, deployment, mainnet, patiently, start_dev}
 use base64::Engine as _;
 use browser::Browser;
 use consigner_base::time::now_ms;
-use consigner_devnet::dev::signal_pid;
-use consigner_devnet::signing::{Duty, Signed, Vote, public_keys};
+use consigner_dev::dev::signal_pid;
+use consigner_dev::signing::{Duty, Signed, Vote, public_keys};
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;

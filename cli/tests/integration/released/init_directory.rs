@@ -10,7 +10,7 @@ use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::Marks;
 use consigner_base::time::now_ms;
-use consigner_devnet::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
+use consigner_dev::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
 use consigner_raft::restore::Source;
 use consigner_rules::slashing::{Floor, FloorCause};

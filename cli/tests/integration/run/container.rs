@@ -3,7 +3,7 @@
 
 use super::cluster_of_one;
 use crate::common::{self, consigner, output};
-use consigner_devnet::dev::signal_pid;
+use consigner_dev::dev::signal_pid;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;

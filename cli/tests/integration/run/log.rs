@@ -3,9 +3,9 @@
 use super::{cluster_of_one, scrape};
 use crate::common::{self, END, consigner};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::deployment::Deployment;
-use consigner_devnet::dev::signal_pid;
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::deployment::Deployment;
+use consigner_dev::dev::signal_pid;
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_node::config::{LogConfig, LogFormat};
 use consigner_node::serve::logging;
 use consigner_testkit::ports::reserve_nodes;

@@ -2,7 +2,7 @@
 
 use crate::common::{START, STOP, attestation, consigner, deployment, output, start_dev};
 use crate::common::{mainnet, patiently};
-use consigner_devnet::signing::{Signed, public_keys};
+use consigner_dev::signing::{Signed, public_keys};
 use consigner_rules::network::Fork;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
