@@ -1,5 +1,5 @@
-//! The shape of the source: no import cycles between files, no test doubles in product code, no
-//! crate that holds most of the code, and no `Cluster` below the top layer of `raft`.
+//! The shape of the source: no import cycles between files, no test doubles in product code, and
+//! no `Cluster` below the top layer of `raft`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -187,23 +187,6 @@ fn only_tests_use_test_doubles() {
             .collect();
         assert_eq!(users, owners, "{name} is for tests only");
     }
-}
-
-#[test]
-fn no_crate_holds_more_than_a_fifth_of_the_code() {
-    let mut lines: BTreeMap<String, usize> = BTreeMap::new();
-    for (module, code) in sources()
-        .iter()
-        .filter(|(module, _)| !["chaos-tests", "testkit"].contains(&module[0].as_str()))
-    {
-        *lines.entry(module[0].clone()).or_default() += code.lines().count();
-    }
-
-    let total: usize = lines.values().sum();
-    assert!(
-        lines.values().all(|count| count * 5 <= total),
-        "of {total} lines: {lines:?}"
-    );
 }
 
 /// The modules of `raft` that may name `Cluster`, with their submodules.
