@@ -535,7 +535,7 @@ proptest! {
         let _ = codec::decode::<Policy>(&bytes);
         let _ = Interchange::parse(&bytes);
 
-        for kind in [b'a', b'c', b'd', b'f', b'h', b'j', b'k', b'n', b'p', b'q', b't', b'x'] {
+        for kind in 0..=u8::MAX {
             let mut name = vec![kind];
             name.extend_from_slice(bytes.get(..48).unwrap_or(&bytes));
             let _ = State::from_records([(name, &bytes)]);
