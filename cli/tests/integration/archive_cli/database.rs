@@ -124,7 +124,7 @@ impl Place {
     }
 
     fn dev(&self) -> String {
-        self.text("dev")
+        self.text("cluster")
     }
 
     /// Waits until the database has this many votes and no node holds a row any more. A node's row
@@ -180,7 +180,7 @@ fn the_archive_as_its_document_sets_it_up() {
 
     let (port, dev_dir, overlay) = (
         reserve_nodes(3).to_string(),
-        place.path("dev"),
+        place.path("cluster"),
         place.text("archive.yaml"),
     );
     let arguments = [
@@ -452,7 +452,7 @@ fn dropped(place: &Place, key: PublicKey) {
     place
         .postgres
         .sql("postgres", "DROP DATABASE consigner WITH (FORCE)");
-    sign_steps(&place.path("dev"), 5..=5);
+    sign_steps(&place.path("cluster"), 5..=5);
     place
         .postgres
         .sql("postgres", "CREATE DATABASE consigner OWNER archive_owner");
@@ -469,7 +469,7 @@ fn dropped(place: &Place, key: PublicKey) {
         "it is not written twice: {report}"
     );
 
-    sign_steps(&place.path("dev"), 6..=6);
+    sign_steps(&place.path("cluster"), 6..=6);
     place.until_archived(2);
     let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["verify"], &["--dir", &dev]));
     assert_eq!(exit, 3, "{stdout} {stderr}");
