@@ -166,8 +166,8 @@ struct Archive {
     /// Number of committees, each of eight validators
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=100))]
     committees: u16,
-    /// Pause between two slots of a committee, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 100)]
+    /// Pause between two slots of a committee, in milliseconds; at least an epoch of the chain
+    #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(20..))]
     pause: u64,
     /// Inject no faults; measure signing with and without an archive
     #[arg(long)]

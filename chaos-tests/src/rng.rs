@@ -1,7 +1,7 @@
 //! A seeded, non-cryptographic random number generator.
 //!
-//! A seed reproduces the requests, their order and the faults, but not how the processes
-//! interleave.
+//! A seed reproduces the requests, their order and the faults, but neither their epochs, which
+//! follow the clock, nor how the processes interleave.
 
 /// `SplitMix64` (Steele, Lea, Flood 2014): eight lines, full period, good enough to choose among
 /// messages.

@@ -231,6 +231,7 @@ async fn played(
     let verify = verified(options, database, fleet).await?;
     let mut violations = judge(&evidence);
     violations.extend(of_answers(&evidence));
+    violations.extend(fleet.keyholder_alarms());
     if verify.0 != Some(0) {
         violations.push(Violation {
             invariant: VERIFY,

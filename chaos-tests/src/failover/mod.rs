@@ -121,7 +121,12 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
         .map(ToString::to_string)
         .collect();
     let evidence = Evidence::new(nodes, history, seen.exports, seen.statuses, Vec::new());
-    let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();
+    let violations = [
+        genuine::check(&evidence),
+        s1::check(&evidence),
+        fleet.keyholder_alarms(),
+    ]
+    .concat();
     let report = FailoverReport::new(options, rounds, &evidence.exchanges, given_up, violations);
 
     // The measurement is valid however the cluster stops.

@@ -18,7 +18,6 @@ pub use mode::Mode;
 pub(crate) use node::tail;
 pub use node::{Node, NodeError};
 pub use node_config::NodeConfig;
-pub use observe::KEYHOLDER_REFUSALS;
 pub use setup::{KEY_MANAGER, REDIRECTS, Setup};
 
 use crate::cli::{Cli, CommandOutput};

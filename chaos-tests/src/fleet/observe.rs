@@ -1,14 +1,15 @@
 //! Asks a fleet's nodes how they are, and waits for them.
 
 use super::{DEADLINE, Fleet, FleetError, Mode};
+use crate::invariants::Violation;
 use crate::oracle::observation::marks;
 use std::time::{Duration, Instant};
 
 /// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Counts the agreed messages that a node's keyholder has refused.
-pub const KEYHOLDER_REFUSALS: &str = r#"consigner_keyholder_refusals_total{reason="slashable"}"#;
+/// The reasons for which a keyholder refuses what its node has taken for agreed.
+const ALARMS: [&str; 3] = ["slashable", "not_agreed", "wrong_root"];
 
 impl Fleet {
     /// Waits until these nodes are ready.
@@ -88,19 +89,28 @@ impl Fleet {
         self.until(&format!("a metric of node {id}"), read).await
     }
 
-    /// Names those of these nodes whose keyholders have refused what the cluster had agreed to. The
-    /// client sees an ordinary refusal then, so no invariant shows the cluster's mistake.
-    pub async fn keyholder_alarms(&self, ids: &[u64]) -> Result<Vec<String>, FleetError> {
-        let mut alarms = Vec::new();
-        for id in ids {
-            let count = self.metric(*id, KEYHOLDER_REFUSALS).await?;
-            if count > 0 {
-                alarms.push(format!(
-                    "the keyholder of node {id} has refused {count} agreed messages"
-                ));
+    /// The mistakes of the cluster that only a keyholder has stopped. The client sees an ordinary
+    /// refusal then, so no invariant shows them. A node's log, unlike its metrics, outlasts restarts.
+    #[must_use]
+    pub fn keyholder_alarms(&self) -> Vec<Violation> {
+        let is_alarm = |line: &&str| {
+            line.contains("the keyholder refused this node's request")
+                && ALARMS
+                    .iter()
+                    .any(|reason| line.contains(&format!("reason=\"{reason}\"")))
+        };
+
+        let mut violations = Vec::new();
+        for (id, node) in &*self.nodes.lock() {
+            let log = std::fs::read(node.config().log_file()).unwrap_or_default();
+            let log = String::from_utf8_lossy(&log);
+            let lines: Vec<String> = log.lines().filter(is_alarm).map(str::to_owned).collect();
+            if !lines.is_empty() {
+                let what = format!("node {id} asked its keyholder to sign what it must not");
+                violations.push(Violation::new("keyholder", what, lines));
             }
         }
-        Ok(alarms)
+        violations
     }
 
     /// The body of a successful answer to the operator.

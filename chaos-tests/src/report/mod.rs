@@ -112,7 +112,7 @@ pub struct RunFacts {
     pub skipped: Vec<String>,
     /// Length of the run.
     pub seconds: f64,
-    /// Answers that could not be read, a supervisor that did not stop.
+    /// Answers that could not be read, a node that did not stop.
     pub problems: Vec<String>,
     /// Where files were kept, and the ends of the logs.
     pub kept: Option<(PathBuf, String)>,

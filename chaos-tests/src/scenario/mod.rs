@@ -209,9 +209,7 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
 
     let seen = watch.stop().await;
     let mut problems = seen.problems;
-    if outcome.not_healed.is_none() {
-        problems.extend(fleet.keyholder_alarms(&nodes).await?);
-    }
+    problems.extend(fleet.keyholder_alarms().iter().map(ToString::to_string));
 
     let mut evidence = Evidence::new(
         nodes,

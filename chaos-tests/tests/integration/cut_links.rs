@@ -44,6 +44,7 @@ async fn isolated_nodes_sign_nothing_and_one_rival_wins_afterwards() {
     for node in NODES {
         assert_eq!(harness.verdict(node, before, 2).await, 412, "node {node}");
     }
+    assert_eq!(harness.fleet.keyholder_alarms(), []);
 }
 
 async fn relay_to(harness: &Harness, id: u64) -> Relay {

@@ -4,7 +4,7 @@
 use crate::common::harness::{ATTACKED, Harness, LONG_LEASE, NODES, key, nodes, status};
 use crate::common::keyholder;
 use consigner_chaos::fleet::{
-    DEADLINE, KEY_MANAGER, KEYHOLDER_REFUSALS, NodeConfig, REDIRECTS, SEALING_KEY, Setup, disk,
+    DEADLINE, KEY_MANAGER, NodeConfig, REDIRECTS, SEALING_KEY, Setup, disk,
 };
 use consigner_chaos::invariants::{genuine, s1};
 use consigner_chaos::keymanager::{KeyManager, LockedKey};
@@ -23,6 +23,8 @@ use std::time::Duration;
 
 /// Enough that requests are under way at each kill, few enough for two shared cores.
 const ROUNDS_PER_SECOND: u32 = 15;
+
+const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; runs alone"]
@@ -99,7 +101,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
             "node {id}"
         );
         assert_eq!(
-            harness.metric(id, KEYHOLDER_REFUSALS).await,
+            harness.metric(id, SLASHABLE).await,
             0,
             "a false alarm on node {id}"
         );
@@ -322,13 +324,14 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
         }
         forget(&harness, &config).await;
         assert_eq!(statuses(&harness, &rivals, 2).await, [412, 412]);
-        assert_eq!(harness.metric(1, KEYHOLDER_REFUSALS).await, 2);
+        assert_eq!(harness.metric(1, SLASHABLE).await, 2);
         until("the audit", async || is_on_the_audit(&harness)).await;
     }
 
     let later = [harness.next_vote(), harness.next_block()];
     assert_eq!(statuses(&harness, &later, 2).await, [200, 200]);
     assert_eq!(s1::check(&so_far(&harness)), []);
+    assert_ne!(harness.fleet.keyholder_alarms(), []);
 
     // The control: nothing but the keyholder has stopped them.
     drop_the_keyholder(&mut harness).await;
@@ -356,17 +359,17 @@ async fn drop_the_keyholder(harness: &mut Harness) {
 
 /// Asks for a vote and a block, and then for a rival of each.
 async fn rivals(setup: Setup) {
-    let harness = Harness::found(setup).await.watched();
+    let harness = Harness::found(setup).await;
     let messages = [harness.next_vote(), harness.next_block()];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
 
     let answers = statuses(&harness, &messages, 2).await;
     println!(
         "rivals: {answers:?}, {} refused by a keyholder",
-        harness.metric(1, KEYHOLDER_REFUSALS).await
+        harness.metric(1, SLASHABLE).await
     );
 
-    judged(harness, &[1]).await;
+    assert_safe(&so_far(&harness));
     assert_eq!(answers, [412, 412]);
 }
 
@@ -477,10 +480,15 @@ fn so_far(harness: &Harness) -> Evidence {
     )
 }
 
-/// Asserts that every signature is valid, and none is slashable.
 async fn judged(harness: Harness, nodes: &[u64]) -> Evidence {
     let evidence = harness.evidence(nodes.to_vec()).await;
-    let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();
+    assert_safe(&evidence);
+    evidence
+}
+
+/// Asserts that every signature is valid, and none is slashable.
+fn assert_safe(evidence: &Evidence) {
+    let violations = [genuine::check(evidence), s1::check(evidence)].concat();
     assert!(
         violations.is_empty(),
         "{}",
@@ -490,5 +498,4 @@ async fn judged(harness: Harness, nodes: &[u64]) -> Evidence {
             .collect::<Vec<_>>()
             .join("\n")
     );
-    evidence
 }

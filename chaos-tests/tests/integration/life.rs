@@ -273,9 +273,6 @@ async fn final_probe(harness: &Harness, members: &[u64]) {
         .await
         .unwrap();
     harness.until_level(members).await;
-
-    let alarms = harness.fleet.keyholder_alarms(members).await.unwrap();
-    assert_eq!(alarms, Vec::<String>::new());
 }
 
 /// No duty was refused or given up, and none took longer than an election on a loaded machine.

@@ -55,7 +55,12 @@ async fn a_single_node_whose_volume_is_restored_signs_no_rival() {
 #[ignore = "slow"]
 async fn without_the_gap_rule_a_rollback_of_all_volumes_goes_unnoticed() {
     let setup = nodes(3).without_gap_rule("the control of the tests with it");
-    assert_ne!(rivals_signed_after_a_full_rollback(setup).await, []);
+    let signed = rivals_signed_after_a_full_rollback(setup).await;
+    assert_eq!(
+        signed.len(),
+        2 * NODES.len(),
+        "each node signs vote and block: {signed:?}"
+    );
 }
 
 /// Returns the rivals of lost signatures that were signed, each with its node.
@@ -65,15 +70,7 @@ async fn rivals_signed_after_a_full_rollback(setup: Setup) -> Vec<(u64, Content)
     harness.until_voting(1).await;
 
     let snapshots = snapshot(&harness, &members);
-    let mut rivals = originals(&harness, 1).await.to_vec();
-    let Content::Attestation { source, target } = rivals[0] else {
-        panic!("the vote comes first")
-    };
-    // It surrounds the lost vote, and is above the one that the snapshots have.
-    rivals.push(Content::Attestation {
-        source: source - 1,
-        target: target + 1,
-    });
+    let lost = originals(&harness, 1).await;
     tokio::time::sleep(OVER_A_GAP).await;
 
     join_all(members.iter().map(|id| harness.kill(*id))).await;
@@ -84,16 +81,32 @@ async fn rivals_signed_after_a_full_rollback(setup: Setup) -> Vec<(u64, Content)
     harness.until_ready(&members).await;
 
     let mut signed = Vec::new();
-    for node in &members {
-        for rival in &rivals {
-            match harness.verdict(*node, *rival, 2).await {
-                200 => signed.push((*node, *rival)),
+    let mut ask = async |rival| {
+        for node in &members {
+            match harness.verdict(*node, rival, 2).await {
+                200 => signed.push((*node, rival)),
                 status => assert_eq!(status, 412, "node {node}, {rival}"),
             }
         }
+    };
+    for rival in lost {
+        ask(rival).await;
     }
 
+    // Surrounds the lost vote and has a current target, so that only the floor's source refuses it.
+    harness.until_floors_pass(1).await;
+    let Content::Attestation { source, .. } = lost[0] else {
+        panic!("the vote comes first")
+    };
+    let target = harness.next_epoch();
+    ask(Content::Attestation {
+        source: source - 1,
+        target,
+    })
+    .await;
+
     harness.until_voting(1).await;
+    assert_eq!(harness.fleet.keyholder_alarms(), []);
     signed
 }
 
@@ -206,4 +219,5 @@ async fn no_rival(harness: &Harness, away: Away, lost: [Content; 2], nodes: &[u6
         })
     });
     join_all(requests).await;
+    assert_eq!(harness.fleet.keyholder_alarms(), []);
 }

@@ -3,7 +3,7 @@
 
 use crate::common::harness::{ATTACKED, Harness, NODES, goes_on, key, longest, nodes};
 use crate::common::outcast;
-use consigner_chaos::fleet::{DEADLINE, disk, new_cluster_id};
+use consigner_chaos::fleet::{DEADLINE, Setup, disk, new_cluster_id};
 use consigner_chaos::invariants::life::{Era, judge_life};
 use consigner_chaos::storm::Duties;
 use consigner_testkit::wait::until;
@@ -114,10 +114,20 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
+    copy_of_a_single_node(nodes(1)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn without_the_gap_rule_the_operators_word_alone_sets_the_floor_of_a_copy() {
+    copy_of_a_single_node(nodes(1).without_gap_rule("its floor may hide a missing one")).await;
+}
+
+async fn copy_of_a_single_node(setup: Setup) {
     const ALONE: u64 = 1;
     const PLACE: u64 = 2;
 
-    let harness = Harness::found(nodes(1).with_spares(1)).await;
+    let harness = Harness::found(setup.with_spares(1)).await;
     let load = harness.duties();
     goes_on(&load).await;
 

@@ -537,7 +537,12 @@ fn planted_secrets_are_found(harness: &Harness, needles: &Needles) {
     }
 
     std::fs::remove_file(&file).unwrap();
-    for name in [SEALING_KEY, TOKEN_FILE] {
+    let copies = NODES.map(|node| format!("node{node}/{SEALING_KEY}"));
+    for name in copies
+        .iter()
+        .map(String::as_str)
+        .chain([SEALING_KEY, TOKEN_FILE])
+    {
         let mode = std::fs::metadata(harness.shelf(name))
             .unwrap()
             .permissions()

@@ -17,7 +17,7 @@ use super::{FaultContext, FaultError, HEAL_MAX, POLL};
 use crate::keymanager::{Deleted, KeyManager, KeyManagerError, LockedKey};
 use crate::oracle::observation;
 use crate::oracle::recorder::Agent;
-use crate::oracle::{Content, Marks, Phase, Reply};
+use crate::oracle::{Content, Exchange, Marks, Phase, Reply};
 use crate::storm::rush::{CALM, EAGER, at_or_below, everything};
 use crate::storm::{Chain, Rush, vote_for};
 use consigner_keys::development::interop_secret;
@@ -44,7 +44,7 @@ const KEY: u64 = 1_000;
 const OTHER_KEY: u64 = 1_001;
 
 /// The imported history ends this many epochs ahead of the clock, which is still below the ceiling.
-/// An import that takes less long then sets no floor, so that only the history refuses the rivals.
+/// An import that takes less long then sets no floor, and the scenario need not wait for one.
 const HISTORY_AHEAD: u64 = 150;
 
 /// Head values that give distinct roots to the messages before the deletion and after the second
@@ -129,9 +129,9 @@ impl Stage<'_, '_> {
     ) -> Result<(), FaultError> {
         let forbidden = at_or_below(&self.chain, self.key(), marks, head)
             .map_err(|error| broken("a message", error))?;
+        let since = self.field.now();
         let rivals = Rush::start(&self.field.recorder, &forbidden, RIVALS, EAGER);
-        self.until_answered(self.field.now(), ANSWERS_MIN, |_| true)
-            .await?;
+        self.until_answered(since, ANSWERS_MIN, |_| true).await?;
 
         let statuses = import.await.map_err(|error| broken("an import", error))?;
         if statuses != ["imported"] {
@@ -141,6 +141,15 @@ impl Stage<'_, '_> {
         self.until_answered(self.field.now(), ANSWERS_MIN, |status| status == 412)
             .await?;
         rivals.stop().await;
+
+        // A node names a floor only if the history allows the message.
+        let history = self.field.recorder.history();
+        let of_nodes = self.nodes().into_iter();
+        let mut answers = of_nodes.flat_map(|node| history.answers_of(node, &self.key(), since));
+        if let Some(answer) = answers.find(names_a_floor) {
+            return Err(broken("a refusal by the imported history", answer));
+        }
+
         Ok(self.field.fleet.until_floors_pass(1).await?)
     }
 
@@ -286,6 +295,11 @@ impl Stage<'_, '_> {
             tokio::time::sleep(POLL).await;
         }
     }
+}
+
+fn names_a_floor(exchange: &Exchange) -> bool {
+    matches!(&exchange.reply, Some((_, Reply::Answer { status: 412, body, .. }))
+        if String::from_utf8_lossy(body).contains("floor"))
 }
 
 fn broken(what: &'static str, seen: impl ToString) -> FaultError {

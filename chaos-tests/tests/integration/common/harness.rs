@@ -356,6 +356,7 @@ impl Harness {
 
     /// Everything that was seen. `nodes` must have been asked at the end.
     pub async fn evidence(self, nodes: Vec<u64>) -> Evidence {
+        assert_eq!(self.fleet.keyholder_alarms(), []);
         let seen = self.watch.expect("the harness is not watched").stop().await;
         assert_eq!(seen.problems, Vec::<String>::new());
 
