@@ -153,7 +153,8 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
         (
             CertificateError::UnknownIssuer,
             "its certificate was not issued by a configured CA, or that CA is invalid or not \
-             allowed to issue this certificate; configure the server's CA",
+             allowed to issue this certificate; configure the server's CA. If that is right, \
+             look for a fault in the certificate with `openssl verify`",
         ),
         (
             CertificateError::InvalidPurpose,
