@@ -93,6 +93,17 @@ pub fn format_ms(unix_ms: u64) -> String {
     format!("{}Z", date_and_time(unix_ms))
 }
 
+/// `12:00:00 UTC` for a time within hours of `now_ms`, and [`format_ms`] for any other.
+#[must_use]
+pub fn format_clock_time(unix_ms: u64, now_ms: u64) -> String {
+    const NEAR_MS: u64 = 6 * 3_600_000;
+
+    match date_and_time(unix_ms).split_once('T') {
+        Some((_, time)) if unix_ms.abs_diff(now_ms) <= NEAR_MS => format!("{time} UTC"),
+        Some(_) | None => format_ms(unix_ms),
+    }
+}
+
 /// [`format()`] for seconds since 1970, unsigned or signed (as in certificates). Earlier times show
 /// as 1970.
 #[must_use]
@@ -161,6 +172,13 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_of_day_gets_its_date_only_if_it_is_far_away() {
+        let noon_ms = 12 * 3_600_000;
+        assert_eq!(format_clock_time(noon_ms, noon_ms - 1), "12:00:00 UTC");
+        assert_eq!(format_clock_time(noon_ms, 0), "1970-01-01T12:00:00Z");
+    }
 
     #[test]
     fn times_are_written_and_read() {
