@@ -33,6 +33,26 @@ pub fn root() {
     );
 }
 
+/// The variables under which a program's wall clock is wrong by so many seconds.
+#[track_caller]
+pub fn wrong_clock(seconds: i64) -> [(&'static str, String); 3] {
+    let folders = std::fs::read_dir("/usr/lib")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let library = folders
+        .map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"))
+        .find(|library| library.exists());
+    let advice = "libfaketime was not found; .ci/install installs it";
+    let library = require("faketime", library, advice);
+
+    [
+        ("LD_PRELOAD", library.display().to_string()),
+        ("FAKETIME", format!("{seconds:+}s")),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
+    ]
+}
+
 /// Requires an installed program.
 #[track_caller]
 pub fn program(name: &str) -> PathBuf {

@@ -670,11 +670,6 @@ fn refusals_of_restores(drill: &Drill) {
 
 /// Only the survivor's recent timestamps reveal that this clock is an hour behind.
 fn a_slow_clock_is_refused(drill: &Drill) {
-    let library = need::require(
-        "faketime",
-        faketime(),
-        "libfaketime was not found; .ci/install installs it",
-    );
     let (config, survivor) = (
         drill.path("new/node1/config.yaml"),
         drill.path("old/node3/data"),
@@ -686,10 +681,7 @@ fn a_slow_clock_is_refused(drill: &Drill) {
         .arg(config)
         .arg("--survivor")
         .arg(&survivor);
-    command
-        .env("LD_PRELOAD", library)
-        .env("FAKETIME", "-3600s")
-        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+    command.envs(need::wrong_clock(-3_600));
 
     let output = command.output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
@@ -743,13 +735,6 @@ fn keys_come_back_only_if_somebody_says_so(drill: &Drill) {
         !drill.path("new/node1/data").exists(),
         "nothing was written"
     );
-}
-
-fn faketime() -> Option<PathBuf> {
-    let libraries = std::fs::read_dir("/usr/lib").ok()?.flatten();
-    libraries
-        .map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"))
-        .find(|library| library.exists())
 }
 
 #[test]
