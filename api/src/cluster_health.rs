@@ -5,7 +5,7 @@
 //! serves, so the commands can also judge a cluster of older nodes.
 
 use crate::wire::{ClusterStatus, MemberStatus};
-use consigner_raft::{NodeStatus, Sealing, majority};
+use consigner_raft::{FloorStatus, NodeStatus, Sealing, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -32,6 +32,8 @@ pub struct ClusterHealth<'a> {
     pub leader: Option<u64>,
     /// Why a floor needs the operator.
     pub floor_alert: Option<&'a str>,
+    /// The floor in force, whether or not it needs the operator.
+    pub floor: Option<&'a FloorStatus>,
     /// Lists each member's master key, if they differ.
     pub master_key_mismatch: Option<String>,
     /// The distinct versions of the members that answer.
@@ -64,14 +66,19 @@ impl<'a> ClusterHealth<'a> {
             .filter_map(|node| node.description.lease_us)
             .collect();
 
+        // A node that is out of contact may have an old state or a wrong clock.
+        let current_reports = || {
+            let reports = reports.iter().copied();
+            reports.filter(|node| node.description.is_in_contact != Some(false))
+        };
+
         Self {
             node: status.node,
             members,
             quorum,
             leader: status.leader().filter(|_| quorum.is_confirmed),
-            floor_alert: reports
-                .iter()
-                .find_map(|node| node.description.floor_alert()),
+            floor_alert: current_reports().find_map(|node| node.description.floor_alert()),
+            floor: current_reports().find_map(|node| node.description.floor()),
             master_key_mismatch: Sealing::disagreement(sealings),
             versions: reports.iter().map(|node| node.version.as_str()).collect(),
             leases_differ: leases.len() > 1,
@@ -176,7 +183,7 @@ pub struct Quorum {
     /// The voters that answer.
     pub reachable: usize,
     /// The reachable voters that can acknowledge entries. A voter cannot if it has lost its data,
-    /// waits to rejoin, or has a full disk.
+    /// waits to rejoin, has a full disk, or does not keep up with the leader.
     pub available: usize,
     /// Whether some member serves, which proves that a leader had a quorum within the lease. That
     /// can be so although the asked node reaches too few voters.
@@ -186,9 +193,14 @@ pub struct Quorum {
 impl Quorum {
     fn of(voters: &[u64], reports: &[&NodeStatus]) -> Self {
         let reachable = reports.iter().filter(|node| voters.contains(&node.id));
+        // Without a leader nobody acknowledges anything, which says nothing against a voter.
+        let has_leader = reports
+            .iter()
+            .any(|node| node.ready || node.description.is_in_contact == Some(true));
         let available = reachable
             .clone()
-            .filter(|node| node.voters.contains(&node.id) && node.agrees_to_nothing.is_none());
+            .filter(|node| node.voters.contains(&node.id) && node.agrees_to_nothing.is_none())
+            .filter(|node| !has_leader || node.why_not_running().is_none());
 
         Self {
             voters: voters.len(),
@@ -326,6 +338,23 @@ mod tests {
         // A node that has lost its data knows no voters.
         report(&mut status, 3).voters.clear();
         assert_eq!(margin(&status), (3, 1, 0));
+    }
+
+    #[test]
+    fn a_voter_that_does_not_keep_up_with_a_leader_is_no_spare() {
+        let mut status = cluster(3);
+        let lose_contact = |node: &mut NodeStatus| {
+            node.ready = false;
+            node.description.is_in_contact = Some(false);
+        };
+
+        lose_contact(report(&mut status, 3));
+        assert_eq!(margin(&status), (3, 2, 0));
+
+        // During an election.
+        lose_contact(report(&mut status, 1));
+        lose_contact(report(&mut status, 2));
+        assert_eq!(margin(&status), (3, 3, 1));
     }
 
     #[test]

@@ -55,10 +55,12 @@ pub(crate) enum ApiError {
     Body(#[from] BodyError),
     /// Refused by slashing protection. `log_index` is the index of the refusal in the cluster's
     /// log; it is `None` if the keyholder refused.
-    #[error("{violation}")]
+    #[error("{violation}{}", advice.as_deref().map(|advice| format!(". {advice}")).unwrap_or_default())]
     Refused {
         violation: Violation,
         log_index: Option<u64>,
+        /// What to do about the floor that refused the request.
+        advice: Option<String>,
     },
     #[error(
         "the request is for another chain: its genesis_validators_root is {}, but this cluster \
@@ -261,6 +263,7 @@ impl From<AuthorizeError> for ApiError {
             } => Self::Refused {
                 violation,
                 log_index: Some(log_index),
+                advice: None,
             },
             AuthorizeError::Denied { reason } => Self::Forbidden(reason),
             AuthorizeError::OtherChain { expected, got } => Self::OtherChain { expected, got },
@@ -292,6 +295,7 @@ impl From<SignError> for ApiError {
                 Self::Refused {
                     violation,
                     log_index: None,
+                    advice: None,
                 }
             }
             SignError::Keyholder(KeyholderError::Gone | KeyholderError::Silent) => {

@@ -7,10 +7,11 @@ use crate::cluster::COMMIT_DEADLINE;
 use crate::error::ApiError;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_raft::restore::{FarAhead, RESUME_MARGIN, ahead, check_ahead};
+use consigner_raft::restore::{FarAhead, ahead, check_ahead};
 use consigner_raft::{Cluster, ProposeError};
 use consigner_rules::command::proposal;
 use consigner_rules::interchange::{Interchange, adjust_for_other_signers};
+use consigner_rules::timeline::operator::RESUME_MARGIN;
 use consigner_rules::{HistoryImport, PublicKey, Root, State};
 use std::collections::{BTreeMap, BTreeSet};
 

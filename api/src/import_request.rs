@@ -5,6 +5,7 @@
 
 use crate::admission::key_access::KeyAccess;
 use crate::admission::{Admin, Audited};
+use crate::app::App;
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
@@ -12,8 +13,6 @@ use crate::history::{check_not_far_ahead, find_conflicting_keys, merge, raises_w
 use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
 use crate::key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 use consigner_base::error::one_line;
-use consigner_base::time::now_ms;
-use consigner_raft::Cluster;
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::policy::{self, AdminVerb};
 use consigner_rules::slashing::History;
@@ -22,10 +21,9 @@ use consigner_rules::{Epoch, HistoryImport, PublicKey, Root, State};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-const NEEDS_JUSTIFIED: &str = "the key has no recent history, so it needs a floor. The cluster's records show that the \
-     chain is not justifying, so that floor would stop the key's attestations. Set \
-     \"justified_epoch\" (--justified-epoch) to the highest epoch that any of the validator's \
-     beacon nodes has justified";
+const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that the chain is not justifying, so that floor \
+     would stop the key's attestations. Pass --beacon-url, or set \"justified_epoch\" \
+     (--justified-epoch) to the highest epoch that any of the validator's beacon nodes has justified";
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -99,6 +97,10 @@ pub(crate) struct Protection {
     /// Whether the caller could have supplied `justified` but did not. Always false for the key
     /// manager API, which has no such field.
     lacks_justified: bool,
+    /// Whether `justified` may be below a source that the cluster has signed.
+    allow_lower_source: bool,
+    /// Whether the caller has itself just stopped the signer that wrote the histories.
+    pub(crate) is_signer_stopped: bool,
 }
 
 impl Protection {
@@ -142,22 +144,28 @@ impl Protection {
 
     /// Sets the justified epoch, for an API that has a field for it. If it is `None`, keys whose
     /// floor depends on that epoch are refused.
-    pub(crate) fn with_justified(self, justified: Option<Epoch>) -> Self {
+    pub(crate) fn with_justified(self, justified: Option<Epoch>, allow_lower_source: bool) -> Self {
         Self {
             justified,
             lacks_justified: justified.is_none(),
+            allow_lower_source,
             ..self
         }
     }
 
-    /// Adds to `two_signers` the keys whose imported history contradicts the cluster's own record.
-    pub(crate) fn flag_conflicts_with(mut self, cluster: &Cluster) -> Self {
+    /// Compares the request with the cluster's records. Fails if they disprove its justified epoch,
+    /// and adds to `two_signers` the keys whose imported history contradicts them.
+    pub(crate) fn compare_with(mut self, app: &App) -> Result<Self, ApiError> {
+        let cluster = &app.cluster;
+        app.key_floor
+            .check_justified(cluster, self.justified, self.allow_lower_source)?;
+
         self.two_signers.extend(
             self.file
                 .iter()
                 .flat_map(|file| find_conflicting_keys(cluster, file)),
         );
-        self
+        Ok(self)
     }
 
     /// The keys among `keys` that the caller may not import or that may be signing elsewhere, each
@@ -168,8 +176,6 @@ impl Protection {
         keys: &[PublicKey],
     ) -> Result<Objections, ApiError> {
         let floor = &admin.app.key_floor;
-        floor.check_justified(self.justified)?;
-
         let access = admin.key_access()?;
         let allowed: BTreeSet<PublicKey> =
             access.filter_allowed(keys.to_vec()).into_iter().collect();
@@ -184,7 +190,11 @@ impl Protection {
                     objections.insert(*key, objection);
                 } else if self.lacks_justified
                     && !state.holds(key)
-                    && floor.needs_justified(highest_vote, self.histories.get(key))
+                    && floor.needs_justified(
+                        highest_vote,
+                        self.histories.get(key),
+                        self.is_signer_stopped,
+                    )
                 {
                     objections.insert(*key, NEEDS_JUSTIFIED.to_owned());
                 }
@@ -252,8 +262,7 @@ impl Protection {
 
         let is_up_to_date = |validator: &Validator| match self.histories.get(key) {
             Some(history) => {
-                validator.history.is_covered_by(history)
-                    && floor.age_if_outdated(history, now_ms()).is_none()
+                validator.history.is_covered_by(history) && !floor.is_long_ago(history)
             }
             // A key that never signed does not appear in the file that was exported when it was
             // deleted.
@@ -308,7 +317,7 @@ impl ImportRequest {
         admin.recheck_authorization().await?;
 
         let deletions = Deletions::seen(&admin.app.cluster);
-        let protection = protection.flag_conflicts_with(&admin.app.cluster);
+        let protection = protection.compare_with(&admin.app)?;
         Ok(Self {
             admin,
             protection,
@@ -370,6 +379,7 @@ impl ImportRequest {
                         secret,
                         history,
                         justified: self.protection.justified,
+                        is_signer_stopped: self.protection.is_signer_stopped,
                     });
                     None
                 }

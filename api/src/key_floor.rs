@@ -1,17 +1,19 @@
-//! Computes the floor for a key that is imported without a recent history and may have signed
-//! elsewhere.
+//! Computes the floor with which a key is imported, because it may have signed more than its
+//! history shows.
 
 use crate::archive::ArchiveAccess;
 use crate::cluster::held_keys;
 use crate::error::ApiError;
 use consigner_base::error::one_line;
-use consigner_base::time::now_ms;
+use consigner_base::time::{format_clock_time, now_ms};
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Parcel;
 use consigner_raft::Cluster;
-use consigner_raft::restore::{floor_before, newest_epoch};
+use consigner_raft::restore::newest_epoch;
 use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
 use consigner_rules::interchange::{Interchange, add_history};
+use consigner_rules::network::SlotClock;
+use consigner_rules::timeline::operator::{NewKey, NotJustified, check_justified, is_long_ago};
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,17 +27,11 @@ const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 /// not every entry leaves a record.
 const LAST_ENTRIES: u64 = 32;
 
-/// The age in epochs beyond which an imported history may be incomplete, about an hour on mainnet.
-/// A validator attests in every epoch, and exporting its history, stopping the old signer and
-/// moving the keys takes less time than this.
-const HISTORY_AGE_EPOCHS_MAX: u64 = 10;
-
 /// The age in epochs beyond which an attestation no longer shows whether the chain is justifying.
 /// This is five weeks on mainnet, by which time the inactivity leak has ended any stall.
 const STALL_EPOCHS_MAX: u64 = 8_192;
 
-/// Computes the floors that substitute for the history of new keys that are imported with no
-/// history or an outdated one.
+/// Computes the floors of new keys.
 pub struct KeyFloor {
     /// Gives the current epoch; `None` if the genesis time is unknown.
     pub clock: Option<Arc<Network>>,
@@ -54,6 +50,8 @@ pub struct ImportCandidate {
     /// The highest justified epoch, if the operator supplied it. It becomes the source epoch of the
     /// key's floor.
     pub justified: Option<Epoch>,
+    /// See [`NewKey::is_signer_stopped`].
+    pub is_signer_stopped: bool,
 }
 
 /// The secret of an [`ImportCandidate`].
@@ -71,7 +69,7 @@ impl From<SecretKey> for ImportSecret {
     }
 }
 
-/// When a key without a recent history may start signing.
+/// When a new key may start signing.
 pub(crate) struct KeyStart {
     /// The floor to import the key with.
     pub(crate) floor: Option<Floor>,
@@ -80,8 +78,7 @@ pub(crate) struct KeyStart {
 }
 
 impl KeyFloor {
-    /// Finds a floor for each key in `batch` that comes without a recent history, and adds the
-    /// archive's records to that key's history.
+    /// Finds the floor of each new key in `batch`, and adds the archive's records to its history.
     ///
     /// A key that the cluster already has gets no floor; otherwise each repeated import would stop
     /// that key from signing for an epoch.
@@ -95,121 +92,136 @@ impl KeyFloor {
         // Another node may have imported some of the keys since `existing` was read.
         let existing_now = held_keys(cluster, &keys);
         let now_ms = now_ms().max(newest_committed_ms(cluster).await);
-        let cluster_floor = cluster
-            .read(|state| state.timeline().floor())
-            .map(|floor| floor.marks);
+        let (cluster_floor, is_awaiting_floor, highest_vote) = cluster.read(|state| {
+            let floor = state.timeline().floor().map(|floor| floor.marks);
+            (floor, state.awaiting_floor(), self.highest_vote(state))
+        });
 
-        // Why each key's history may be incomplete.
-        let mut reasons = BTreeMap::new();
-        for candidate in batch.iter() {
-            let public_key = &candidate.public_key;
-            if existing.contains(public_key) || existing_now.contains(public_key) {
-                continue;
-            }
-
-            let reason = match &candidate.history {
-                // The cluster has an earlier history of this key, but the key may have signed
-                // elsewhere since.
-                None if cluster.read(|state| state.validator(public_key).is_some()) => {
-                    "no newer history was supplied with the key".to_owned()
-                }
-                None => "without a history".to_owned(),
-                // This cluster's own exports raise the history of a deleted key to the cluster's
-                // floor. Such a history looks recent even if the key has long been signing
-                // elsewhere.
-                Some(history) if cluster_floor.is_some_and(|floor| ends_at(history, floor)) => {
-                    "its history is only this cluster's floor".to_owned()
-                }
-                Some(history) => match self.age_if_outdated(history, now_ms) {
-                    Some(age) => format!("its history ended {age} epochs ago"),
-                    None => continue,
-                },
-            };
-            reasons.insert(*public_key, reason);
-        }
-
-        if reasons.is_empty() {
+        let mut new_keys: Vec<&mut ImportCandidate> = batch
+            .iter_mut()
+            .filter(|new| !existing.contains(&new.public_key))
+            .filter(|new| !existing_now.contains(&new.public_key))
+            .collect();
+        if new_keys.is_empty() {
             return BTreeMap::new();
         }
 
+        let uncertain_keys = new_keys.iter().filter(|new| !new.is_signer_stopped);
         let archived = self
-            .archived_histories(&Vec::from_iter(reasons.keys().copied()))
+            .archived_histories(&Vec::from_iter(uncertain_keys.map(|new| new.public_key)))
             .await;
-        let clock_floor = self.clock_floor(now_ms);
         let stores_floors_separately =
-            matches!(clock_floor, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
-        let highest_vote = cluster.read(|state| self.highest_vote(state));
+            self.slot_clock().is_some() && cluster.supports_rules(RULES_WITH_TIMELINE).await;
 
         let mut key_starts = BTreeMap::new();
-        for ImportCandidate {
-            public_key,
-            history,
-            justified,
-            ..
-        } in batch
-        {
-            let Some(reason) = reasons.get(public_key) else {
-                continue;
+        for new in &mut new_keys {
+            let public_key = new.public_key;
+            let has_history = new.history.is_some();
+            let facts = NewKey {
+                justified: new.justified,
+                ..self.describe_key(new.history.as_ref(), new.is_signer_stopped)
             };
-
-            let mut floor = clock_floor.ok().flatten();
-            if let Some((floor, justified)) = floor.as_mut().zip(*justified) {
-                floor.source = justified;
-            }
-
-            let needs_justified = match *justified {
+            let floor = self
+                .slot_clock()
+                .and_then(|clock| facts.floor(clock, now_ms));
+            let needs_justified = match new.justified {
                 Some(justified) => cluster_floor.is_some_and(|floor| floor.source > justified),
-                None => self.needs_justified(highest_vote, history.as_ref()),
+                None => {
+                    self.needs_justified(highest_vote, new.history.as_ref(), new.is_signer_stopped)
+                }
             };
 
             let from_archive = archived
                 .iter()
-                .filter(|archived| archived.public_key == *public_key);
-            let recorded = merge_histories(from_archive.chain(&*history));
-            let floor_as_history = floor.map(|floor| floor.as_import(*public_key));
-            let with_floor = merge_histories(recorded.iter().chain(&floor_as_history));
-
-            let first_duty = match &with_floor {
-                Some(with_floor) => describe_first_duty(with_floor),
-                None if clock_floor.is_err() => NO_GENESIS_TIME.to_owned(),
-                None => continue,
-            };
-            let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
-
+                .filter(|archived| archived.public_key == public_key);
             // Older rules versions cannot store a floor for a single key. Under those rules, merge
             // the floor into the history.
-            *history = if stores_floors_separately {
-                recorded
+            let merged_floor = floor
+                .filter(|_| !stores_floors_separately)
+                .map(|floor| floor.as_import(public_key));
+            let additions = Vec::from_iter(from_archive.chain(&merged_floor));
+            if !additions.is_empty() {
+                new.history = merge_histories(additions.into_iter().chain(&new.history));
+            }
+
+            if self.is_development {
+                continue;
+            }
+
+            let last_target = (floor.iter().chain(&cluster_floor))
+                .map(|floor| floor.target)
+                .chain(
+                    new.history
+                        .as_ref()
+                        .and_then(|history| Some(history.attestation?.max_target_epoch)),
+                )
+                .max();
+            let first_duty = if is_awaiting_floor {
+                AWAITS_RESUME.to_owned()
             } else {
-                with_floor
+                self.describe_first_duty(last_target, now_ms)
             };
-            let note = format!("{reason}: {first_duty}{hint}");
-            key_starts.insert(
-                *public_key,
-                KeyStart {
-                    floor: floor.filter(|_| stores_floors_separately),
-                    note,
-                },
-            );
+
+            let preface = if has_history {
+                ""
+            } else {
+                "without a history: "
+            };
+            let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
+            let start = KeyStart {
+                floor: floor.filter(|_| stores_floors_separately),
+                note: format!("{preface}{first_duty}{hint}"),
+            };
+            key_starts.insert(public_key, start);
         }
 
         if let Some(first) = key_starts.values().next() {
-            tracing::warn!(
-                keys = key_starts.len(),
-                first = first.note,
-                "keys were imported without a signing history"
-            );
+            let keys = key_starts.len();
+            tracing::info!(keys, first = first.note, "importing new keys");
         }
 
         key_starts
     }
 
+    /// The clock from which floors are computed.
+    fn slot_clock(&self) -> Option<SlotClock> {
+        self.clock
+            .as_deref()
+            .filter(|_| !self.is_development)?
+            .clock()
+    }
+
+    fn last_signed(&self, history: &HistoryImport) -> Option<Epoch> {
+        newest_epoch(self.clock.as_deref()?, history)
+    }
+
+    fn describe_key(&self, history: Option<&HistoryImport>, is_signer_stopped: bool) -> NewKey {
+        NewKey {
+            last_signed: history.and_then(|history| self.last_signed(history)),
+            is_signer_stopped,
+            justified: None,
+        }
+    }
+
+    /// Tells the operator when a key signs whose history and floors end with this target.
+    fn describe_first_duty(&self, last_target: Option<Epoch>, now_ms: u64) -> String {
+        let Some(clock) = self.slot_clock() else {
+            return NO_GENESIS_TIME.to_owned();
+        };
+
+        let epoch = last_target.map_or(0, |target| target.saturating_add(1));
+        let start_ms = clock.epoch_start_ms(epoch);
+        if start_ms <= now_ms {
+            return "signs at once".to_owned();
+        }
+
+        let start = format_clock_time(start_ms, now_ms);
+        format!("signs from epoch {epoch} on, which begins at {start}")
+    }
+
     /// The source and target epochs of the highest recorded attestation that is not in the future.
     pub(crate) fn highest_vote(&self, state: &State) -> Option<(Epoch, Epoch)> {
-        let Ok(Some(floor)) = self.clock_floor(now_ms()) else {
-            return None;
-        };
-        state.highest_vote(floor.target)
+        state.highest_vote(Floor::covering(self.slot_clock()?, now_ms())?.target)
     }
 
     /// Whether the operator should supply the justified epoch: a new key with this history would
@@ -218,9 +230,13 @@ impl KeyFloor {
         &self,
         highest_vote: Option<(Epoch, Epoch)>,
         history: Option<&HistoryImport>,
+        is_signer_stopped: bool,
     ) -> bool {
-        let now_ms = now_ms();
-        let Ok(Some(floor)) = self.clock_floor(now_ms) else {
+        let key = self.describe_key(history, is_signer_stopped);
+        let Some(floor) = self
+            .slot_clock()
+            .and_then(|clock| key.floor(clock, now_ms()))
+        else {
             return false;
         };
 
@@ -231,68 +247,54 @@ impl KeyFloor {
             .into_iter()
             .chain(highest_vote)
             .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_EPOCHS_MAX);
-
-        let gets_floor =
-            history.is_none_or(|history| self.age_if_outdated(history, now_ms).is_some());
-        gets_floor && stalled_at(recent_votes).is_some()
+        stalled_at(recent_votes).is_some()
     }
 
-    /// Refuses a justified epoch that has not begun.
-    pub(crate) fn check_justified(&self, justified: Option<Epoch>) -> Result<(), ApiError> {
-        let current_epoch = self
-            .clock
-            .as_deref()
-            .and_then(|clock| clock.epoch_at_time(now_ms()));
+    /// Refuses a justified epoch that has not begun or, unless the caller allows that, one that the
+    /// cluster's own signatures disprove.
+    pub(crate) fn check_justified(
+        &self,
+        cluster: &Cluster,
+        justified: Option<Epoch>,
+        allow_lower_source: bool,
+    ) -> Result<(), ApiError> {
+        let clock = self.clock.as_deref().and_then(Network::clock);
+        let (Some(justified), Some(clock)) = (justified, clock) else {
+            return Ok(());
+        };
 
-        if let (Some(justified), Some(current_epoch)) = (justified, current_epoch)
-            && justified > current_epoch
-        {
-            return Err(ApiError::BadRequest(format!(
+        let now_ms = now_ms();
+        let signed_source = cluster
+            .read(|state| state.highest_signed_source(clock, now_ms))
+            .filter(|_| !allow_lower_source);
+
+        match check_justified(justified, Some(clock.epoch_at(now_ms)), signed_source) {
+            Ok(()) => Ok(()),
+            Err(NotJustified::InFuture(current_epoch)) => Err(ApiError::BadRequest(format!(
                 "epoch {justified} cannot be justified yet: the clock shows epoch {current_epoch}. A \
                  beacon node reports the justified epoch as current_justified in \
                  /eth/v1/beacon/states/head/finality_checkpoints"
-            )));
+            ))),
+            Err(NotJustified::BelowSigned(source)) => Err(ApiError::BadRequest(format!(
+                "epoch {justified} is not the highest justified epoch: this cluster has signed a \
+                 vote with source epoch {source}. A beacon node is probably behind, and its epoch \
+                 could allow a surround vote. Only if epoch {source} was justified on a fork that \
+                 the chain has left, pass --allow-lower-source (\"allow_lower_source\": true)"
+            ))),
         }
-
-        Ok(())
     }
 
-    /// How many epochs ago a history ended, if that is so long ago that records may be missing.
-    pub(crate) fn age_if_outdated(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
-        let clock = self.clock.as_deref().filter(|_| !self.is_development)?;
-        let current_epoch = clock.epoch_at_time(now_ms)?;
-        let last_signed_epoch = newest_epoch(clock, history)?;
-
-        let age = current_epoch.saturating_sub(last_signed_epoch);
-        (age > HISTORY_AGE_EPOCHS_MAX).then_some(age)
-    }
-
-    /// The floor that covers everything signed up to `now_ms`. There is none before genesis, when
-    /// nothing can have been signed.
-    fn clock_floor(&self, now_ms: u64) -> Result<Option<Floor>, NoGenesisTime> {
-        if self.is_development {
-            return Ok(None);
-        }
-
-        let network = self.clock.as_deref().ok_or(NoGenesisTime)?;
-        let genesis_s = network.genesis_time().ok_or(NoGenesisTime)?;
-        let clock = network.clock().ok_or(NoGenesisTime)?;
-
-        let covering = Floor::covering(clock, now_ms);
-        // Block proposals also wait for the next epoch, because the previous signer may have had no
-        // ceiling.
-        let floor = Floor {
-            slot: floor_before(network, covering.target.saturating_add(1)).slot,
-            ..covering
-        };
-
-        Ok((now_ms / 1000 >= genesis_s).then_some(floor))
+    /// Whether a history ended so long ago that its key may well be signing elsewhere by now.
+    pub(crate) fn is_long_ago(&self, history: &HistoryImport) -> bool {
+        self.slot_clock()
+            .zip(self.last_signed(history))
+            .is_some_and(|(clock, epoch)| is_long_ago(clock, epoch, now_ms()))
     }
 
     /// The archived histories of these keys. Signing must not depend on the database, so if the
     /// archive does not respond, the result is empty and only the floor from the clock applies.
     async fn archived_histories(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
-        let Some(archive) = &self.archive else {
+        let Some(archive) = self.archive.as_ref().filter(|_| !keys.is_empty()) else {
             return Vec::new();
         };
 
@@ -306,16 +308,13 @@ impl KeyFloor {
         tracing::warn!(
             keys = keys.len(),
             why = reason,
-            "could not read the archive; keys that lack a signing history are imported without \
-             the archive's records"
+            "could not read the archive; the keys are imported without its records"
         );
         Vec::new()
     }
 }
 
-/// Without a genesis time, the clock gives no epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct NoGenesisTime;
+const AWAITS_RESUME: &str = "signs once `consigner cluster resume` has run";
 
 const NO_GENESIS_TIME: &str = "signs at once, because the genesis time of the network is not known; set genesis-time in \
      the configuration";
@@ -333,26 +332,6 @@ fn merge_histories<'h>(
         add_history(&mut file, history);
     }
     file.reduce().pop()
-}
-
-/// Whether the history's last block and last attestation are exactly at `floor`.
-fn ends_at(history: &HistoryImport, floor: Floor) -> bool {
-    history.block.is_some_and(|block| block.slot == floor.slot)
-        && history
-            .attestation
-            .is_some_and(|vote| vote.max_target_epoch == floor.target)
-}
-
-/// Tells the operator from which epoch or slot a key with this history signs.
-fn describe_first_duty(history: &HistoryImport) -> String {
-    match (&history.attestation, &history.block) {
-        (Some(last), _) => format!(
-            "signs from epoch {} on",
-            last.max_target_epoch.saturating_add(1)
-        ),
-        (None, Some(last)) => format!("signs blocks from slot {} on", last.slot.saturating_add(1)),
-        (None, None) => "signs at once".to_owned(),
-    }
 }
 
 /// The newest timestamp in the last log entries, or 0. A floor must cover that time too, because

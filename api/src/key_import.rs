@@ -23,7 +23,7 @@ pub struct ImportResult {
     pub status: ImportStatus,
     /// The log index of the import, if known.
     pub log_index: Option<u64>,
-    /// Tells the operator when a new key starts signing, if not immediately.
+    /// Tells the operator when a new key starts signing.
     pub note: Option<String>,
 }
 

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod archive;
 pub mod audit;
+mod beacon;
 pub mod bench;
 pub mod cluster;
 pub mod config;

@@ -224,9 +224,8 @@ groups:
           description: >-
             After an outage, an import or a restore, the cluster sets a floor, up to which everything counts as signed. This floor will
             not clear by itself. Either attestations are refused only because their source epoch is below it, or wrong clocks have put
-            it into the future. `consigner cluster status` says which. If your beacon nodes are synced and the chain is not justifying,
-            run `consigner cluster resume --justified-epoch EPOCH`. docs/runbooks/correct-a-floor.md says how to choose the epoch, and
-            what to do about wrong clocks.
+            it into the future. `consigner cluster status` says which. If the chain is not justifying, run `consigner cluster resume
+            --beacon-url URL`. docs/runbooks/correct-a-floor.md has the steps, also for wrong clocks.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerfloorneedsoperator
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.

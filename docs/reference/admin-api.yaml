@@ -382,6 +382,8 @@ paths:
     post:
       summary: Import secret keys.
       x-permission: [admin.keys-import]
+      parameters:
+        - {name: signer_stopped, in: query, schema: {type: boolean}, description: "The caller has itself just stopped the signer that wrote the history. Keys that it used within the last hour get no floor."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/ImportKeys"}}}
       responses:
@@ -854,6 +856,7 @@ components:
         time:
           anyOf: [{$ref: "#/components/schemas/TimeStatus"}, {type: "null"}]
           description: "The ceiling and the gap rule; earlier versions have neither."
+        is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease; earlier versions do not report it."}
 
     DiskUse:
       description: How full a file system is.
@@ -1061,6 +1064,7 @@ components:
         justified_epoch:
           type: [integer, "null"]
           description: "The highest epoch that any beacon node of these keys has justified: the source of their floor, if they get one."
+        allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of a vote that the cluster has signed.}
         check:
           type: array
           items: {$ref: "#/components/schemas/PublicKey"}
@@ -1594,6 +1598,7 @@ components:
           description: "The first epoch to sign for, or `now`. Without it, only the source of the floors changes."
         allow_future: {type: boolean, description: "The clock is right, although most validators have records ahead of it."}
         justified_epoch: {type: [integer, "null"], description: The highest epoch that any beacon node in use has justified.}
+        allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of a vote that the cluster has signed.}
 
     ResumeFloor:
       description: The low watermarks that Resume gives every validator.
@@ -1706,6 +1711,20 @@ components:
         is_in_force: {type: boolean, description: Whether the cluster applies them.}
         pauses: {type: boolean, description: "Whether, under this node as leader, the cluster waits for its operator after a long gap."}
         floor_alert: {type: [string, "null"], description: "Why a floor needs the operator, and the command to run."}
+        floor:
+          anyOf: [{$ref: "#/components/schemas/FloorStatus"}, {type: "null"}]
+          description: "The floor in force, whether or not it needs the operator."
+        awaits_resume: {type: boolean, description: Whether the cluster signs nothing until it is resumed.}
+
+    FloorStatus:
+      description: A floor that refuses duties.
+      type: object
+      required: [waiting_keys, why, cure]
+      properties:
+        waiting_keys: {type: integer, description: How many keys wait for an epoch.}
+        until: {type: [string, "null"], description: "When votes resume, if they do so by themselves."}
+        why: {type: string, description: Why the floor refuses duties.}
+        cure: {type: string, description: What to do.}
 
     TokenEntry:
       description: "A bearer token of the cluster, without its secret."

@@ -18,7 +18,6 @@
 //! | `peer` | calls between nodes |
 //! | `election`, `liveness` | when to stand for election, leadership transfer, the serving lease |
 //! | `rejoin` | whether a node that has restarted may vote again |
-//! | `due_floor` | sets a floor before anything is signed, if records may be lost |
 //! | `same_network` | a node signs only for the network of its cluster |
 //! | `membership` | adding, removing and moving members |
 //! | `keyring` | keeps keyrings in step with the state |
@@ -32,7 +31,6 @@ mod clock;
 mod cluster;
 mod consensus;
 mod disk;
-mod due_floor;
 mod election;
 mod keyring;
 mod lifecycle;
@@ -59,7 +57,6 @@ pub use archive::{
 pub use cluster::Cluster;
 pub use consigner_safety::quorum::majority;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
-pub use due_floor::FloorAt;
 pub use election::transfer::TransferError;
 pub use keyring::updates::{KeyringUpdate, OnKeys};
 pub use keyring::wait::Settlement;
@@ -83,6 +80,7 @@ pub use status::description::{
     CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth,
     Sealing, TimeStatus,
 };
+pub use status::floor::FloorStatus;
 pub use types::{
     Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role, TimeSettings,
     Timing, Unavailable,

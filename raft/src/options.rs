@@ -2,7 +2,6 @@
 
 use crate::archive::OutboxOptions;
 use crate::disk::guard::DiskOptions;
-use crate::due_floor::FloorAt;
 use crate::keyring::updates::OnKeys;
 use crate::keyring::{OnKeyholderCall, OnSettle};
 use crate::status::description::{Describe, JoinTokenHash};
@@ -63,8 +62,6 @@ pub struct ClusterOptions {
     pub accept_digest: Option<u64>,
     /// The settings of the ceiling and the gap rule.
     pub time: TimeSettings,
-    /// Maps a time to a floor; see [`FloorAt`].
-    pub floor_at: FloorAt,
     /// Called when the node must stop. It should end the process; nothing is acknowledged
     /// afterwards in any case.
     pub on_fatal: OnFatal,

@@ -204,6 +204,14 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Why this node does not count towards a quorum while the cluster has a leader.
+    #[must_use]
+    pub fn why_not_running(&self) -> Option<&str> {
+        let lacks_contact = self.description.is_in_contact == Some(false);
+        let reason = lacks_contact.then_some("it has not kept up with the leader lately");
+        self.agrees_to_nothing.as_deref().or(reason)
+    }
+
     /// Whether leadership may move to this node: it is a voter that would sign.
     #[must_use]
     pub fn may_lead(&self) -> bool {

@@ -23,7 +23,7 @@ pub use audit::AuditEntry;
 pub use command::{
     Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict,
 };
-pub use consigner_safety::{primitives, slashing, timeline};
+pub use consigner_safety::{clock, primitives, slashing, timeline};
 pub use message::{
     Moment, ParseError, RequestDetails, SignBatch, SignRequest, Signable, SignedObject, SigningType,
 };

@@ -4,7 +4,7 @@ use crate::primitives::{Epoch, Slot};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Nodes whose clocks differ by more than this refuse to work together.
+/// The one tolerance for clocks. Nodes whose clocks differ by more refuse to work together.
 pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
 
 /// Whether two readings could come from correct clocks at one moment.
@@ -58,6 +58,16 @@ impl SlotClock {
         self.slot_duration_ms.max(CLOCKS_APART_MAX_MS)
     }
 
+    /// Never 0.
+    pub const fn slots_per_epoch(self) -> u64 {
+        self.slots_per_epoch
+    }
+
+    /// Whether the chain has reached its genesis at this time.
+    pub const fn has_begun(self, unix_ms: u64) -> bool {
+        unix_ms >= self.genesis_ms
+    }
+
     /// Any time before genesis is in slot 0.
     pub const fn slot_at(self, unix_ms: u64) -> Slot {
         unix_ms.saturating_sub(self.genesis_ms) / self.slot_duration_ms
@@ -85,6 +95,10 @@ mod tests {
         assert_eq!(
             SlotClock::new(7, 12_000, 32).map(|clock| clock.epoch_start_ms(2)),
             Some(775_000)
+        );
+        assert_eq!(
+            SlotClock::new(7, 12_000, 32).map(SlotClock::slots_per_epoch),
+            Some(32)
         );
         assert_eq!(
             [SlotClock::new(7, 0, 32), SlotClock::new(7, 12_000, 0)],

@@ -1,6 +1,7 @@
 //! Decides whether a leader may timestamp an entry. The ceiling and the gap rule rely on that time.
 
 use crate::clock::clocks_agree;
+use crate::slashing::Floor;
 use crate::timeline::{GAP_MS, TimeNote, TimeRules, Timeline};
 use crate::witness::{Report, quiet_since};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,10 +23,21 @@ pub struct LeaderView<'a> {
     pub rules: Option<TimeRules>,
     /// The timeline of the entries that it has applied.
     pub timeline: &'a Timeline,
+    /// Whether those entries know any validator.
+    pub has_validators: bool,
     /// Two sets while the membership changes.
     pub voters: &'a [BTreeSet<u64>],
     /// The latest report of each node, its own included.
     pub reports: &'a BTreeMap<u64, Report>,
+}
+
+/// What an entry must start with, in this order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Preamble {
+    pub note: Option<TimeNote>,
+    /// The floor of an entry that turns the gap rule on: until then, the log may have lost records
+    /// without showing a gap. It is a command, so that rules version 5 applies it too.
+    pub floor: Option<Floor>,
 }
 
 /// Why no entry may be written yet.
@@ -47,32 +59,33 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Returns the [`TimeNote`] that the entry must carry, if it needs one. `now` is a reading of
-    /// the monotonic clock.
-    pub fn step(&mut self, now: Duration, view: LeaderView<'_>) -> Result<Option<TimeNote>, Delay> {
+    /// Decides on the next entry. `now` is a reading of the monotonic clock.
+    pub fn step(&mut self, now: Duration, view: LeaderView<'_>) -> Result<Preamble, Delay> {
         let LeaderView {
             now_ms,
             term,
             rules,
             timeline,
+            has_validators,
             voters,
             reports,
         } = view;
-        if rules.is_none() {
+        let Some(TimeRules { clock, .. }) = rules else {
             // A note is needed only to turn off rules that are still in force.
-            return Ok(timeline.rules().map(|_| TimeNote {
+            let note = timeline.rules().map(|_| TimeNote {
                 rules,
                 quiet_since_ms: None,
                 term,
-            }));
-        }
+            });
+            return Ok(Preamble { note, floor: None });
+        };
 
         let quiet_since_ms = quiet_since(voters, reports, now_ms);
         if quiet_since_ms.is_none() {
             // An upgrade must not stop a cluster whose clocks differ. It continues without the
             // rules, and `doctor` reports that.
             return if timeline.rules().is_none() {
-                Ok(None)
+                Ok(Preamble::default())
             } else {
                 Err(Delay::UnconfirmedClock)
             };
@@ -104,11 +117,15 @@ impl Proposer {
         let needs_note = rules != timeline.rules()
             || timeline.is_gap(now_ms, None)
             || term > timeline.lineage().branch_term(now_ms);
-        Ok(needs_note.then_some(TimeNote {
-            rules,
-            quiet_since_ms,
-            term,
-        }))
+        let needs_floor = timeline.rules().is_none() && has_validators;
+        Ok(Preamble {
+            note: needs_note.then_some(TimeNote {
+                rules,
+                quiet_since_ms,
+                term,
+            }),
+            floor: Floor::covering(clock, now_ms).filter(|_| needs_floor),
+        })
     }
 }
 
@@ -116,6 +133,7 @@ impl Proposer {
 mod tests {
     use super::*;
     use crate::clock::SlotClock;
+    use crate::timeline::Edition;
 
     #[test]
     fn an_entry_needs_a_confirmed_clock_and_after_a_gap_all_voters_or_a_branch_term() {
@@ -127,7 +145,7 @@ mod tests {
         let log_until = |newest_ms| {
             let mut timeline = Timeline::default();
             timeline.advance(
-                newest_ms,
+                (newest_ms, Edition::Current),
                 Some(TimeNote {
                     rules,
                     quiet_since_ms: None,
@@ -168,19 +186,29 @@ mod tests {
             (9, &older, 2, 88, Err(Delay::AbsentVoters)),
         ] {
             let reports = &(1..=present).map(|node| (node, report)).collect();
-            let view = LeaderView {
-                now_ms: 100_000,
-                term,
-                rules,
-                timeline,
-                voters: &[[1, 2, 3].into()],
-                reports,
-            };
-            assert_eq!(
-                proposer.step(Duration::from_secs(second), view),
-                expected,
-                "second {second}"
-            );
+            for has_validators in [false, true] {
+                let view = LeaderView {
+                    now_ms: 100_000,
+                    term,
+                    rules,
+                    timeline,
+                    has_validators,
+                    voters: &[[1, 2, 3].into()],
+                    reports,
+                };
+                let turns_rule_on = second == 1;
+                let floor = (turns_rule_on && has_validators).then_some(Floor {
+                    slot: 10,
+                    source: 0,
+                    target: 0,
+                });
+
+                assert_eq!(
+                    proposer.step(Duration::from_secs(second), view),
+                    expected.map(|note| Preamble { note, floor }),
+                    "second {second}"
+                );
+            }
         }
     }
 }

@@ -41,6 +41,16 @@ pub struct Report {
     pub quiet_since_ms: u64,
 }
 
+impl Report {
+    /// For how long the node has stored no entry, both by its own clock and by one that shows
+    /// `now_ms`.
+    pub fn quiet_for_ms(self, now_ms: u64) -> u64 {
+        self.clock_ms
+            .min(now_ms)
+            .saturating_sub(self.quiet_since_ms)
+    }
+}
+
 impl Witness {
     /// A process that starts now.
     pub const fn new(wall_ms: u64, monotonic_ms: u64) -> Self {
@@ -56,6 +66,20 @@ impl Witness {
     /// it later.
     pub fn stored(&mut self, entry_ms: u64) {
         self.quiet_since_ms = self.quiet_since_ms.max(entry_ms);
+    }
+
+    /// Starts over if a peer's clock is ahead of this node's and no peer's agrees with it. This
+    /// machine may have been reverted with its memory, and a time service may slew its clock back
+    /// into step without a jump. A clock that seems to be behind shows nothing: the message may be
+    /// old.
+    ///
+    /// Each reading is a peer's time, and this node's time when it arrived.
+    pub fn compare_clocks(&mut self, wall_ms: u64, readings: &[(u64, u64)]) {
+        let agrees = |(peer_ms, own_ms): &(u64, u64)| clocks_agree(*peer_ms, *own_ms);
+        if !readings.iter().any(agrees) && readings.iter().any(|(peer, own)| peer > own) {
+            self.running_since_ms = wall_ms;
+            self.quiet_since_ms = self.quiet_since_ms.max(wall_ms);
+        }
     }
 
     /// Reports the current state. Starts over if the clocks have jumped, or if the last call was
@@ -144,6 +168,31 @@ mod tests {
                 quiet_since_ms: 124_001
             }
         );
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_all_others_is_no_witness() {
+        for (peers_ms, since_ms) in [
+            (&[109_001][..], 105_000),
+            (&[109_001, 90_000], 105_000),
+            (&[109_000], 100_000),
+            (&[109_001, 105_000], 100_000),
+            (&[90_000], 100_000),
+        ] {
+            let mut witness = Witness::new(100_000, 0);
+            let readings = Vec::from_iter(peers_ms.iter().map(|peer_ms| (*peer_ms, 105_000)));
+
+            witness.compare_clocks(105_000, &readings);
+
+            let report = witness.report(107_000, 7_000);
+            assert_eq!(
+                (report.running_since_ms, report.quiet_since_ms),
+                (since_ms, since_ms),
+                "{peers_ms:?}"
+            );
+            assert_eq!(report.quiet_for_ms(108_000), 107_000 - since_ms);
+            assert_eq!(report.quiet_for_ms(106_000), 106_000 - since_ms);
+        }
     }
 
     #[test]

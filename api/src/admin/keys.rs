@@ -15,7 +15,7 @@ use crate::key_floor::ImportSecret;
 use crate::key_import::BATCH;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
-use crate::wire::{Data, EncryptedKey, ImportKeys, KeyEntry, PlainKey};
+use crate::wire::{Data, EncryptedKey, ImportKeys, KeyEntry, PlainKey, SIGNER_STOPPED};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
@@ -72,15 +72,17 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
+    let is_signer_stopped = request.uri().query() == Some(SIGNER_STOPPED);
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
 
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let ParsedImport {
         items,
         recipient,
-        protection,
+        mut protection,
         to_check,
     } = run_blocking(move || parse_import(&body, &root)).await??;
+    protection.is_signer_stopped = is_signer_stopped;
 
     if let Some(recipient) = &recipient {
         check_recipient(&admin.app, recipient)?;
@@ -138,7 +140,7 @@ async fn dry_run_import(
         return Err(ApiError::Conflict(reason));
     }
 
-    let protection = protection.flag_conflicts_with(&admin.app.cluster);
+    let protection = protection.compare_with(&admin.app)?;
     let (_, mut objections) = protection.check_mergeable(admin, &keys)?;
     objections.extend(protection.objections(admin, &keys)?);
 
@@ -176,6 +178,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         slashing_protection,
         accept,
         justified_epoch,
+        allow_lower_source,
         check,
     } = secrets::parse(body, SHAPE)?;
 
@@ -190,7 +193,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
     }
 
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?
-        .with_justified(justified_epoch);
+        .with_justified(justified_epoch, allow_lower_source);
 
     let (items, recipient) = match encrypted {
         Some(encrypted) => (

@@ -1,5 +1,5 @@
 //! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor, or
-//! corrects the floors of a cluster that is already signing.
+//! corrects the floors of a running cluster.
 //!
 //! The call is refused if the floor is too close to the current time or too far from it, if the
 //! clock is behind the data that was restored, or if a node of the old cluster still responds.
@@ -17,7 +17,7 @@ use consigner_rules::timeline::Correction;
 use consigner_rules::{Epoch, State};
 use std::time::Duration;
 
-/// The body is two numbers and a flag.
+/// The body is two numbers and two flags.
 const BODY: BodyLimits = BodyLimits {
     bytes_max: 1 << 10,
     time_max: Duration::from_secs(10),
@@ -27,26 +27,33 @@ const BODY: BodyLimits = BodyLimits {
 const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>, ApiError> {
-    let (resume_at, allow_future, justified_epoch) =
+    let (resume_at, options) =
         parse_resume(&read_body(request, BODY, None).await?).map_err(ApiError::BadRequest)?;
+    let justified_epoch = options.justified_epoch;
 
     let cluster = &admin.app.cluster;
     admin.recheck_authorization().await?;
     admin.key_access()?.require_all_keys()?;
-    admin.app.key_floor.check_justified(justified_epoch)?;
+    admin
+        .app
+        .key_floor
+        .check_justified(cluster, justified_epoch, options.allow_lower_source)?;
 
     let asked_at_ms = now_ms();
-    let (floor, wait, ahead) = plan_floor(&admin, resume_at, allow_future).await?;
+    let (floor, wait, ahead) = plan_floor(&admin, resume_at, options.allow_future).await?;
     let is_redundant = |state: &State| {
         !state.awaiting_floor()
             && justified_epoch.is_none()
             && highest_floor(state).is_some_and(|current| floor.reaches(&current))
     };
     if cluster.read(is_redundant) {
-        return Err(Rejection::NotAwaitingFloor.into());
+        return Err(match cluster.status().description.floor() {
+            Some(floor) => ApiError::Conflict(format!("there is nothing to correct: {floor}")),
+            None => Rejection::NotAwaitingFloor.into(),
+        });
     }
 
-    let epoch = floor.target.saturating_add(1);
+    let epoch = first_epoch_above(floor);
     let max_floor = Floor {
         source: justified_epoch.unwrap_or(floor.source),
         ..floor
@@ -80,17 +87,13 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
 
     // A correction does not raise a floor that is already lower, so read back the actual floor.
     admin.app.barrier().await?;
-    let Floor {
-        slot,
-        source,
-        target,
-    } = cluster.read(highest_floor).unwrap_or(max_floor);
+    let highest = cluster.read(highest_floor).unwrap_or(max_floor);
 
-    let first_epoch = target.saturating_add(1);
+    let first_epoch = first_epoch_above(highest);
     let floor = ResumeFloor {
-        slot,
-        source_epoch: source,
-        target_epoch: target,
+        slot: highest.slot,
+        source_epoch: highest.source,
+        target_epoch: highest.target,
     };
 
     Ok(Json(Resumed {
@@ -143,6 +146,14 @@ async fn plan_floor(
     }
 }
 
+/// A floor of all zeros stands for none, as before genesis.
+fn first_epoch_above(floor: Floor) -> Epoch {
+    if floor == Floor::default() {
+        return 0;
+    }
+    floor.target.saturating_add(1)
+}
+
 /// The maximum of all floors that can be corrected: those of the keys and that of the cluster.
 fn highest_floor(state: &State) -> Option<Floor> {
     let key_floors = state
@@ -154,25 +165,22 @@ fn highest_floor(state: &State) -> Option<Floor> {
         .reduce(Floor::max)
 }
 
-fn parse_resume(body: &[u8]) -> Result<(Option<ResumeAt>, bool, Option<Epoch>), String> {
-    let Resume {
-        at,
-        allow_future,
-        justified_epoch,
-    } = serde_json::from_slice(body)
+/// Returns the first epoch to sign for, and the rest of the request.
+fn parse_resume(body: &[u8]) -> Result<(Option<ResumeAt>, Resume), String> {
+    let mut request: Resume = serde_json::from_slice(body)
         .map_err(|error| format!("expected {{\"at\": epoch or \"now\"}}: {error}"))?;
 
-    let at = match at {
+    let at = match request.at.take() {
         Some(Number::Whole(epoch)) => Some(ResumeAt::Epoch(epoch)),
         Some(Number::Text(word)) => Some(word.parse().map_err(|error| format!("at: {error}"))?),
-        None if justified_epoch.is_some() => None,
+        None if request.justified_epoch.is_some() => None,
         None => {
             return Err(
                 "expected \"at\" (an epoch or \"now\"), \"justified_epoch\" or both".to_owned(),
             );
         }
     };
-    Ok((at, allow_future, justified_epoch))
+    Ok((at, request))
 }
 
 #[cfg(test)]
@@ -181,16 +189,21 @@ mod tests {
 
     #[test]
     fn an_epoch_or_now_and_nothing_else() {
+        let parse = |body: &[u8]| {
+            let (at, request) = parse_resume(body).unwrap();
+            (at, request.allow_future, request.justified_epoch)
+        };
+
         assert_eq!(
-            parse_resume(br#"{"at": 12}"#).unwrap(),
+            parse(br#"{"at": 12}"#),
             (Some(ResumeAt::Epoch(12)), false, None)
         );
         assert_eq!(
-            parse_resume(br#"{"at": "12"}"#).unwrap(),
+            parse(br#"{"at": "12"}"#),
             (Some(ResumeAt::Epoch(12)), false, None)
         );
         assert_eq!(
-            parse_resume(br#"{"at": "now", "allow_future": true}"#).unwrap(),
+            parse(br#"{"at": "now", "allow_future": true}"#),
             (Some(ResumeAt::Now), true, None)
         );
 

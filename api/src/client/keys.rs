@@ -5,7 +5,7 @@ use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::wire::{
     CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys, IdleReport,
     ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap,
-    Rewrapped, path,
+    Rewrapped, SIGNER_STOPPED, path,
 };
 use bytes::Bytes;
 use consigner_keys::SecretKey;
@@ -41,9 +41,32 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
     client.get_json(&path, QUICK_TIMEOUT).await?.json()
 }
 
-/// Imports secrets with their `history` (EIP-3076, as text), and returns one result per secret, in
-/// order. Unless it is listed in `accept`, a key is refused if it ran on two signers, or if it was
-/// deleted from the cluster and comes without its history since then.
+/// What the caller knows about the keys of an import.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ImportTerms<'a> {
+    /// What they have signed (EIP-3076, as text).
+    pub history: Option<&'a str>,
+    /// See [`ImportKeys::accept`].
+    pub accept: &'a [PublicKey],
+    /// See [`ImportKeys::justified_epoch`].
+    pub justified_epoch: Option<u64>,
+    /// See [`ImportKeys::allow_lower_source`].
+    pub allow_lower_source: bool,
+    /// See [`SIGNER_STOPPED`].
+    pub is_signer_stopped: bool,
+}
+
+impl ImportTerms<'_> {
+    fn path(&self) -> String {
+        if self.is_signer_stopped {
+            format!("{}?{SIGNER_STOPPED}", path::KEYS_IMPORT)
+        } else {
+            path::KEYS_IMPORT.to_owned()
+        }
+    }
+}
+
+/// Imports secrets, and returns one result per secret, in order.
 ///
 /// With a `recipient`, only that keyholder can read the secrets. Otherwise they are protected by
 /// mutual TLS alone, since a password sent along with them would add nothing. This works whether or
@@ -54,24 +77,18 @@ pub async fn import(
     client: &ClusterClient,
     secrets: &[&SecretKey],
     recipient: Option<&Recipient>,
-    history: Option<&str>,
-    accept: &[PublicKey],
-    justified_epoch: Option<u64>,
+    terms: ImportTerms<'_>,
 ) -> Result<Vec<KeyStatus>, CallError> {
     let answer = match recipient {
         Some(recipient) => {
             let request = ImportKeys {
                 encrypted: Some(encrypt(secrets, recipient)?),
-                ..import_request(history, accept, justified_epoch)
+                ..import_request(terms)
             };
-            post_parcels(client, path::KEYS_IMPORT, json!(request).to_string().into()).await?
+            post_parcels(client, &terms.path(), json!(request).to_string().into()).await?
         }
         None => client
-            .post_json(
-                path::KEYS_IMPORT,
-                import_body(secrets, history, accept, justified_epoch),
-                LONG_TIMEOUT,
-            )
+            .post_json(&terms.path(), import_body(secrets, terms), LONG_TIMEOUT)
             .await?
             .ok()?,
     };
@@ -101,20 +118,18 @@ fn encrypt(secrets: &[&SecretKey], recipient: &Recipient) -> Result<EncryptedKey
     })
 }
 
-/// The keys that an import with this history would refuse, with the reasons. Changes nothing.
+/// The keys that an import on these terms would refuse, with the reasons. Changes nothing.
 pub async fn objections(
     client: &ClusterClient,
     keys: &[PublicKey],
-    history: Option<&str>,
-    accept: &[PublicKey],
-    justified_epoch: Option<u64>,
+    terms: ImportTerms<'_>,
 ) -> Result<Vec<KeyStatus>, CallError> {
     let request = ImportKeys {
         check: keys.to_vec(),
-        ..import_request(history, accept, justified_epoch)
+        ..import_request(terms)
     };
     Ok(client
-        .post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request)
+        .post::<Data<KeyStatus>>(&terms.path(), &request)
         .await?
         .data)
 }
@@ -142,31 +157,23 @@ fn check_one_result_per_key(
 /// Room for one secret in JSON, with its field name and punctuation.
 const SECRET_BYTES: usize = 96;
 
-fn import_request<'a>(
-    history: Option<&str>,
-    accept: &[PublicKey],
-    justified_epoch: Option<u64>,
-) -> ImportKeys<&'a str> {
+fn import_request<'a>(terms: ImportTerms<'_>) -> ImportKeys<&'a str> {
     ImportKeys {
         keys: Vec::new(),
         encrypted: None,
-        slashing_protection: history.map(str::to_owned),
-        accept: accept.iter().copied().collect(),
-        justified_epoch,
+        slashing_protection: terms.history.map(str::to_owned),
+        accept: terms.accept.iter().copied().collect(),
+        justified_epoch: terms.justified_epoch,
+        allow_lower_source: terms.allow_lower_source,
         check: Vec::new(),
     }
 }
 
 /// Builds a body that is erased when its last reference is dropped. The buffer never grows, so no
 /// copy of a secret is left behind.
-fn import_body(
-    secrets: &[&SecretKey],
-    history: Option<&str>,
-    accept: &[PublicKey],
-    justified_epoch: Option<u64>,
-) -> Bytes {
+fn import_body(secrets: &[&SecretKey], terms: ImportTerms<'_>) -> Bytes {
     let texts: Vec<_> = secrets.iter().map(|secret| secret.expose_hex()).collect();
-    let mut request = import_request(history, accept, justified_epoch);
+    let mut request = import_request(terms);
     let length = json!(request).to_string().len() + secrets.len() * SECRET_BYTES;
 
     request.keys = texts
@@ -271,7 +278,11 @@ mod tests {
     fn the_body_of_an_import_holds_every_key_in_order_and_the_history() {
         let secrets = [interop_secret(0), interop_secret(1)];
         let secrets: Vec<&SecretKey> = secrets.iter().collect();
-        let body = import_body(&secrets, Some("{\"a\":\"b\"}"), &[], None);
+        let terms = ImportTerms {
+            history: Some("{\"a\":\"b\"}"),
+            ..ImportTerms::default()
+        };
+        let body = import_body(&secrets, terms);
 
         assert!(
             body.len() <= 64 + 2 * SECRET_BYTES,
@@ -289,14 +300,18 @@ mod tests {
         }
 
         let bare: serde_json::Value =
-            serde_json::from_slice(&import_body(&secrets, None, &[], None)).unwrap();
+            serde_json::from_slice(&import_body(&secrets, ImportTerms::default())).unwrap();
         assert_eq!(
             bare.as_object().unwrap().len(),
             1,
             "older nodes know no other field"
         );
 
-        let named = import_body(&secrets, None, &[secrets[1].public_key()], None);
+        let terms = ImportTerms {
+            accept: &[secrets[1].public_key()],
+            ..ImportTerms::default()
+        };
+        let named = import_body(&secrets, terms);
         let named: serde_json::Value = serde_json::from_slice(&named).unwrap();
         assert_eq!(
             named["accept"],

@@ -62,6 +62,7 @@ async fn every_error_has_its_status_and_says_something_in_json() {
             ApiError::Refused {
                 violation,
                 log_index: Some(7),
+                advice: None,
             },
             412,
             "slashing protection: another attestation",

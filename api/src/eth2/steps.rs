@@ -4,15 +4,18 @@
 use super::attempt::SignAttempt;
 use super::trace;
 use crate::admission::{BodyLimits, Client, read_body};
+use crate::app::App;
 use crate::error::ApiError;
 use crate::limits::concurrency::{Slot, priority_label, signing_priority};
 use crate::metrics;
 use crate::offload::run_blocking;
 use axum::extract::Request;
+use consigner_base::time::now_ms;
 use consigner_base::trace::{Kind, Span, annotate};
-use consigner_raft::{Admit, Release, Routing};
+use consigner_raft::{Admit, FloorStatus, Release, Routing};
 use consigner_rules::message::Priority;
-use consigner_rules::{Network, ParseError, PublicKey, SignRequest, Signature};
+use consigner_rules::timeline::outlook::floor_end;
+use consigner_rules::{Network, ParseError, PublicKey, SignRequest, Signature, Violation};
 use futures::future::join_all;
 use std::slice;
 use std::sync::Arc;
@@ -145,6 +148,7 @@ pub(super) async fn sign(
         let mut signing_tasks = Vec::with_capacity(permits.len());
         for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
             let permit = permit
+                .map_err(|error| with_floor_advice(error.into(), app))
                 .map(|permit| permit.with_signable(request.signable))
                 .inspect(|permit| attempt.record_permit(permit));
             signing_tasks.push(async move {
@@ -165,6 +169,22 @@ pub(super) async fn sign(
             .map(|_| Err(shed_request(priority_label(granted_priority)))),
     );
     results
+}
+
+/// Adds to a refusal by a floor when that floor ends.
+fn with_floor_advice(mut error: ApiError, app: &App) -> ApiError {
+    if let ApiError::Refused {
+        violation: Violation::BelowFloor(floor),
+        advice,
+        ..
+    } = &mut error
+        && let Some(clock) = app.key_floor.clock.as_deref().and_then(Network::clock)
+    {
+        let now_ms = now_ms();
+        let end = floor_end(*floor, None, clock, now_ms);
+        *advice = end.map(|end| FloorStatus::of(*floor, end, 1, now_ms).cure);
+    }
+    error
 }
 
 /// Takes slots for all requests or for none, so that a busy node leaves the whole batch to another

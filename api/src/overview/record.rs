@@ -6,6 +6,10 @@ use consigner_raft::Cluster;
 use consigner_raft::activity::Refusal;
 use consigner_rules::{Epoch, PublicKey, SigningType, Violation};
 
+/// The causes of refusals by a floor.
+pub(super) const BELOW_FLOOR: &str = "Duty below a floor";
+pub(super) const SOURCE_BELOW_FLOOR: &str = "Vote with its source below a floor";
+
 /// What is known of a sign request whose caller was admitted.
 #[derive(Clone, Copy)]
 pub(crate) struct RequestSummary<'a> {
@@ -73,8 +77,8 @@ fn cause_label(error: &ApiError) -> &'static str {
             Violation::HighWatermarkSlot { .. } | Violation::HighWatermarkEpoch { .. } => {
                 "Beyond the high watermark"
             }
-            Violation::BelowFloor(_) => "Duty below a floor",
-            Violation::SourceBelowFloor { .. } => "Vote with its source below a floor",
+            Violation::BelowFloor(_) => BELOW_FLOOR,
+            Violation::SourceBelowFloor { .. } => SOURCE_BELOW_FLOOR,
             Violation::AboveCeiling(_) => "Duty ahead of the clock",
         };
     }

@@ -1,5 +1,6 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
+use super::record::{BELOW_FLOOR, SOURCE_BELOW_FLOOR};
 use super::words::{count, format_relative, number, singular_or_plural};
 use crate::cluster_health::{
     ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
@@ -65,6 +66,9 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
 
     let (level, headline) = match findings.first() {
         Some(worst) if is_outage => (worst.level, format!("Not signing: {}", worst.what)),
+        Some(worst) if facts.does_floor_hold_all() => {
+            (worst.level, format!("Waiting: {}", facts.floor_problem()))
+        }
         Some(worst) if validators.total == 0 && worst.level == Level::Notice => (
             Level::Notice,
             "Nothing to sign: the cluster holds no keys".to_owned(),
@@ -133,6 +137,39 @@ impl Facts<'_> {
             QUIET_MINUTES
         };
         (attesting > 0 && whole_minutes >= limit).then_some(whole_minutes)
+    }
+
+    /// Whether every validator waits for a floor that ends by itself.
+    fn does_floor_hold_all(&self) -> bool {
+        let total = self.overview.validators.total;
+        self.health
+            .floor
+            .is_some_and(|floor| floor.until.is_some() && floor.waiting_keys >= total)
+    }
+
+    fn floor_problem(&self) -> String {
+        let waiting = self.health.floor.and_then(|floor| {
+            let until = floor.until.as_ref()?;
+            let validators = count(floor.waiting_keys, "validator");
+            Some(format!("a floor holds back {validators} until {until}"))
+        });
+        waiting.unwrap_or_else(|| "a floor keeps validators from attesting".to_owned())
+    }
+
+    fn floor_finding(&self) -> Option<Finding> {
+        let problem = self.floor_problem();
+        match (self.health.floor, self.health.floor_alert) {
+            (None, None) => None,
+            (Some(floor), None) => Some(finding(Level::Warning, problem, &floor.why, &floor.cure)),
+            (Some(floor), Some(_)) if floor.until.is_none() => {
+                Some(finding(Level::Critical, problem, &floor.why, &floor.cure))
+            }
+            // From a member that runs 0.2.0, which reports nothing else.
+            (_, Some(alert)) => {
+                let advice = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
+                Some(finding(Level::Critical, problem, alert, advice))
+            }
+        }
     }
 
     fn summary(&self) -> String {
@@ -312,15 +349,7 @@ impl Facts<'_> {
             ));
         }
 
-        if let Some(alert) = self.health.floor_alert {
-            let advice = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
-            findings.push(finding(
-                Level::Critical,
-                "a floor keeps validators from attesting",
-                alert,
-                advice,
-            ));
-        }
+        findings.extend(self.floor_finding());
 
         if let Some(minutes) = self.quiet_minutes() {
             let problem = format!("nothing was signed for {minutes} minutes");
@@ -396,7 +425,15 @@ impl Facts<'_> {
             let verb = singular_or_plural(recent.refused, "was refused", "were refused");
             let problem = format!("{} {verb}", count(recent.refused, "request"));
             let cause = self.unsigned_cause(recent.signed, |refusal| !refusal.failed);
-            let advice = "See the last refusals. If they are slashable, make sure that only one client uses each key.";
+            let mut refusals = self.overview.refusals.iter();
+            let is_by_floor = refusals
+                .find(|refusal| !refusal.failed)
+                .is_some_and(|last| [BELOW_FLOOR, SOURCE_BELOW_FLOOR].contains(&&*last.cause));
+            let advice = if is_by_floor {
+                "A floor is the cluster's own precaution, and no sign of a fault in a client."
+            } else {
+                "See the last refusals. If they are slashable, make sure that only one client uses each key."
+            };
             findings.push(finding(
                 unsigned_level(recent.refused, recent.signed),
                 problem,

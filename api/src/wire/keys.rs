@@ -39,10 +39,17 @@ pub struct ImportKeys<S> {
     /// their floor, if they get one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub justified_epoch: Option<u64>,
+    /// Accept a `justified_epoch` below the source of a vote that the cluster has signed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_lower_source: bool,
     /// Import nothing; report which of these keys would be refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub check: Vec<PublicKey>,
 }
+
+/// The query by which the sender of [`ImportKeys`] states that it has itself just stopped the signer
+/// that wrote the history. It is not a field, because earlier versions refuse unknown fields.
+pub const SIGNER_STOPPED: &str = "signer_stopped=true";
 
 /// One key of [`ImportKeys`].
 #[derive(Serialize, Deserialize)]

@@ -1,5 +1,4 @@
-//! Keys that arrive without a history: whatever way they come, nothing is signed that may have been
-//! signed before.
+//! New keys: whatever way they come, nothing is signed that may have been signed before.
 
 use crate::support;
 use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_keys};
@@ -12,6 +11,7 @@ use consigner_api::{
     App, ArchiveAccess, ArchiveAccessError, ArchiveCall, Deletions, ImportCandidate, ImportOrigin,
     ImportStatus, KeyFloor, import_keys,
 };
+use consigner_base::time::format_clock_time;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_raft::Recorded;
@@ -47,6 +47,7 @@ fn floor(clock: Option<Network>, archive: Option<Arc<dyn ArchiveAccess>>) -> Arc
 /// A cluster of one node, and a router that gives keys this floor.
 async fn with(floor: Arc<KeyFloor>) -> (Node, axum::Router) {
     let (network, root) = mainnet();
+    let network = floor.clock.as_deref().cloned().unwrap_or(network);
     let node = Node::lonely(network, root).await;
     node.initialise(&[&node]).await;
     node.until_ready().await;
@@ -68,6 +69,21 @@ async fn signs(node: &Node, key: &SecretKey, message: Value) -> bool {
 
 /// Imports plain secrets as `consigner keys import` does, and returns the results.
 async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Value>) -> Vec<Value> {
+    import_at(IMPORT, router, secrets, past).await
+}
+
+/// Likewise for `consigner keys take-over`.
+async fn take_over(router: &axum::Router, secrets: &[SecretKey], past: &Value) -> Vec<Value> {
+    let path = format!("{IMPORT}?signer_stopped=true");
+    import_at(&path, router, secrets, Some(past)).await
+}
+
+async fn import_at(
+    path: &str,
+    router: &axum::Router,
+    secrets: &[SecretKey],
+    past: Option<&Value>,
+) -> Vec<Value> {
     let keys: Vec<Value> = secrets
         .iter()
         .map(|secret| json!({"secret": secret.expose_hex().as_str()}))
@@ -77,9 +93,16 @@ async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Valu
         body["slashing_protection"] = json!(past.to_string());
     }
 
-    let answer = post_keys(IMPORT, &body).through(router).await;
+    let answer = post_keys(path, &body).through(router).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     answer.json()["data"].as_array().unwrap().clone()
+}
+
+/// What an import says about a key that signs from this epoch on.
+fn signs_from(floor: &KeyFloor, epoch: u64) -> String {
+    let start_ms = floor.clock.as_ref().unwrap().epoch_start_ms(epoch).unwrap();
+    let start = format_clock_time(start_ms, start_ms);
+    format!("signs from epoch {epoch} on, which begins at {start}")
 }
 
 /// Checks that a key imported during [`EPOCH`] signs nothing of that epoch, and everything of the
@@ -96,11 +119,11 @@ async fn signs_from_the_next_epoch_on(node: &Node, key: &SecretKey) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes() {
+async fn a_new_key_signs_from_the_next_epoch_on_whatever_way_it_comes() {
     let floor = floor(Some(clock(60)), None);
     let (node, router) = with(floor.clone()).await;
     let keys: Vec<SecretKey> = (0..5).map(interop_secret).collect();
-    let signs_from = format!("signs from epoch {} on", EPOCH + 1);
+    let signs_from = signs_from(&floor, EPOCH + 1);
 
     let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None))
         .through(&router)
@@ -129,6 +152,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     let cluster = &node.app.cluster;
     let offered = vec![ImportCandidate {
         justified: None,
+        is_signer_stopped: false,
         public_key: keys[2].public_key(),
         secret: interop_secret(2).into(),
         history: None,
@@ -168,19 +192,42 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     );
     signs_from_the_next_epoch_on(&node, &keys[3]).await;
 
-    assert_eq!(
-        (&lines[1]["status"], &lines[1]["message"]),
-        (&json!("imported"), &Value::Null),
-        "it has a history"
-    );
-    assert!(signs(&node, &keys[4], attestation(EPOCH - 8, EPOCH - 7, 9)).await);
+    assert_eq!(lines[1]["message"], signs_from, "it has a history");
+    signs_from_the_next_epoch_on(&node, &keys[4]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_take_over_from_a_signer_in_use_waives_the_floor() {
+    let floor = floor(Some(clock(60)), None);
+    let (node, router) = with(floor.clone()).await;
+    let keys = [0, 1, 2].map(|number| [interop_secret(number)]);
+    let [imported, taken_over, long_idle] = &keys;
+    let until = |[key]: &[SecretKey; 1], epoch| {
+        history(mainnet().1, &[key.public_key()], 7, epoch - 1, epoch)
+    };
+
+    for (line, key) in [
+        (
+            import(&router, imported, Some(&until(imported, EPOCH - 1))).await,
+            imported,
+        ),
+        (
+            take_over(&router, long_idle, &until(long_idle, EPOCH - 11)).await,
+            long_idle,
+        ),
+    ] {
+        assert_eq!(line[0]["message"], signs_from(&floor, EPOCH + 1));
+        signs_from_the_next_epoch_on(&node, &key[0]).await;
+    }
+
+    let line = take_over(&router, taken_over, &until(taken_over, EPOCH - 2)).await;
+    assert_eq!(line[0]["message"], "signs at once");
+    assert!(signs(&node, &taken_over[0], attestation(EPOCH - 2, EPOCH - 1, 9)).await);
 
     // A repeated import does not silence a key that is held.
-    assert_eq!(
-        import(&router, &keys[4..], None).await[0]["status"],
-        "duplicate"
-    );
-    assert!(signs(&node, &keys[4], attestation(EPOCH - 7, EPOCH - 6, 9)).await);
+    let line = import(&router, taken_over, None).await;
+    assert_eq!(line[0]["status"], "duplicate");
+    assert!(signs(&node, &taken_over[0], attestation(EPOCH - 1, EPOCH, 9)).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,18 +236,13 @@ async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_
     let to_come = clock(-1_000 - 384 * i64::try_from(EPOCH).unwrap());
 
     for (clock, expected) in [
-        (Some(to_come), None),
-        (None, Some("set genesis-time in the configuration")),
+        (Some(to_come), "signs from epoch 0 on"),
+        (None, "set genesis-time in the configuration"),
     ] {
         let (node, router) = with(floor(clock, None)).await;
         let line = &import(&router, &one, None).await[0];
         assert_eq!(line["status"], "imported");
-        let message = line["message"].as_str();
-        assert!(
-            expected.map_or(message.is_none(), |expected| message
-                .is_some_and(|text| text.contains(expected))),
-            "{line}"
-        );
+        assert!(line["message"].to_string().contains(expected), "{line}");
         assert!(signs(&node, &one[0], attestation(0, 1, 9)).await);
     }
 }
@@ -246,7 +288,7 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
         justified,
         EPOCH - 1,
     );
-    import(&router, &punctual, Some(&recent)).await;
+    take_over(&router, &punctual, &recent).await;
     assert!(signs(&node, &punctual[0], attestation(justified, EPOCH, 9)).await);
 
     // The key manager API cannot ask.
@@ -313,7 +355,8 @@ async fn only_an_epoch_lowers_a_floor_that_lies_ahead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clusters_floor_is_no_recent_history_and_an_import_says_when_it_still_binds() {
+async fn an_export_that_ends_at_the_clusters_floor_gets_a_new_one_and_an_import_says_when_the_old_binds()
+ {
     let (node, router) = with(floor(Some(clock(60)), None)).await;
     let keys = [0, 1].map(interop_secret);
     let marks = Floor {
@@ -335,13 +378,7 @@ async fn the_clusters_floor_is_no_recent_history_and_an_import_says_when_it_stil
         marks.target,
     );
 
-    let line = &import(&router, &keys[..1], Some(&own_export)).await[0];
-    assert!(
-        line["message"]
-            .to_string()
-            .contains("only this cluster's floor"),
-        "{line}"
-    );
+    import(&router, &keys[..1], Some(&own_export)).await;
     signs_from_the_next_epoch_on(&node, &keys[0]).await;
 
     let body =
@@ -418,11 +455,12 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
         (Archive::Away, EPOCH + 1),
         (Archive::Hangs, EPOCH + 1),
     ] {
-        let (node, router) = with(floor(Some(clock(60)), Some(Arc::new(archive)))).await;
+        let floor = floor(Some(clock(60)), Some(Arc::new(archive)));
+        let (node, router) = with(floor.clone()).await;
         let line = &import(&router, &one, None).await[0];
         assert_eq!(
             line["message"],
-            format!("without a history: signs from epoch {first} on")
+            format!("without a history: {}", signs_from(&floor, first))
         );
 
         assert!(!signs(&node, &one[0], attestation(first - 2, first - 1, 9)).await);
@@ -434,7 +472,5 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
 #[test]
 #[ignore = "needs the test vectors"]
 fn the_answers_conform_to_the_specification() {
-    openapi::with_specification(&[
-        a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes,
-    ]);
+    openapi::with_specification(&[a_new_key_signs_from_the_next_epoch_on_whatever_way_it_comes]);
 }

@@ -80,6 +80,7 @@ async fn a_key_and_its_history_are_one_log_entry() {
     });
     let candidates = vec![ImportCandidate {
         justified: None,
+        is_signer_stopped: false,
         public_key: key,
         secret: secret.into(),
         history,

@@ -379,14 +379,10 @@ impl Site {
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,
             version: env!("CARGO_PKG_VERSION"),
-            time: Default::default(),
-            floor_at: Arc::new(|_| {
-                Some(consigner_rules::command::Floor {
-                    slot: 0,
-                    source: 0,
-                    target: 0,
-                })
-            }),
+            time: consigner_raft::TimeSettings {
+                clock: self.network.clock(),
+                ..Default::default()
+            },
             on_fatal: Arc::new(|why| panic!("the node must stop: {why}")),
         };
 

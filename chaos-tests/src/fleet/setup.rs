@@ -87,6 +87,11 @@ impl Setup {
         self.because(why)
     }
 
+    #[must_use]
+    pub const fn has_gap_rule(&self) -> bool {
+        self.mode.has_gap_rule
+    }
+
     /// Runs development nodes, which lack the ceiling and the gap rule, and set no floor at an
     /// import either.
     #[must_use]

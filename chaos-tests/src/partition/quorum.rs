@@ -18,8 +18,8 @@ const LOSS: Duration = Duration::from_secs(4);
 /// A process starts, rejoins and catches up; or a faulty leader notices and transfers leadership.
 const RESTART: Duration = Duration::from_secs(3);
 
-/// Nodes for which nobody can vouch wait 30 s, and then raise a floor 12 s ahead of the clock.
-pub(super) const FLOOR: Duration = Duration::from_secs(47);
+/// Nodes for which nobody can vouch wait for a gap, whose floor reaches 12 s ahead of the clock.
+pub(super) const FLOOR: Duration = Duration::from_secs(33);
 
 /// A floor reaches 12 s ahead of the clock, and to the end of that epoch.
 pub(super) const MARGIN: Duration = Duration::from_secs(13);

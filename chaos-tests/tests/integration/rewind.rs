@@ -118,6 +118,7 @@ async fn restored_volume_in_every_way(setup: &Setup) {
 }
 
 async fn restored_volume(setup: Setup, away: Away) {
+    let has_gap_rule = setup.has_gap_rule();
     let harness = Harness::found(setup).await;
     let complete = harness.leader(&NODES).await;
     let [restored, maintained] = NODES
@@ -156,6 +157,15 @@ async fn restored_volume(setup: Setup, away: Away) {
     match away {
         Away::BootsLater => harness.start(complete),
         Away::Hangs => harness.signal(complete, Signal::CONT),
+        Away::ForGood if !has_gap_rule => {
+            // Nothing could cover the lost records, so the nodes do not go on by themselves.
+            tokio::time::sleep(OVER_A_GAP).await;
+            for node in [restored, maintained] {
+                let said = harness.node(node).said();
+                assert!(said.contains("`consigner cluster restore`"), "{said}");
+            }
+            return no_rival(&harness, away, lost, &[restored, maintained]).await;
+        }
         Away::ForGood => {
             // A signed vote would refuse the rival by itself, so the rivals are asked for first.
             harness.until_ready(&[restored, maintained]).await;

@@ -1,11 +1,17 @@
 //! `consigner cluster resume`: lets a restored or paused cluster sign again, or corrects a floor.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit};
+use crate::beacon::{BeaconArgs, Chain, JustifiedArgs};
+use crate::exit::{CommandResult, Exit, failed};
 use crate::output;
 use clap::Args;
+use consigner_api::client::{CallError, ClusterClient, admin, keys};
 use consigner_api::wire::{Number, Resume, Resumed, path};
+use consigner_base::error::Context as _;
 use consigner_raft::restore::ResumeAt;
+
+/// How many keys that sign elsewhere are named.
+const NAMED_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -16,20 +22,20 @@ pub(super) struct ResumeArgs {
     #[arg(
         long,
         value_name = "EPOCH",
-        required_unless_present = "justified_epoch"
+        required_unless_present_any = ["justified_epoch", "beacon_url"]
     )]
     at_epoch: Option<ResumeAt>,
-    /// Highest epoch that any of your beacon nodes has justified; lets validators attest while the
-    /// chain is stalled
-    #[arg(long, value_name = "EPOCH")]
-    justified_epoch: Option<u64>,
+    #[command(flatten)]
+    beacon: BeaconArgs,
+    #[command(flatten)]
+    justified: JustifiedArgs,
     /// Trust the clock, even if most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster resume --dir cluster --at-epoch now
+  consigner cluster resume --dir cluster --at-epoch now --beacon-url http://localhost:5052
   consigner cluster resume --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --at-epoch now
   consigner cluster resume --dir cluster --justified-epoch 412000
@@ -40,27 +46,35 @@ a node of the old cluster answers, and while the clock is behind the restored re
 before the given epoch counts as signed, for every key.
 Validators whose records lie in the future are listed; they keep those records and do not delay
 the others.
-If the cluster is already signing, --at-epoch lowers every floor that ends after that epoch, and
---justified-epoch sets the source epoch of every floor. Check the justified epoch on every beacon
-node that you use, because a value that is too low can allow a surround vote. Records are never
-lowered.";
+In a running cluster, --at-epoch lowers every floor that ends after that epoch, and the justified
+epoch becomes the source epoch of every floor. Name every beacon node that you use in --beacon-url,
+because an epoch that is too low can allow a surround vote. Records are never lowered.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let at = args.at_epoch.map(|at| match at {
         ResumeAt::Now => Number::Text("now".to_owned()),
         ResumeAt::Epoch(epoch) => Number::Whole(epoch),
     });
-    let request = Resume {
+    let mut request = Resume {
         at,
         allow_future: args.allow_future,
-        justified_epoch: args.justified_epoch,
+        justified_epoch: args.justified.justified_epoch,
+        allow_lower_source: args.justified.allow_lower_source,
     };
 
-    let resumed: Resumed = args
-        .access
-        .admin_client()?
-        .post(path::RESUME, &request)
-        .await?;
+    let client = args.access.admin_client()?;
+    let chain = args.beacon.connect(&client).await;
+    if let Some(chain) = chain.context("nothing was changed")? {
+        refuse_keys_that_sign_elsewhere(&chain, &client).await?;
+        let justified = chain.justified().await.context("nothing was changed")?;
+        request.justified_epoch = request.justified_epoch.max(Some(justified));
+
+        if request.at.is_none() && awaits_resume(&client).await? {
+            request.at = Some(Number::Text("now".to_owned()));
+        }
+    }
+
+    let resumed: Resumed = client.post(path::RESUME, &request).await?;
     if args.access.print_if_json(&resumed) {
         return Ok(Exit::Done);
     }
@@ -86,4 +100,34 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     }
 
     Ok(Exit::Done)
+}
+
+async fn awaits_resume(client: &ClusterClient) -> Result<bool, CallError> {
+    let status = admin::status(client).await?;
+    let mut times = status.reports().flat_map(|node| &node.description.time);
+    Ok(times.any(|time| time.awaits_resume))
+}
+
+async fn refuse_keys_that_sign_elsewhere(
+    chain: &Chain,
+    client: &ClusterClient,
+) -> CommandResult<()> {
+    let held = Vec::from_iter(keys::list(client).await?.iter().map(|entry| entry.pubkey));
+    let live = chain
+        .live_keys(&held)
+        .await
+        .context("nothing was changed")?;
+    let elsewhere = chain.signing_elsewhere(live, []).await?;
+    if elsewhere.is_empty() {
+        return Ok(());
+    }
+
+    for (key, reason) in elsewhere.iter().take(NAMED_MAX) {
+        output::stderr_line(&format!("{key}: {reason}"));
+    }
+    Err(failed(format!(
+        "nothing was changed: {} of the cluster's keys sign elsewhere. Delete those that are to \
+         stay there (`consigner keys delete`)",
+        elsewhere.len()
+    )))
 }

@@ -150,9 +150,8 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
         "{next_year:?}"
     );
 
-    let mentions_floor = |log: &String| {
-        log.contains("imported without a signing history") && log.contains("signs from epoch")
-    };
+    let mentions_floor =
+        |log: &String| log.contains("importing new keys") && log.contains("signs from epoch");
     eventually("the floor in the log", || {
         std::fs::read_to_string(&log).ok().filter(mentions_floor)
     });

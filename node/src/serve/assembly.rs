@@ -15,7 +15,6 @@ use consigner_api::audit::Auditor;
 use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
-use consigner_raft::restore::floor_of_running_epoch;
 use consigner_raft::{
     Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention,
 };
@@ -139,7 +138,6 @@ pub(super) fn cluster_options(
     version: &'static str,
     on_fatal: OnFatal,
 ) -> ClusterOptions {
-    let clock = network::clock(&config.network, chain);
     let feed_loader = parts.key_loader.clone();
     let settle_loader = parts.key_loader.clone();
     let address_rules = parts.address_rules.clone();
@@ -184,12 +182,11 @@ pub(super) fn cluster_options(
             .map_or(consigner_rules::supported_rules(), NonZeroU32::get),
         accept_digest: config.accept_digest,
         time: network::time_settings(config, chain),
-        floor_at: Arc::new(move |time_ms| floor_of_running_epoch(clock.as_deref()?, time_ms)),
         on_fatal,
     }
 }
 
-/// The floor for keys that arrive without a history, by any route.
+/// The floor for keys that arrive by any route.
 pub(super) fn key_floor(
     config: &Config,
     chain: &Arc<Network>,

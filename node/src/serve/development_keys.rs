@@ -122,6 +122,7 @@ async fn derive_candidates(config: ImportConfig) -> Result<Vec<ImportCandidate>>
 
         let candidate = |secret: SecretKey| ImportCandidate {
             justified: None,
+            is_signer_stopped: false,
             public_key: secret.public_key(),
             secret: secret.into(),
             history: None,

@@ -9,8 +9,6 @@ use crate::disk::erase::Eraser;
 use crate::disk::guard::DiskGuard;
 use crate::disk::storage::OpenStorage;
 use crate::disk::watch::DiskWatch;
-use crate::due_floor::DueFloor;
-use crate::due_floor::raise::FloorKeeper;
 use crate::election::placement::Placement;
 use crate::election::resignation::Resignation;
 use crate::election::run::Elector;
@@ -58,7 +56,6 @@ pub struct Components {
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) rejoin: Arc<Rejoin>,
     pub(crate) keyring: Arc<KeyringSync>,
-    pub(crate) floor: Arc<DueFloor>,
     pub(crate) network: Arc<SameNetwork>,
     pub(crate) disk: Arc<DiskGuard>,
     pub(crate) outbox: Arc<OutboxGuard>,
@@ -86,7 +83,6 @@ pub struct Parts {
     pub placement: Placement,
     pub resignation: Resignation,
     pub network_watch: NetworkWatch,
-    pub floor_keeper: FloorKeeper,
     pub identifier: Identifier,
     pub gossip: Gossip,
     pub initialiser: Initialiser,
@@ -114,7 +110,6 @@ impl Parts {
             liveness,
             rejoin,
             keyring,
-            floor,
             network,
             disk,
             outbox,
@@ -137,10 +132,11 @@ impl Parts {
             barriers: barriers.clone(),
         };
         let orderer = Orderer {
+            local: Arc::clone(local),
             consensus: consensus.clone(),
             proposals: Arc::clone(proposals),
             liveness: Arc::clone(liveness),
-            floor: Arc::clone(floor),
+            rejoin: Arc::clone(rejoin),
             disk: Arc::clone(disk),
         };
         let authorizer = Authorizer {
@@ -160,7 +156,6 @@ impl Parts {
             peers: Arc::clone(peers),
             liveness: Arc::clone(liveness),
             rejoin: Arc::clone(rejoin),
-            floor: Arc::clone(floor),
             network: Arc::clone(network),
             disk: Arc::clone(disk),
         };
@@ -256,16 +251,6 @@ impl Parts {
             tasks: Arc::clone(tasks),
             reporter: reporter.clone(),
         };
-        let floor_keeper = FloorKeeper {
-            local: Arc::clone(local),
-            consensus: consensus.clone(),
-            peers: Arc::clone(peers),
-            liveness: Arc::clone(liveness),
-            rejoin: Arc::clone(rejoin),
-            floor: Arc::clone(floor),
-            tasks: Arc::clone(tasks),
-            proposer: proposer.clone(),
-        };
         let identifier = Identifier {
             local: Arc::clone(local),
             consensus: consensus.clone(),
@@ -304,7 +289,6 @@ impl Parts {
             consensus: consensus.clone(),
             peers: Arc::clone(peers),
             rejoin: Arc::clone(rejoin),
-            floor: Arc::clone(floor),
         };
         let rejoiner = Rejoiner {
             local: Arc::clone(local),
@@ -312,11 +296,10 @@ impl Parts {
             peers: Arc::clone(peers),
             liveness: Arc::clone(liveness),
             rejoin: Arc::clone(rejoin),
-            floor: Arc::clone(floor),
             tasks: Arc::clone(tasks),
             reporter: reporter.clone(),
             network_watch: network_watch.clone(),
-            floor_keeper: floor_keeper.clone(),
+            proposer: proposer.clone(),
             gossip: gossip.clone(),
         };
         let position_recorder = PositionRecorder {
@@ -399,7 +382,6 @@ impl Parts {
             placement,
             resignation,
             network_watch,
-            floor_keeper,
             identifier,
             gossip,
             initialiser,

@@ -1,7 +1,6 @@
 //! Backups, and the checks before a restored cluster signs.
 
 use super::Cluster;
-use crate::due_floor::raise::lacks_records;
 use crate::restore::backup::BackupSummary;
 use crate::restore::take_backup::{BackupError, take_backup};
 use consigner_base::error::Error;
@@ -28,7 +27,7 @@ impl Cluster {
     /// If this node's records of what was signed may be incomplete, the reason.
     #[must_use]
     pub fn lacks_records(&self) -> Option<&'static str> {
-        lacks_records(&self.local, &self.consensus, &self.floor)
+        self.parts.readiness.lacks_records()
     }
 
     /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.

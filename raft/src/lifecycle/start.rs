@@ -12,8 +12,6 @@ use crate::consensus::state_machine::{MachineParts, SharedState, StateMachine};
 use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, Recovered};
 use crate::disk::storage::OpenStorage;
-use crate::due_floor::raise::raise_due_floor;
-use crate::due_floor::{DueFloor, FLOOR_DUE};
 use crate::election::{placement, resignation};
 use crate::keyring::KeyringSync;
 use crate::lifecycle::stop::close;
@@ -32,6 +30,7 @@ use crate::peer::relay::lend_tunnels;
 use crate::peer::service::PeerService;
 use crate::peer::{Peers, wire};
 use crate::proposals::{Proposals, rules_version};
+use crate::rejoin::doubt::{DOUBTED, Doubt};
 use crate::rejoin::guard::ROLLED_BACK;
 use crate::rejoin::quorum::RejoinQuorum;
 use crate::rejoin::watch_voters::watch_voters;
@@ -103,11 +102,14 @@ impl Cluster {
 
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
         let rollback_marker = recovered.dir.note(ROLLED_BACK);
+        let doubt = Doubt::open(recovered.dir.note(DOUBTED))
+            .context("the file `floor-due` in the data directory cannot be read")?;
         let rejoin = Rejoin::new(
             Arc::clone(&recovered.incarnations),
             &rejoin_quorum,
             options.timing.lease,
             rollback_marker,
+            doubt,
         );
 
         let clocks = Arc::new(Clocks::new(Arc::clone(&wal)));
@@ -139,8 +141,6 @@ impl Cluster {
         );
         let raft = raft.await.context("raft could not start")?;
 
-        let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
-            .context("the file `floor-due` in the data directory cannot be read")?;
         let guard = PeerGuard::new(
             me,
             Arc::clone(&wal),
@@ -184,7 +184,6 @@ impl Cluster {
                 options.on_settle,
                 options.on_keyholder_call,
             )),
-            floor: Arc::new(floor),
             network: Arc::new(same_network),
             disk: Arc::new(DiskGuard::new(options.disk, options.data_dir)),
             outbox: Arc::new(OutboxGuard::new(options.outbox)),
@@ -216,8 +215,6 @@ impl Cluster {
             .spawn("probes", parts.link_prober.clone().probe_links());
         self.tasks
             .spawn("voters", watch_voters(parts.voter_watch.clone()));
-        self.tasks
-            .spawn("due floor", raise_due_floor(parts.floor_keeper.clone()));
         self.tasks.spawn(
             "positions",
             positions::record_positions(parts.position_recorder.clone()),

@@ -6,9 +6,14 @@ use crate::types::{Member, NodeStatus};
 use consigner_safety::quorum::majority;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Timeout for a voter's status. Generous, because a late voter counts as down.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a voter may take to get in contact with the leader, as after an election.
+const CONTACT_WAIT: Duration = Duration::from_secs(3);
+const CONTACT_POLL: Duration = Duration::from_millis(50);
 
 /// Checks that `voters` have a quorum without those in `down`, which maps each id to a reason.
 pub(super) fn check_quorum(
@@ -66,12 +71,30 @@ impl MembershipChanger {
         Ok(check_quorum(voters, &down)?)
     }
 
-    /// Checks that a voter answers and can acknowledge entries. It cannot while it waits to rejoin
-    /// or while its disk is full.
+    /// Checks that a voter keeps up, and answers an append that this leader sends from now on. Its
+    /// status alone may be as old as its lease.
     async fn check_voter(&self, node: u64, member: &Member) -> Result<(), String> {
-        match self.fetch_status(node, member).await?.agrees_to_nothing {
-            None => Ok(()),
-            Some(reason) => Err(reason),
+        let last_answer = || self.peers.links.clocks.peer_reports().remove(&node);
+        let answer_before = last_answer();
+        let deadline = Instant::now() + CONTACT_WAIT;
+
+        loop {
+            let status = self.fetch_status(node, member).await?;
+            if let Some(reason) = status.agrees_to_nothing {
+                return Err(reason);
+            }
+
+            // Members that run 0.1.0 send no report with their answers.
+            let has_answered = answer_before.is_none() || last_answer() != answer_before;
+            let is_silent = node != self.consensus.node_id && !has_answered;
+            let reason = is_silent.then_some("it acknowledges no entries");
+            let Some(reason) = status.why_not_running().or(reason) else {
+                return Ok(());
+            };
+            if Instant::now() >= deadline {
+                return Err(reason.to_owned());
+            }
+            tokio::time::sleep(CONTACT_POLL).await;
         }
     }
 

@@ -12,7 +12,7 @@ use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use consigner_storage::log::Wal;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,7 +127,13 @@ impl Clocks {
             return;
         };
 
-        state.stamps.insert(node, (stamp, now_ms()));
+        let arrived_ms = now_ms();
+        state.stamps.insert(node, (stamp, arrived_ms));
+        if !clocks_agree(stamp.report.clock_ms, arrived_ms) {
+            let readings = state.recent_readings();
+            let readings = Vec::from_iter(readings.map(|(_, peer_ms, own_ms)| (peer_ms, own_ms)));
+            state.witness.compare_clocks(arrived_ms, &readings);
+        }
         if is_raft_answer {
             state.reports.insert(node, stamp.report);
         }
@@ -152,14 +158,12 @@ impl Clocks {
             })
     }
 
-    /// The peers whose clocks have just been seen to agree with this node's.
-    pub fn agreeing_peers(&self) -> BTreeSet<u64> {
-        let state = self.state.lock();
-        state
-            .recent_readings()
-            .filter(|(_, peer_ms, own_ms)| clocks_agree(*peer_ms, *own_ms))
-            .map(|(node, ..)| node)
-            .collect()
+    /// For how long a peer had stored no entry when it last sent a message; 0 if it does not say.
+    pub fn quiet_for_ms(&self, node: u64) -> u64 {
+        let stamp = self.state.lock().stamps.get(&node).copied();
+        stamp.map_or(0, |(stamp, arrived_ms)| {
+            stamp.report.quiet_for_ms(arrived_ms)
+        })
     }
 
     /// A warning for each peer whose clock has just been seen to differ from this node's.

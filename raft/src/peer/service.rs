@@ -4,7 +4,6 @@ use crate::archive::OutboxTaskError;
 use crate::archive::serve::rows_for_peer;
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteRequest};
-use crate::due_floor::FLOOR_IS_DUE;
 use crate::liveness::renewal::pong;
 use crate::peer::clocks::Stamp;
 use crate::peer::guard::Admitted;
@@ -12,6 +11,7 @@ use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::refusal::Refusal;
 use crate::peer::relay::accept_tunnel;
 use crate::peer::wire;
+use crate::rejoin::announced_floor::accept_announced_floor;
 use crate::restore::old_members::read_restore_record;
 use bytes::Bytes;
 use consigner_base::error::one_line;
@@ -264,7 +264,7 @@ impl PeerService {
         match path {
             wire::VOTE => {
                 let request: raft_messages::VoteRequest = decode_request(&body)?;
-                self.vote(from.node, request.into()).await
+                self.vote(request.into()).await
             }
             wire::SNAPSHOT => {
                 let chunk =
@@ -329,11 +329,9 @@ impl PeerService {
             },
             wire::LOG_STATUS => encode_response(&parts.greeter.log_status()),
             wire::FLOOR_DUE => {
+                let floor = decode_request(&body)?;
                 let is_accepted = from.is_member
-                    && parts
-                        .floor_keeper
-                        .accept_announced_floor(decode_request(&body)?)
-                        .await;
+                    && accept_announced_floor(&cluster.local, &parts.proposer, floor).await;
                 encode_response(&is_accepted)
             }
             wire::KEYHOLDER if from.is_member => encode_response(
@@ -367,7 +365,7 @@ impl PeerService {
         }
     }
 
-    async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, ErrorResponse> {
+    async fn vote(&self, request: VoteRequest) -> Result<Bytes, ErrorResponse> {
         let candidate_last = request.last_log_id.as_ref().map(raft_types::position);
         if !self
             .cluster
@@ -380,18 +378,6 @@ impl PeerService {
                  entries that this node may have lost"
                     .to_owned();
             return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
-        }
-
-        if !self
-            .cluster
-            .parts
-            .floor_keeper
-            .ensure_candidate_has_floor(candidate)
-        {
-            return Err(ErrorResponse(
-                StatusCode::SERVICE_UNAVAILABLE,
-                FLOOR_IS_DUE.to_owned(),
-            ));
         }
 
         let reply: Reply<raft_messages::VoteResponse> =

@@ -105,7 +105,7 @@ pub const MEMBERS: &str = "/cluster/members";
 pub const SERVING_BOOT: &str = "/cluster/who";
 /// Asks what a node's disk holds, after a boot. Unknown to 0.1 before rollback detection.
 pub const LOG_STATUS: &str = "/cluster/holdings";
-/// Tells a member to raise all histories before it signs as leader.
+/// A floor that the caller wants set before anything is signed. Only 0.2.0 and earlier send it.
 pub const FLOOR_DUE: &str = "/cluster/floor-due";
 /// The record left by the restore that created a member's disk. Unknown to builds of 0.1 that
 /// predate such records.
@@ -197,8 +197,8 @@ pub struct LogStatusReply {
     pub last: Option<LogPosition>,
     /// Whether it has run without a break and holds every record that was committed.
     pub is_complete: bool,
-    /// Whether records may be lost, and the histories are not raised yet.
-    pub is_floor_due: bool,
+    /// Whether its disk is marked as one that may lack records.
+    pub is_doubted: bool,
     /// Its clock, in milliseconds since the Unix epoch.
     pub clock_ms: u64,
 }

@@ -42,7 +42,7 @@ const BATCH_COMMANDS_MAX: usize = 1_024;
 const _: () = assert!(SignBatch::KEYS_MAX <= BATCH_COMMANDS_MAX);
 
 /// Bytes that an encoded batch needs besides its commands, including an optional
-/// [`Command::NoteTime`].
+/// [`Command::NoteTime`] and [`Command::RaiseFloor`].
 const BATCH_OVERHEAD: usize = 256;
 
 /// Upper bound on the encoded size of an intent, excluding the client's name.
@@ -359,14 +359,14 @@ impl Worker {
         metrics::histogram!("consigner_batch_commands")
             .record(f64::from(u32::try_from(commands.len()).unwrap_or(0)));
 
-        let (proposed_at_ms, time_note) = match self.clock.next().await {
+        let (proposed_at_ms, preamble) = match self.clock.next().await {
             Ok(time) => time,
             Err(failure) => return answer_all(replies, &failure),
         };
-        if let Some(time_note) = time_note {
-            commands.insert(0, Command::NoteTime(time_note));
-            // Nobody waits for its outcome.
-            replies.insert(0, (1, oneshot::channel().0));
+        if !preamble.is_empty() {
+            // Nobody waits for these outcomes.
+            replies.insert(0, (preamble.len(), oneshot::channel().0));
+            commands.splice(..0, preamble);
         }
 
         let checkpoint = self.shared.checkpoint();

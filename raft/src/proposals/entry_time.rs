@@ -6,8 +6,8 @@ use crate::consensus::Consensus;
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::types::TimeSettings;
-use consigner_safety::proposal::{Delay, LeaderView, Proposer};
-use consigner_safety::timeline::TimeNote;
+use consigner_rules::Command;
+use consigner_safety::proposal::{Delay, LeaderView, Preamble, Proposer};
 use std::sync::Arc;
 
 /// The leader's clock.
@@ -28,13 +28,16 @@ impl EntryClock {
         }
     }
 
-    /// Returns the timestamp of the next entry, and the [`TimeNote`] that the entry must include,
-    /// if any. After an error, nothing may be proposed.
-    pub async fn next(&mut self) -> Result<(u64, Option<TimeNote>), Failure> {
-        let (rules, timeline) = self
-            .consensus
-            .applied
-            .read(|state| (self.settings.rules(state), state.timeline().clone()));
+    /// Returns the timestamp of the next entry, and the commands that the entry must start with.
+    /// After an error, nothing may be proposed.
+    pub async fn next(&mut self) -> Result<(u64, Vec<Command>), Failure> {
+        let (rules, timeline, has_validators) = self.consensus.applied.read(|state| {
+            (
+                self.settings.rules(state),
+                state.timeline().clone(),
+                state.validators().len() > 0,
+            )
+        });
         let membership = Arc::clone(&self.consensus.raft.metrics().borrow().membership_config);
 
         let own_report = self.links.clocks.own_report();
@@ -46,11 +49,16 @@ impl EntryClock {
             term: self.consensus.disk_position().1,
             rules,
             timeline: &timeline,
+            has_validators,
             voters: membership.membership().get_joint_config(),
             reports: &reports,
         };
         let reason = match self.proposer.step(since_boot(), view) {
-            Ok(note) => return Ok((own_report.clock_ms, note)),
+            Ok(Preamble { note, floor }) => {
+                let note = note.map(Command::NoteTime);
+                let commands = note.into_iter().chain(floor.map(Command::RaiseFloor));
+                return Ok((own_report.clock_ms, commands.collect()));
+            }
             Err(Delay::UnconfirmedClock) => "no quorum confirms its clock",
             Err(Delay::AbsentVoters) => "it is waiting for the other voters after an outage",
             Err(Delay::LowTerm) => {

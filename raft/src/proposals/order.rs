@@ -4,12 +4,13 @@
 use crate::clock;
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
-use crate::due_floor::{DueFloor, FLOOR_IS_DUE};
 use crate::liveness::Liveness;
 use crate::liveness::lease::Lease;
+use crate::local::LocalNode;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::batcher::{Agreed, Batcher, Size};
 use crate::proposals::{Proposals, trace};
+use crate::rejoin::Rejoin;
 use crate::types::Logged;
 use consigner_base::trace::Span;
 use consigner_rules::{Command, Outcome, SignIntent};
@@ -21,10 +22,11 @@ use std::sync::Arc;
 /// Puts intents into the log while this node leads.
 #[derive(Clone)]
 pub struct Orderer {
+    pub local: Arc<LocalNode>,
     pub consensus: Consensus,
     pub proposals: Arc<Proposals>,
     pub liveness: Arc<Liveness>,
-    pub floor: Arc<DueFloor>,
+    pub rejoin: Arc<Rejoin>,
     pub disk: Arc<DiskGuard>,
 }
 
@@ -34,8 +36,8 @@ impl Orderer {
         &self,
         intents: Vec<SignIntent>,
     ) -> Result<wire::Authorized, Failure> {
-        if self.floor.is_due() {
-            return Err(Failure::Unreachable(FLOOR_IS_DUE.to_owned()));
+        if let Some(reason) = self.rejoin.doubt.reason(&self.local, &self.consensus) {
+            return Err(Failure::Unreachable(reason.to_owned()));
         }
 
         let submitted_at = clock::Instant::now();

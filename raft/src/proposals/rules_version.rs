@@ -2,9 +2,11 @@
 
 use crate::peer::wire::Failure;
 use crate::proposals::propose::{ProposeError, Proposer};
+use crate::status::StatusReporter;
 use crate::types::{Leadership, NodeStatus};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
+use consigner_rules::command::RULES_WITH_TIMELINE;
 use consigner_rules::primitives::InstanceId;
 use consigner_rules::{Command, Outcome, supported_rules};
 use std::collections::BTreeMap;
@@ -42,12 +44,31 @@ pub async fn raise_rules(proposer: Proposer) {
 
     let mut backoff = POLL_BACKOFF;
     loop {
+        notice_upgrade(&proposer.reporter).await;
         if proposer.liveness.leadership(&proposer.consensus) == Leadership::This {
             raise_as_leader(&proposer).await;
         }
 
         // A member's upgrade raises no event here, so the leader must ask again.
         tokio::time::sleep(backoff.next_pause()).await;
+    }
+}
+
+/// Lets this node sign without the gap rule while a member keeps the cluster from turning it on. A
+/// member that signs under the old rules has seen such a member, which may be down by now.
+async fn notice_upgrade(reporter: &StatusReporter) {
+    let doubt = &reporter.rejoin.doubt;
+    if !doubt.awaits_gap_rule(&reporter.local, &reporter.consensus) {
+        return;
+    }
+
+    let keeps_old_rules = |status: NodeStatus| {
+        status.rules_max < RULES_WITH_TIMELINE
+            || (status.ready && status.rules < RULES_WITH_TIMELINE)
+    };
+    let statuses = reporter.cluster_status().await;
+    if statuses.into_values().flatten().any(keeps_old_rules) {
+        doubt.trust_old_rules();
     }
 }
 

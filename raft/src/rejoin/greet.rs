@@ -1,7 +1,6 @@
 //! The answering side of the join handshake: decides whether to admit a peer that has just started.
 
 use crate::consensus::Consensus;
-use crate::due_floor::DueFloor;
 use crate::peer::Peers;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
@@ -22,7 +21,6 @@ pub struct Greeter {
     pub consensus: Consensus,
     pub peers: Arc<Peers>,
     pub rejoin: Arc<Rejoin>,
-    pub floor: Arc<DueFloor>,
 }
 
 impl Greeter {
@@ -153,15 +151,15 @@ impl Greeter {
 
     /// This node's log status, for a peer that is rejoining.
     pub fn log_status(&self) -> LogStatusReply {
-        let is_floor_due = self.floor.is_due();
+        let is_doubted = self.rejoin.doubt.is_marked();
         let is_complete = self.rejoin.guard.is_admitted()
-            && !is_floor_due
+            && !is_doubted
             && self.rejoin.completeness.is_complete();
 
         LogStatusReply {
             last: self.consensus.disk_position().0,
             is_complete,
-            is_floor_due,
+            is_doubted,
             clock_ms: now_ms(),
         }
     }

@@ -5,14 +5,13 @@ use super::quorum::RejoinQuorum;
 use super::wait_reason::wait_reason;
 use crate::clock;
 use crate::consensus::{Consensus, log_store};
-use crate::due_floor::DueFloor;
-use crate::due_floor::raise::FloorKeeper;
 use crate::liveness::Liveness;
 use crate::local::LocalNode;
 use crate::membership::gossip::Gossip;
 use crate::peer::Peers;
 use crate::peer::error::CallError;
 use crate::peer::wire::{self, Hello, RejoinResponse, Welcome};
+use crate::proposals::propose::Proposer;
 use crate::rejoin::Rejoin;
 use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::same_network::compare::NetworkWatch;
@@ -65,11 +64,10 @@ pub struct Rejoiner {
     pub peers: Arc<Peers>,
     pub liveness: Arc<Liveness>,
     pub rejoin: Arc<Rejoin>,
-    pub floor: Arc<DueFloor>,
     pub tasks: Arc<Tasks>,
     pub reporter: StatusReporter,
     pub network_watch: NetworkWatch,
-    pub floor_keeper: FloorKeeper,
+    pub proposer: Proposer,
     pub gossip: Gossip,
 }
 
@@ -78,7 +76,7 @@ pub struct Rejoiner {
 pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
     rejoiner.network_watch.compare_network_at_start().await;
 
-    let mut handshake = Handshake::new(rejoiner.consensus.node_id, rejoiner.floor.is_due());
+    let mut handshake = Handshake::new(rejoiner.consensus.node_id);
     if !rejoiner.rejoin.guard.is_admitted() {
         // A sole voter is a quorum by itself, so no other voter can vouch for its disk.
         if rejoin_quorum.forms_quorum_with(&BTreeSet::new()) {
@@ -87,6 +85,7 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
                 && rejoiner.await_sole_instance().await
             {
                 rejoiner.rejoin.guard.admit(None);
+                rejoiner.cover_what_the_original_signed().await;
             }
         } else {
             rejoiner
@@ -95,6 +94,7 @@ pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
         }
 
         if rejoiner.rejoin.guard.is_admitted() {
+            rejoiner.set_doubted(false).await;
             rejoiner.finish_admission();
         }
     }
@@ -117,12 +117,7 @@ impl Rejoiner {
             let wait = match action {
                 Action::Register => continue,
                 Action::Wait(wait) => wait,
-                Action::Enter(terms) => {
-                    if self.try_admit(rejoin_quorum, &round, terms).await {
-                        return;
-                    }
-                    Wait::Members
-                }
+                Action::Enter(terms) => return self.admit(&round, terms).await,
             };
 
             let reason = wait_reason(&round, &wait);
@@ -142,12 +137,16 @@ impl Rejoiner {
     }
 
     fn local_view(&self, rejoin_quorum: &RejoinQuorum) -> LocalView {
+        let report = self.peers.links.clocks.own_report();
         LocalView {
             now: clock::since_boot(),
             voters: rejoin_quorum.configs().to_vec(),
             last: self.consensus.wal.last(),
-            is_floor_due: self.floor.is_due(),
-            has_genesis_time: self.floor.has_genesis_time(),
+            is_doubted: self.rejoin.doubt.is_marked(),
+            quiet_for_ms: report.quiet_for_ms(report.clock_ms),
+            has_gap_rule: self
+                .consensus
+                .read(|state| self.local.time.rules(state).is_some()),
             hellos: self.rejoin.guard.hellos(),
         }
     }
@@ -178,24 +177,11 @@ impl Rejoiner {
         round
     }
 
-    /// Admits this node and returns `true`, unless the terms require a floor and no quorum stores
-    /// it as due.
-    async fn try_admit(
-        &self,
-        rejoin_quorum: &RejoinQuorum,
-        round: &Round,
-        terms: EntryTerms,
-    ) -> bool {
-        if let Some(eligible) = &terms.floor_with
-            && !self.make_floor_due_on_quorum(rejoin_quorum, eligible).await
-        {
-            return false;
-        }
-
+    async fn admit(&self, round: &Round, terms: EntryTerms) {
         if terms.starts_branch {
             tracing::error!(
                 away = ?round.silent.keys(),
-                "continuing although records may be lost: validators sign from the next epoch \
+                "continuing although records may be lost: validators attest from the next epoch \
                  on. If a disk was rolled back, keys deleted since then may have reappeared: see \
                  `consigner keys list`"
             );
@@ -211,31 +197,22 @@ impl Rejoiner {
         }
 
         self.rejoin.guard.admit(terms.reach);
-        true
     }
 
-    /// Stores a floor as due on this node and on the `eligible` members, and returns whether a
-    /// quorum did so. See [`EntryTerms::floor_with`].
-    async fn make_floor_due_on_quorum(
-        &self,
-        rejoin_quorum: &RejoinQuorum,
-        eligible: &BTreeSet<u64>,
-    ) -> bool {
-        if !self.floor_keeper.make_floor_due().await {
-            return false;
+    /// Sets or removes the mark of this disk, and returns whether that succeeded. A failure stops
+    /// the node.
+    pub(super) async fn set_doubted(&self, is_doubted: bool) -> bool {
+        if self.rejoin.doubt.is_marked() == is_doubted {
+            return true;
         }
 
-        let members = rejoin_quorum
-            .others()
-            .filter(|(id, _)| eligible.contains(id));
-        let announcements = members.map(|(id, member)| async move {
-            let has_accepted = self.floor_keeper.announce_floor(id, member).await;
-            has_accepted.then_some(id)
-        });
-        let results = futures::future::join_all(announcements).await;
-
-        let accepted_by = results.into_iter().flatten().collect();
-        rejoin_quorum.forms_quorum_with(&accepted_by)
+        let rejoin = Arc::clone(&self.rejoin);
+        match tokio::task::spawn_blocking(move || rejoin.doubt.set_marked(is_doubted)).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => self.tasks.stop_for(&error),
+            Err(panic) => self.tasks.stop_for(&panic),
+        }
+        false
     }
 
     /// Requests a member's log status; `None` if the request fails.
@@ -250,7 +227,7 @@ impl Rejoiner {
             Ok(wire::LogStatusReply {
                 last,
                 is_complete,
-                is_floor_due,
+                is_doubted,
                 clock_ms,
             }) => {
                 let ahead_ms =
@@ -258,8 +235,8 @@ impl Rejoiner {
                 Some(LogStatus {
                     last,
                     is_complete,
-                    is_floor_due,
-                    is_legacy: false,
+                    is_doubted,
+                    quiet_for_ms: self.peers.links.clocks.quiet_for_ms(node),
                     ahead_ms,
                 })
             }
@@ -276,7 +253,6 @@ impl Rejoiner {
                     .ok()?;
                 Some(LogStatus {
                     is_complete: status.ready,
-                    is_legacy: true,
                     ..LogStatus::default()
                 })
             }
@@ -487,14 +463,13 @@ impl Rejoiner {
 
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
             Ok(terms) => {
-                if self.try_admit(&rejoin_quorum, &round, terms).await {
-                    self.finish_admission();
-                }
+                self.admit(&round, terms).await;
+                self.finish_admission();
             }
             Err(wait) => tracing::error!(
                 waits_for = ?wait,
-                "no leader has the records that this node lacks; bring the unreachable members \
-                 back, or restart this node"
+                "this node follows no leader, and lacks records; check its clock and links, bring \
+                 the unreachable members back, or restart this node"
             ),
         }
     }
@@ -515,6 +490,7 @@ impl Rejoiner {
             self.peers.guard.learn_members(*by, members.clone());
         } else {
             // The next node to start may rely on this disk.
+            self.rejoin.doubt.trust_old_rules();
             self.rejoin
                 .completeness
                 .mark_complete(clock::Instant::now());

@@ -6,7 +6,7 @@
 //!                  -> admits: remembers the boot on its disk, and answers with the boots that it knows
 //! a quorum with this node has admitted it, and no member that answers has refused
 //!   -> one of them holds every committed record, or all voters were heard -> admitted
-//!   -> nobody can know -> admitted after a while, and a floor is set first ([`crate::due_floor`])
+//!   -> nobody can know -> admitted once the logs have a gap, which sets a floor; or by the operator
 //! ```
 //! Until it is admitted, this node grants no vote, does not stand for election, and accepts no
 //! append or snapshot. A refused node stops and logs the reason and the remedy. Nothing here needs
@@ -16,7 +16,9 @@
 //! single-node cluster. The gap rule ([`consigner_safety::timeline`]) covers those cases.
 
 pub mod acked;
+pub mod announced_floor;
 pub mod completeness;
+pub mod doubt;
 pub mod greet;
 pub mod guard;
 pub mod handshake;
@@ -29,6 +31,7 @@ pub mod watch_voters;
 
 use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::completeness::Completeness;
+use crate::rejoin::doubt::Doubt;
 use crate::rejoin::guard::RejoinGuard;
 use crate::rejoin::incarnations::PeerIncarnations;
 use crate::rejoin::quorum::RejoinQuorum;
@@ -42,6 +45,7 @@ pub struct Rejoin {
     pub incarnations: Arc<PeerIncarnations>,
     pub acked: Arc<AckedPositions>,
     pub completeness: Completeness,
+    pub doubt: Doubt,
 }
 
 impl Rejoin {
@@ -51,12 +55,14 @@ impl Rejoin {
         quorum: &RejoinQuorum,
         lease: Duration,
         rolled_back: Note,
+        doubt: Doubt,
     ) -> Self {
         Self {
             guard: Arc::new(RejoinGuard::new(quorum.is_empty()).with_rollback_marker(rolled_back)),
             incarnations,
             acked: Arc::new(AckedPositions::new(quorum.recorded_positions().clone())),
             completeness: Completeness::new(lease),
+            doubt,
         }
     }
 }

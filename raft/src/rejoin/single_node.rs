@@ -4,6 +4,10 @@ use super::handshake::{ANNOUNCE_EVERY, Rejoiner, SERVING_BOOT_TIMEOUT};
 use crate::peer::refusal::Refusal;
 use crate::restore::old_members::is_other_machine_at;
 use crate::types::Member;
+use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
+use consigner_rules::Command;
+use consigner_rules::command::Floor;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,6 +18,9 @@ const RESTART_MAX: Duration = Duration::from_secs(3);
 /// Timeout for asking which boot serves at the address stored on this disk, which may be at another
 /// site.
 const REMOTE_BOOT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Timeout for the entry that sets the floor of a copy, including an election.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The observed state of the node from which a single node's disk may have been copied.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,8 +36,8 @@ impl Rejoiner {
     /// was expelled instead.
     ///
     /// If the node that this disk was copied from (the original) is seen even once, it may come
-    /// back, and only the operator can rule that out. What the original signed is unknown here, so
-    /// a floor is made due first.
+    /// back, and only the operator can rule that out. The disk is marked, so that a restart does
+    /// not forget this.
     pub(super) async fn await_sole_instance(&self) -> bool {
         let node = self.consensus.node_id;
         let own_address = &self.local.member.peer_addr;
@@ -41,12 +48,17 @@ impl Rejoiner {
             .guard
             .member(node)
             .filter(|member| member.peer_addr != *own_address);
+        let prerequisite = match self.local.time.clock {
+            Some(_) => "",
+            None => "set genesis-time and ",
+        };
         let remedy = format!(
-            "once that node is gone for good, run `consigner cluster accept-restart --id {node}`"
+            "once that node is gone for good, {prerequisite}run `consigner cluster accept-restart \
+             --id {node}`"
         );
 
         let started = Instant::now();
-        let mut is_copy = self.floor.is_due();
+        let mut is_copy = self.rejoin.doubt.is_marked();
         while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_admitted() {
             let original = self.find_original(member_at_old_address.as_ref()).await;
             is_copy |= original != Original::Silent;
@@ -55,10 +67,10 @@ impl Rejoiner {
             }
 
             if is_copy {
-                // Demand the floor again in each round, because the original may sign until it
-                // stops.
-                let is_floor_stored = self.floor_keeper.make_floor_due().await;
-                let is_held_back = !is_floor_stored || matches!(original, Original::Serving(_));
+                let is_marked = self.set_doubted(true).await;
+                let has_clock = self.local.time.clock.is_some();
+                let is_held_back =
+                    !is_marked || !has_clock || matches!(original, Original::Serving(_));
                 let reason = match original {
                     Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::PossiblyRunning(address) => {
@@ -87,6 +99,22 @@ impl Rejoiner {
         }
 
         self.rejoin.guard.is_admitted()
+    }
+
+    /// Sets a floor if this disk is a copy. Its original may have signed until a moment ago, so the
+    /// log need not show a gap.
+    pub(super) async fn cover_what_the_original_signed(&self) {
+        let clock = self.local.time.clock;
+        while self.rejoin.doubt.is_marked()
+            && let Some(floor) = clock.and_then(|clock| Floor::covering(clock, now_ms()))
+            && let Err(error) = self
+                .proposer
+                .propose(vec![Command::RaiseFloor(floor)], RAISE_TIMEOUT)
+                .await
+        {
+            tracing::warn!(error = one_line(&error), "the floor is not set yet");
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+        }
     }
 
     /// Probes this node's own address, and the one stored on its disk.

@@ -1,6 +1,7 @@
 //! Explains to the operator why a newly started node is not taking part yet.
 
 use consigner_safety::admission::handshake::{Round, Wait};
+use consigner_safety::timeline::GAP_MS;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes each member's answer in `round`, and what will end the wait.
@@ -27,15 +28,12 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
 
 /// What ends a wait that involves a floor; `None` for any other wait.
 fn describe_remedy(wait: &Wait) -> Option<String> {
-    const MANUALLY: &str = "start the unreachable members or, if no disk was restored, run `consigner cluster \
-         accept-restart`";
-
     Some(match wait {
         Wait::Members => return None,
-        Wait::Countdown(remaining) => format!(
-            "this node will continue without the unreachable members in {} s, and validators \
-             will then sign from the next epoch on. To end the wait sooner, start those members",
-            remaining.as_secs()
+        Wait::Gap => format!(
+            "this node will continue without the unreachable members within {} s, and validators \
+             will then attest from the next epoch on. To end the wait sooner, start those members",
+            GAP_MS / 1_000
         ),
         Wait::Clocks(nodes) => {
             format!(
@@ -44,10 +42,10 @@ fn describe_remedy(wait: &Wait) -> Option<String> {
                 join_ids(nodes)
             )
         }
-        Wait::Upgrade => {
-            format!("a floor cannot be set until a quorum of the members is upgraded; {MANUALLY}")
-        }
-        Wait::GenesisTime => format!("a floor cannot be set without genesis-time; {MANUALLY}"),
+        Wait::Operator => "the gap rule is off, so start the unreachable members. If they are \
+             lost, run `consigner cluster accept-restart` or, if a disk was put back, `consigner \
+             cluster restore`"
+            .to_owned(),
     })
 }
 
@@ -76,7 +74,6 @@ mod tests {
         let reason = |wait| wait_reason(&Round::default(), &wait);
 
         assert!(reason(Wait::Clocks([3].into())).contains("node 3: set the clocks"));
-        assert!(reason(Wait::GenesisTime).contains("genesis-time"));
-        assert!(reason(Wait::Upgrade).contains("accept-restart"));
+        assert!(reason(Wait::Operator).contains("accept-restart"));
     }
 }

@@ -4,11 +4,8 @@
 use consigner_base::bail;
 use consigner_base::error::Error;
 use consigner_base::time::format_ms;
+use consigner_safety::clock::CLOCKS_APART_MAX_MS;
 use consigner_storage::backup::Restored;
-
-/// Two machines' clocks may differ by this much, an Ethereum slot: far less than the margin of a
-/// floor.
-const CLOCKS_APART_MS: u64 = 12_000;
 
 /// Compares the clock with the newest time that any source shows.
 pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
@@ -17,7 +14,7 @@ pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
         newest_of,
         ..
     } = restored;
-    if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {
+    if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MAX_MS {
         return Ok(());
     }
 

@@ -4,11 +4,8 @@
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
+use consigner_safety::timeline::operator::{RESUME_MARGIN, earliest_resumption};
 use serde::{Deserialize, Serialize};
-
-/// How many epochs after the current one signing resumes. The old cluster may have signed for the
-/// current epoch, and for the next one if a validator client ran ahead. Clocks may also differ.
-pub const RESUME_MARGIN: u64 = 2;
 
 /// How far a floor or history may be ahead of the clock, in epochs (a day on mainnet). Without this
 /// limit, a mistyped digit could stop keys from signing for years.
@@ -101,7 +98,7 @@ pub enum FloorError {
 pub struct Resumption {
     /// The first epoch that is signed for.
     pub epoch: Epoch,
-    /// The floor below that epoch.
+    /// The floor below that epoch; all zeros, which set no floor, below epoch 0.
     pub floor: Floor,
     /// The time left until that epoch.
     pub wait: Wait,
@@ -228,31 +225,6 @@ pub fn check_ahead<'h>(
     Ok(())
 }
 
-/// The floor under which nothing is signed before the first slot of an epoch.
-#[must_use]
-pub const fn floor_before(network: &Network, epoch: Epoch) -> Floor {
-    let previous_epoch = epoch.saturating_sub(1);
-    Floor {
-        slot: epoch
-            .saturating_mul(network.slots_per_epoch())
-            .saturating_sub(1),
-        source: previous_epoch,
-        target: previous_epoch,
-    }
-}
-
-/// The floor that prevents any further signing in the current epoch. Its source is one epoch lower:
-/// if the chain is late to justify, the first attestation of the next epoch has that source, and
-/// such an attestation surrounds nothing.
-#[must_use]
-pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
-    let epoch = network.epoch_at_time(now_ms)?;
-    Some(Floor {
-        source: epoch.saturating_sub(1),
-        ..floor_before(network, epoch.saturating_add(1))
-    })
-}
-
 /// Describes a history that reaches `from` or a later epoch.
 #[must_use]
 pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<Ahead> {
@@ -282,13 +254,8 @@ pub fn resume_floor(
         .epoch_at_time(now_ms)
         .ok_or(FloorError::NoGenesisTime)?;
 
-    // With very short epochs, the old cluster's ceiling may have allowed signing beyond the margin,
-    // so start above that too.
     let slot_clock = network.clock().ok_or(FloorError::NoGenesisTime)?;
-    let highest_signable = Floor::covering(slot_clock, now_ms).target;
-    let earliest = current_epoch
-        .saturating_add(RESUME_MARGIN)
-        .max(highest_signable.saturating_add(1));
+    let earliest = earliest_resumption(slot_clock, now_ms);
     let requested = match at {
         ResumeAt::Now => earliest,
         ResumeAt::Epoch(epoch) => epoch,
@@ -329,7 +296,7 @@ pub fn resume_floor(
     };
     Ok(Resumption {
         epoch: requested,
-        floor: floor_before(network, requested),
+        floor: Floor::before(slot_clock, requested).unwrap_or_default(),
         wait,
         ahead,
     })

@@ -21,8 +21,8 @@ mod write;
 pub use crate::consensus::digests::Divergence;
 pub use clock::check_clock;
 pub use floor::{
-    AHEAD_MAX, Ahead, FarAhead, FloorError, RESUME_MARGIN, ResumeAt, Resumption, Wait, ahead,
-    check_ahead, floor_before, floor_of_running_epoch, newest_epoch, resume_floor,
+    AHEAD_MAX, Ahead, FarAhead, FloorError, ResumeAt, Resumption, Wait, ahead, check_ahead,
+    newest_epoch, resume_floor,
 };
 pub use merge::{Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys};
 pub use source::{Source, SourceKind};

@@ -1,6 +1,7 @@
 //! What the process around the cluster reports for `cluster status`. It is sent to other nodes and
 //! holds no secret.
 
+use crate::status::floor::FloorStatus;
 use consigner_rules::network::NetworkSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -60,6 +61,9 @@ pub struct Description {
     /// The ceiling and the gap rule; earlier versions have neither.
     #[serde(default)]
     pub time: Option<TimeStatus>,
+    /// Whether it has kept up with a leader within its lease; earlier versions do not report it.
+    #[serde(default)]
+    pub is_in_contact: Option<bool>,
 }
 
 impl Description {
@@ -67,6 +71,12 @@ impl Description {
     #[must_use]
     pub fn floor_alert(&self) -> Option<&str> {
         self.time.as_ref()?.floor_alert.as_deref()
+    }
+
+    /// See [`TimeStatus::floor`].
+    #[must_use]
+    pub fn floor(&self) -> Option<&FloorStatus> {
+        self.time.as_ref()?.floor.as_ref()
     }
 }
 
@@ -83,6 +93,12 @@ pub struct TimeStatus {
     pub pauses: bool,
     /// Why a floor needs the operator, and the command to run.
     pub floor_alert: Option<String>,
+    /// The floor in force, whether or not it needs the operator; 0.2.0 does not report it.
+    #[serde(default)]
+    pub floor: Option<FloorStatus>,
+    /// Whether the cluster signs nothing until it is resumed; 0.2.0 does not report it.
+    #[serde(default)]
+    pub awaits_resume: bool,
 }
 
 /// A sealer, and whether it can unwrap its data keys.

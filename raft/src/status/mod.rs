@@ -3,6 +3,7 @@
 pub mod activity;
 pub mod audit_search;
 pub mod description;
+pub mod floor;
 pub mod readiness;
 pub mod telemetry;
 pub mod time;
@@ -22,7 +23,7 @@ use crate::same_network::SameNetwork;
 use crate::status::activity::{ActivityLog, Elected};
 use crate::status::description::{Description, DiskUse};
 use crate::status::readiness::Readiness;
-use crate::status::time::time_status;
+use crate::status::time::{possible_gap_reason, time_status};
 use crate::status::warnings::current_warnings;
 use crate::types::{Member, NodeStatus, Role};
 use consigner_base::error::one_line;
@@ -81,6 +82,7 @@ impl StatusReporter {
                 .collect(),
             network: self.network.own.clone(),
             time: Some(time_status(&self.local, &self.consensus)),
+            is_in_contact: Some(self.keeps_up()),
             ..(self.local.describe)()
         };
 
@@ -132,6 +134,13 @@ impl StatusReporter {
             description,
             activity: None,
         }
+    }
+
+    /// Whether this node has lately acknowledged the leader's entries. A clock that has just jumped
+    /// ends that before the lease does.
+    fn keeps_up(&self) -> bool {
+        self.liveness.lease.is_alive()
+            && possible_gap_reason(&self.local, &self.consensus).is_none()
     }
 
     /// This node's status in the form that was asked for.

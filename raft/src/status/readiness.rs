@@ -2,7 +2,6 @@
 
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
-use crate::due_floor::{DueFloor, FLOOR_IS_DUE};
 use crate::liveness::Liveness;
 use crate::local::LocalNode;
 use crate::peer::Peers;
@@ -11,6 +10,7 @@ use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
 use crate::status::time::possible_gap_reason;
 use crate::types::Unavailable;
+use consigner_rules::State;
 use std::sync::Arc;
 
 /// Judges whether this node can serve.
@@ -21,7 +21,6 @@ pub struct Readiness {
     pub peers: Arc<Peers>,
     pub liveness: Arc<Liveness>,
     pub rejoin: Arc<Rejoin>,
-    pub floor: Arc<DueFloor>,
     pub network: Arc<SameNetwork>,
     pub disk: Arc<DiskGuard>,
 }
@@ -41,9 +40,6 @@ impl Readiness {
             return Err(Unavailable::because(reason));
         }
 
-        if self.floor.is_due() {
-            return Err(Unavailable::because(FLOOR_IS_DUE));
-        }
         if self.liveness.elections.lacks_quorum() {
             return Err(Unavailable::because(
                 "this node is the leader, but no quorum has answered it recently",
@@ -69,10 +65,24 @@ impl Readiness {
     /// See [`crate::Cluster::ready_to_sign`].
     pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
         self.ready()?;
-        let reason_to_wait = self.consensus.read(awaited_resume).or_else(|| {
-            possible_gap_reason(&self.local, &self.consensus).map(Unavailable::because)
-        });
+        let reason_to_wait = self
+            .consensus
+            .read(awaited_resume)
+            .or_else(|| self.lacks_records().map(Unavailable::because));
         reason_to_wait.map_or(Ok(()), Err)
+    }
+
+    /// See [`crate::Cluster::lacks_records`].
+    pub fn lacks_records(&self) -> Option<&'static str> {
+        if self.consensus.read(State::awaits_first_resume) {
+            return Some(
+                "this cluster was restored, and has no record of what was signed after its backup: \
+                 first set the floor (consigner cluster resume)",
+            );
+        }
+
+        let doubt = self.rejoin.doubt.reason(&self.local, &self.consensus);
+        doubt.or_else(|| possible_gap_reason(&self.local, &self.consensus))
     }
 
     /// See [`crate::Cluster::is_in_contact`].

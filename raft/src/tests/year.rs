@@ -125,7 +125,6 @@ impl Plan {
             accept_digest: None,
             version: env!("CARGO_PKG_VERSION"),
             time: Default::default(),
-            floor_at: Arc::new(|_| None),
             on_fatal: Arc::new(|reason| panic!("{reason}")),
         };
         Cluster::open(options).await.unwrap().0

@@ -42,7 +42,6 @@ async fn lab_with(disk: impl Fn(u64) -> DiskOptions, nodes: u64) -> Lab {
 async fn a_restarted_follower_that_cannot_catch_up_costs_the_others_nothing() {
     let percent = Arc::new(AtomicU64::new(100));
     let mut lab = Lab::new(3, 10_000);
-    lab.epoch = 100;
     lab.found().await;
 
     let slow = lab.follower().await;
@@ -52,9 +51,8 @@ async fn a_restarted_follower_that_cannot_catch_up_costs_the_others_nothing() {
 
     lab.disks.insert(slow, disk_at(Arc::clone(&percent)));
     lab.start(slow).await;
-    // After 30 s without a leader it would take the missing records for lost, and have all
-    // histories raised.
-    tokio::time::sleep(Duration::from_secs(35)).await;
+    // After the length of a gap without a leader, it would take the missing records for lost.
+    tokio::time::sleep(Duration::from_secs(16)).await;
     attest(&leader, 2).await.unwrap();
 
     percent.store(50, Ordering::Relaxed);

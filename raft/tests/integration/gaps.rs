@@ -6,6 +6,7 @@ use consigner_base::time::{now_ms, now_secs};
 use consigner_raft::{AuthorizeError, TimeSettings};
 use consigner_rules::Violation;
 use consigner_safety::clock::SlotClock;
+use consigner_safety::slashing::FloorCause;
 use consigner_safety::timeline::{GAP_MS, Timeline};
 use consigner_testkit::wait::until;
 use std::time::Duration;
@@ -26,12 +27,14 @@ async fn three_nodes() -> Lab {
         pauses: None,
     };
     lab.build_roads().await;
-    lab.found().await;
+    lab.found_without_key().await;
 
+    // A key that is there before the rules would get the floor with which they are turned on.
     until("the rules to be on", async || {
         (1..=3).all(|id| timeline(&lab, id).rules().is_some())
     })
     .await;
+    lab.import_key().await;
     lab
 }
 
@@ -180,7 +183,32 @@ async fn on_a_stalled_chain_the_bound_on_the_source_ends_with_the_last_voter() {
     until("the alert to end", async || alert(&lab).is_none()).await;
 }
 
-/// The operator's word spares these tests the half minute for which nodes wait for an absent voter.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn two_nodes_that_nobody_vouches_for_go_on_after_a_gap_and_sign_no_rival() {
+    let mut lab = three_nodes().await;
+    let (lost, away, restored) = (1, 2, 3);
+    lab.stop(away).await;
+    let older = image(&lab, restored, "older");
+    let signed = attests(&lab, lost, None).await;
+
+    lab.stop(lost).await;
+    lab.stop(restored).await;
+    put_back(&lab, restored, &older);
+    // At once: without the wait for a gap, the log would show none.
+    lab.start(away).await;
+    lab.start(restored).await;
+
+    assert!(matches!(
+        refusal(&lab, away, signed - 1, signed).await,
+        Violation::BelowFloor(_)
+    ));
+    let floor = timeline(&lab, away).floor().unwrap();
+    assert_eq!(floor.cause, FloorCause::Gap);
+    attests(&lab, away, None).await;
+}
+
+/// The operator's word spares these tests the time for which nodes wait for an absent voter.
 async fn start_without_the_third(lab: &mut Lab, ids: [u64; 2]) {
     lab.start(ids[0]).await;
     until("the restart to be accepted", async || {

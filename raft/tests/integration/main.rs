@@ -11,7 +11,7 @@ mod support;
 
 mod cluster;
 mod disk;
-mod due_floor;
+mod doubt;
 mod elections;
 mod erase;
 mod gaps;

@@ -79,13 +79,6 @@ async fn open_with_service(lab: &Lab, node: &NewNode) -> (Cluster, PeerService) 
         accept_digest: None,
         version: env!("CARGO_PKG_VERSION"),
         time: Default::default(),
-        floor_at: Arc::new(|_| {
-            Some(consigner_rules::command::Floor {
-                slot: 0,
-                source: 0,
-                target: 0,
-            })
-        }),
         on_fatal: Arc::new(|_| {}),
     };
     Cluster::open(options).await.unwrap()

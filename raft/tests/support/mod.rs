@@ -58,8 +58,8 @@ pub struct Lab {
     snapshot_every: u64,
     pub timing: Timing,
     pub time: TimeSettings,
-    /// The running epoch, to which histories are raised when records may be lost.
-    pub epoch: u64,
+    /// The newest rules version of the nodes that start from now on.
+    pub rules_max: u32,
     /// Other than a disk with room, by node; taken at its next start.
     pub disks: BTreeMap<u64, DiskOptions>,
     /// Other than the default, by node; taken at its next start.
@@ -127,7 +127,7 @@ impl Lab {
             nodes: BTreeMap::new(),
             members,
             snapshot_every,
-            epoch: 0,
+            rules_max: consigner_rules::RULES_VERSION,
             disks: BTreeMap::new(),
             outboxes: BTreeMap::new(),
             roads: BTreeMap::new(),
@@ -211,11 +211,6 @@ impl Lab {
         let rights: Arc<Rights> = Arc::default();
         let rights_feed = Arc::clone(&rights);
         let (mirror_feed, settling) = (Arc::clone(&mirror), Arc::clone(&mirror));
-        let floor = consigner_rules::command::Floor {
-            slot: self.epoch * 32,
-            source: 0,
-            target: self.epoch,
-        };
 
         let options = ClusterOptions {
             node_id: id,
@@ -238,11 +233,10 @@ impl Lab {
             on_policy: Arc::new(move |state| rights_feed.take(state)),
             describe: Arc::new(consigner_raft::Description::default),
             join_token: Arc::new(move || token),
-            rules_max: consigner_rules::RULES_VERSION,
+            rules_max: self.rules_max,
             accept_digest: None,
             version: env!("CARGO_PKG_VERSION"),
             time: self.time,
-            floor_at: Arc::new(move |_| Some(floor)),
             on_fatal: Arc::new(move |reason| fatal_reasons.lock().unwrap().push(reason.to_owned())),
         };
         let (cluster, service) = Cluster::open(options).await?;
@@ -408,15 +402,25 @@ impl Lab {
 
     /// As [`Lab::up`], of a lab that was made already. Does not wait for the newest rules.
     pub async fn found(&mut self) {
+        self.found_without_key().await;
+        self.import_key().await;
+    }
+
+    pub async fn found_without_key(&mut self) {
         let members: Vec<u64> = self.members.keys().copied().collect();
         for id in &members {
             self.start(*id).await;
         }
-        self.initialise(&members).await;
+        self.form(&members).await;
     }
 
     /// Makes a cluster of these nodes, the first of which is 1, and imports [`KEY`].
     pub async fn initialise(&self, members: &[u64]) {
+        self.form(members).await;
+        self.import_key().await;
+    }
+
+    async fn form(&self, members: &[u64]) {
         let members: BTreeMap<_, _> = members
             .iter()
             .map(|id| (*id, self.members[id].clone()))
@@ -443,7 +447,9 @@ impl Lab {
                 Err(error) => panic!("{error}"),
             }
         }
+    }
 
+    pub async fn import_key(&self) {
         let data_key = DataKey {
             id: [3; 16],
             sealer: "test".to_owned(),

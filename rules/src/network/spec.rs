@@ -2,7 +2,7 @@
 
 use super::SlotClock;
 use super::{Fork, Network};
-use crate::primitives::{ClusterIdentity, Epoch};
+use crate::primitives::{ClusterIdentity, Epoch, Root};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -219,14 +219,25 @@ impl NetworkSpec {
         fork_differences.chain(genesis_difference).collect()
     }
 
-    fn epoch_at(&self, now_ms: u64) -> Option<Epoch> {
+    /// The chain's genesis validators root, if it is known.
+    #[must_use]
+    pub fn genesis_validators_root(&self) -> Option<Root> {
+        self.values.get(ROOT)?.parse().ok()
+    }
+
+    /// The chain's clock, if its genesis time is known.
+    #[must_use]
+    pub fn clock(&self) -> Option<SlotClock> {
         let number = |key| self.values.get(key)?.parse::<u64>().ok();
-        let clock = SlotClock::new(
+        SlotClock::new(
             number(GENESIS_TIME)?,
             number(SLOT_DURATION)?,
             number(SLOTS_PER_EPOCH)?,
-        )?;
-        Some(clock.epoch_at(now_ms))
+        )
+    }
+
+    fn epoch_at(&self, now_ms: u64) -> Option<Epoch> {
+        Some(self.clock()?.epoch_at(now_ms))
     }
 }
 

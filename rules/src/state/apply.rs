@@ -190,8 +190,9 @@ impl BatchApplier<'_> {
 
         let mut history = validator.history;
         let message = (&intent.duty, &intent.signing_root);
+        let entry = self.entry_time();
         let ruling = self.state.timeline.judge(
-            self.now_ms,
+            entry,
             (&mut history, validator.floor),
             message,
             limit.as_ref(),

@@ -36,6 +36,7 @@ pub use rules::{RULES_VERSION, TooNew, simulate_next_release, supported_rules};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+pub use time::FloorInForce;
 
 /// Everything that the cluster agrees on.
 #[derive(Debug, Clone, Default)]

@@ -17,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// | 3 | the archive cursor; records name the node that received the request |
 /// | 4 | the instance |
 /// | 5 | the ceiling, the gap rule, and floors beside the histories |
-pub const RULES_VERSION: u32 = 5;
+/// | 6 | no signature and no floor before genesis; a pause after any long silence |
+pub const RULES_VERSION: u32 = 6;
 
 static SIMULATES_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 

@@ -3,9 +3,20 @@
 use super::apply::BatchApplier;
 use super::{State, Validator, records};
 use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejection};
+use crate::network::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
-use crate::slashing::{ActiveFloor, FloorCause, History};
-use crate::timeline::{Correction, Timeline, stalled_at};
+use crate::slashing::{ActiveFloor, AttestationMark, FloorCause, History};
+use crate::timeline::outlook::{BlockedVote, FloorEnd, floor_end};
+use crate::timeline::{Correction, Edition, Timeline, stalled_at};
+
+/// The highest floor of any key that the cluster holds, while it refuses duties.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FloorInForce {
+    pub floor: ActiveFloor,
+    pub end: FloorEnd,
+    /// How many keys have a floor at the current epoch or a later one.
+    pub waiting_keys: u64,
+}
 
 impl State {
     /// Whether the rules are new enough to have a timeline.
@@ -43,18 +54,61 @@ impl State {
     /// only be another signer's floor.
     #[must_use]
     pub fn highest_vote(&self, epoch: Epoch) -> Option<(Epoch, Epoch)> {
-        let eligible_watermarks = || {
-            self.validators
-                .values()
-                .filter_map(|validator| validator.history.attestation)
-                .filter(|watermark| watermark.max_target <= epoch)
-        };
+        let all_maxima = self
+            .attestation_marks(epoch)
+            .map(|watermark| (watermark.max_source, watermark.max_target));
+        self.highest_signed_vote(epoch)
+            .or_else(|| highest_epochs(all_maxima))
+    }
 
-        let signed_here = eligible_watermarks()
-            .filter_map(|watermark| Some((watermark.newest?.source, watermark.max_target)));
-        let all_maxima =
-            eligible_watermarks().map(|watermark| (watermark.max_source, watermark.max_target));
-        highest_epochs(signed_here).or_else(|| highest_epochs(all_maxima))
+    /// The highest source of the votes that were signed here, other than those above the ceiling.
+    #[must_use]
+    pub fn highest_signed_source(&self, clock: SlotClock, now_ms: u64) -> Option<Epoch> {
+        let (source, _) = self.highest_signed_vote(Floor::covering(clock, now_ms)?.target)?;
+        Some(source)
+    }
+
+    fn highest_signed_vote(&self, epoch: Epoch) -> Option<(Epoch, Epoch)> {
+        highest_epochs(
+            self.attestation_marks(epoch)
+                .filter_map(|watermark| Some((watermark.newest?.source, watermark.max_target))),
+        )
+    }
+
+    fn attestation_marks(&self, epoch: Epoch) -> impl Iterator<Item = AttestationMark> {
+        self.validators
+            .values()
+            .filter_map(|validator| validator.history.attestation)
+            .filter(move |watermark| watermark.max_target <= epoch)
+    }
+
+    /// Which floor is in force, why, and what ends it. Reads every validator.
+    #[must_use]
+    pub fn floor_in_force(&self, clock: SlotClock, now_ms: u64) -> Option<FloorInForce> {
+        let floors = self
+            .validators
+            .values()
+            .filter(|validator| validator.key.is_some())
+            .filter_map(|validator| self.floor_of(validator));
+
+        let current_epoch = clock.epoch_at(now_ms);
+        let mut highest = None;
+        let mut waiting_keys = 0;
+        for floor in floors {
+            highest = Some(floor.max(highest));
+            waiting_keys += u64::from(floor.marks.target >= current_epoch);
+        }
+
+        let floor = highest?;
+        let blocked = self.timeline.blocked_vote().map(|vote| BlockedVote {
+            source_and_target: vote,
+            signed_source: self.highest_signed_source(clock, now_ms),
+        });
+        Some(FloorInForce {
+            floor,
+            end: floor_end(floor, blocked, clock, now_ms)?,
+            waiting_keys,
+        })
     }
 }
 
@@ -66,6 +120,15 @@ fn highest_epochs(votes: impl Iterator<Item = (Epoch, Epoch)>) -> Option<(Epoch,
 }
 
 impl BatchApplier<'_> {
+    /// This entry's time, and the rules under which it is applied.
+    pub(super) const fn entry_time(&self) -> (u64, Edition) {
+        if self.state.rules_version() == RULES_WITH_TIMELINE {
+            (self.now_ms, Edition::Rules5)
+        } else {
+            (self.now_ms, Edition::Current)
+        }
+    }
+
     /// Advances the timeline to the time of this entry. A `NoteTime` command takes effect only if
     /// it is the entry's first command.
     pub(super) fn advance_time(&mut self, first_command: Option<&Command>) {
@@ -80,7 +143,7 @@ impl BatchApplier<'_> {
         };
 
         let mut timeline = std::mem::take(&mut self.state.timeline);
-        timeline.advance(self.now_ms, note, |epoch| {
+        timeline.advance(self.entry_time(), note, |epoch| {
             stalled_at(self.state.highest_vote(epoch))
         });
         self.state.timeline = timeline;
@@ -119,6 +182,10 @@ impl BatchApplier<'_> {
     }
 
     pub(super) fn set_key_floor(&mut self, public_key: PublicKey, marks: Floor) {
+        let cause = match self.entry_time() {
+            (_, Edition::Rules5) => FloorCause::Import,
+            (_, Edition::Current) => FloorCause::NewKey,
+        };
         let key_floor = &mut self.state.validators.entry(public_key).or_default().floor;
         // Slot and target only rise. The source is replaced even if it is lower, because the
         // operator may have stated it and the earlier one may have been a guess.
@@ -128,7 +195,7 @@ impl BatchApplier<'_> {
         });
         let floor = ActiveFloor {
             marks,
-            cause: FloorCause::Import,
+            cause,
             set_at_ms: self.now_ms,
         };
 
@@ -146,9 +213,10 @@ impl BatchApplier<'_> {
     }
 
     pub(super) fn correct_floors(&mut self, correction: &Correction) -> Outcome {
+        let entry = self.entry_time();
         let state = &mut *self.state;
         let is_restored = state.awaits_first_resume();
-        let Some(limit) = state.timeline.resume(self.now_ms, correction, is_restored) else {
+        let Some(limit) = state.timeline.resume(entry, correction, is_restored) else {
             return Outcome::Rejected(Rejection::CorrectionOutdated);
         };
 

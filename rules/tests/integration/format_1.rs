@@ -924,10 +924,20 @@ fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
         set_at_ms: 9,
     };
     let floor_bytes = fields(&[&marks_bytes, &text("Restart"), "09"]);
-    let causes = [FloorCause::Gap, FloorCause::Import, FloorCause::Resume];
+    let causes = [
+        FloorCause::Gap,
+        FloorCause::Import,
+        FloorCause::Resume,
+        FloorCause::NewKey,
+    ];
     assert_bytes(
         &causes,
-        &fields(&[&text("Gap"), &text("Import"), &text("Resume")]),
+        &fields(&[
+            &text("Gap"),
+            &text("Import"),
+            &text("Resume"),
+            &text("NewKey"),
+        ]),
     );
     assert_bytes(
         &Change::FloorSet {

@@ -18,11 +18,10 @@ pub struct LogStatus {
     pub last: Option<LogPosition>,
     /// Whether it has run without a break and holds every record that was committed.
     pub is_complete: bool,
-    /// Whether records may be lost, and the floor is not set yet.
-    pub is_floor_due: bool,
-    /// Whether it runs commit `3fdeff2`, which cannot set a floor and reports only whether it is
-    /// complete.
-    pub is_legacy: bool,
+    /// Whether its disk is marked as one that may lack records.
+    pub is_doubted: bool,
+    /// See [`crate::witness::Report::quiet_for_ms`].
+    pub quiet_for_ms: u64,
     /// How far its clock is ahead of this node's.
     pub ahead_ms: i64,
 }

@@ -7,8 +7,12 @@ use crate::primitives::{Epoch, PublicKey, Slot};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// How far apart the clocks of two leaders can be: one may have been ahead of a voter's clock, and
+/// the other behind it.
+pub(crate) const LEADERS_APART_MAX_MS: u64 = 2 * CLOCKS_APART_MAX_MS;
+
 /// The highest slot, source and target that may have been signed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Floor {
     /// No block at or below this slot may be signed.
     pub slot: Slot,
@@ -19,23 +23,34 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// The highest slot and epochs that may be signed at this time. An epoch cannot be justified
-    /// before it ends, so the source is one lower.
-    pub fn ceiling(clock: SlotClock, now_ms: u64) -> Self {
-        let ahead_ms = now_ms.saturating_add(clock.margin_ms());
-        let target = clock.epoch_at(ahead_ms);
+    /// The duties up to this moment. Every floor and every ceiling is this formula for some moment.
+    /// An epoch cannot be justified before it ends, so the source is one lower than the target.
+    const fn until(clock: SlotClock, moment_ms: u64) -> Self {
+        let target = clock.epoch_at(moment_ms);
         Self {
-            slot: clock.slot_at(ahead_ms),
+            slot: clock.slot_at(moment_ms),
             source: target.saturating_sub(1),
             target,
         }
     }
 
-    /// A floor that covers every ceiling up to this time. It adds twice the tolerated clock skew:
-    /// an earlier leader's clock may have been ahead of a voter's, and this node's clock behind
-    /// that voter's.
-    pub fn covering(clock: SlotClock, now_ms: u64) -> Self {
-        Self::ceiling(clock, now_ms.saturating_add(2 * CLOCKS_APART_MAX_MS))
+    /// The highest slot and epochs that may be signed at this time, once the chain has begun.
+    pub fn ceiling(clock: SlotClock, now_ms: u64) -> Self {
+        Self::until(clock, now_ms.saturating_add(clock.margin_ms()))
+    }
+
+    /// The floor that covers every ceiling up to this time. There is none before genesis, when
+    /// nothing is signed.
+    pub fn covering(clock: SlotClock, now_ms: u64) -> Option<Self> {
+        let latest_ms = now_ms.saturating_add(LEADERS_APART_MAX_MS);
+        clock
+            .has_begun(latest_ms)
+            .then(|| Self::ceiling(clock, latest_ms))
+    }
+
+    /// The floor that covers all epochs before this one. There is none before epoch 0.
+    pub fn before(clock: SlotClock, epoch: Epoch) -> Option<Self> {
+        (epoch > 0).then(|| Self::until(clock, clock.epoch_start_ms(epoch).saturating_sub(1)))
     }
 
     /// Whether the duty's slot or epochs are all at or below this floor.
@@ -88,12 +103,15 @@ impl Floor {
 pub enum FloorCause {
     /// The log does not account for some time.
     Gap,
-    /// Nodes went on without a voter that may have had more records.
+    /// The cluster may have lost records where no gap shows it: the gap rule was off, or the node
+    /// started from a copied disk.
     Restart,
-    /// A key came without a recent history.
+    /// A key was imported under rules version 5, which trusted a recent history.
     Import,
     /// The operator resumed the cluster.
     Resume,
+    /// A key was imported.
+    NewKey,
 }
 
 impl fmt::Display for FloorCause {
@@ -103,6 +121,7 @@ impl fmt::Display for FloorCause {
             Self::Restart => "after a restart that may have lost records",
             Self::Import => "when the key was imported without a recent history",
             Self::Resume => "when the cluster was resumed",
+            Self::NewKey => "when the key was imported",
         })
     }
 }
@@ -130,16 +149,6 @@ impl ActiveFloor {
             marks: self.marks.max(other.marks),
             ..longer
         }
-    }
-
-    /// Whether the floor was set by a clock that was ahead of this node's. A future floor that the
-    /// operator chose on purpose with `cluster resume` does not count.
-    pub fn is_ahead(&self, clock: SlotClock, now_ms: u64) -> bool {
-        let latest_plausible_ms = now_ms.saturating_add(clock.margin_ms());
-        let is_chosen_by_operator =
-            self.cause == FloorCause::Resume && self.set_at_ms <= latest_plausible_ms;
-        !is_chosen_by_operator
-            && self.marks.target > Floor::covering(clock, now_ms).target.saturating_add(1)
     }
 
     /// Lowers the floor to `limit`. If `justified` is given, it becomes the source, because no

@@ -13,6 +13,7 @@ mod tests;
 use crate::primitives::{Epoch, PublicKey, RequestId, Root, Slot};
 pub use attestation::{AttestationMark, NewestAttestation};
 pub use block::BlockMark;
+pub(crate) use floor::LEADERS_APART_MAX_MS;
 pub use floor::{ActiveFloor, Floor, FloorCause};
 use serde::{Deserialize, Serialize};
 

@@ -4,6 +4,8 @@
 //! log that has lost records therefore has a gap in its timestamps, whatever the cause. After a
 //! gap, everything up to the ceiling counts as signed.
 
+pub mod operator;
+pub mod outlook;
 #[cfg(test)]
 mod tests;
 
@@ -11,7 +13,8 @@ use crate::clock::SlotClock;
 use crate::lineage::Lineage;
 use crate::primitives::{Epoch, Root};
 use crate::slashing::{
-    ActiveFloor, AgreedDuty, Floor, FloorCause, HighWatermark, History, Ruling, Violation,
+    ActiveFloor, AgreedDuty, Floor, FloorCause, HighWatermark, History, LEADERS_APART_MAX_MS,
+    Ruling, Violation,
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,12 +25,32 @@ pub const GAP_MS: u64 = 12_000;
 /// After a longer gap, the keys may well have been moved to another signer.
 pub const LONG_GAP_MS: u64 = 3_600_000;
 
+/// The rules version under which an entry is applied, as far as it matters here. An old entry must
+/// have the effect that it had when it was written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Edition {
+    /// Takes the time before genesis for slot 0, and pauses only if records may be lost.
+    Rules5,
+    Current,
+}
+
+impl Edition {
+    fn has_begun(self, clock: SlotClock, now_ms: u64) -> bool {
+        self == Self::Rules5 || clock.has_begun(now_ms)
+    }
+
+    fn covering(self, clock: SlotClock, now_ms: u64) -> Option<Floor> {
+        let in_slot_zero = || Floor::ceiling(clock, now_ms.saturating_add(LEADERS_APART_MAX_MS));
+        Floor::covering(clock, now_ms).or_else(|| (self == Self::Rules5).then(in_slot_zero))
+    }
+}
+
 /// The settings of the ceiling and the gap rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TimeRules {
     /// The chain's clock.
     pub clock: SlotClock,
-    /// Whether the cluster waits for its operator after a gap of over [`LONG_GAP_MS`].
+    /// Whether the cluster waits for its operator after over [`LONG_GAP_MS`] without an entry.
     pub pauses: bool,
 }
 
@@ -47,7 +70,7 @@ pub struct TimeNote {
 pub struct Correction {
     /// When the operator ran the command.
     pub asked_at_ms: u64,
-    /// Nothing above this was signed anywhere.
+    /// Nothing above this was signed anywhere. All zeros mean that nothing was signed at all.
     pub limit: Floor,
     /// The highest epoch that any beacon node in use has seen justified.
     pub justified: Option<Epoch>,
@@ -85,7 +108,7 @@ impl Timeline {
     /// Later votes, which were imported or signed without a ceiling, say nothing about the chain.
     pub fn advance(
         &mut self,
-        now_ms: u64,
+        (now_ms, edition): (u64, Edition),
         note: Option<TimeNote>,
         stalled_at: impl FnOnce(Epoch) -> Option<Epoch>,
     ) {
@@ -101,27 +124,30 @@ impl Timeline {
         };
 
         let latest_ms = newest_ms.max(now_ms);
-        let marks = Floor::covering(rules.clock, latest_ms);
         let is_gap = self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms));
 
-        // If the clock is far behind the log's newest time, no gap can be detected until it has
-        // caught up. So raise the floor over that period in advance.
-        let is_clock_behind_log = latest_ms - now_ms > GAP_MS
-            && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
-        if is_gap || is_clock_behind_log {
-            let ceiling_before_gap = Floor::ceiling(rules.clock, newest_ms.min(now_ms));
-            let stalled_at = stalled_at(ceiling_before_gap.target);
-            self.raise(
-                ActiveFloor {
+        if let Some(marks) = edition.covering(rules.clock, latest_ms) {
+            // If the clock is far behind the log's newest time, no gap can be detected until it has
+            // caught up. So raise the floor over that period in advance.
+            let is_clock_behind_log = latest_ms - now_ms > GAP_MS
+                && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
+            if is_gap || is_clock_behind_log {
+                let ceiling_before_gap = Floor::ceiling(rules.clock, newest_ms.min(now_ms));
+                let floor = ActiveFloor {
                     marks,
                     cause: FloorCause::Gap,
                     set_at_ms: now_ms,
-                },
-                stalled_at,
-            );
+                };
+                self.raise(floor, stalled_at(ceiling_before_gap.target));
+            }
+        } else if is_gap {
+            // Nothing is signed before genesis, but the log may have lost other entries.
+            self.lineage.start_branch(now_ms);
         }
 
-        if is_gap && rules.pauses && now_ms - newest_ms > LONG_GAP_MS {
+        // A proof that no record was lost does not show that the keys have stayed here.
+        let may_pause = rules.pauses && (is_gap || edition == Edition::Current);
+        if may_pause && latest_ms - newest_ms > LONG_GAP_MS {
             self.paused_since_ms.get_or_insert(newest_ms);
         }
 
@@ -152,13 +178,12 @@ impl Timeline {
         self.lineage.start_branch(floor.set_at_ms);
     }
 
-    /// Judges a message of an entry with the time `now_ms`, and records it in `history` if it is
-    /// safe.
+    /// Judges a message of an entry with this time, and records it in `history` if it is safe.
     ///
     /// A floor refuses repeats too: a rollback can bring back a record that was never committed.
     pub fn judge(
         &mut self,
-        now_ms: u64,
+        entry: (u64, Edition),
         (history, key_floor): (&mut History, Option<ActiveFloor>),
         (duty, signing_root): (&AgreedDuty, &Root),
         limit: Option<&HighWatermark>,
@@ -173,7 +198,7 @@ impl Timeline {
         let result = updated_history
             .judge(duty, signing_root, limit)
             .and_then(|allowed| {
-                self.check_bounds(now_ms, key_floor, duty)?;
+                self.check_bounds(entry, key_floor, duty)?;
                 *history = updated_history;
                 Ok(allowed)
             });
@@ -182,13 +207,17 @@ impl Timeline {
 
     fn check_bounds(
         &mut self,
-        now_ms: u64,
+        (now_ms, edition): (u64, Edition),
         key_floor: Option<ActiveFloor>,
         duty: &AgreedDuty,
     ) -> Result<(), Violation> {
-        let ceiling = self.rules.map(|rules| Floor::ceiling(rules.clock, now_ms));
-        if let Some(ceiling) = ceiling.filter(|ceiling| !ceiling.covers(duty)) {
-            return Err(Violation::AboveCeiling(ceiling));
+        if let Some(TimeRules { clock, .. }) = self.rules {
+            let ceiling = Floor::ceiling(clock, now_ms);
+            let is_slashable = !matches!(duty, AgreedDuty::VoluntaryExit { .. });
+            // No floor would cover what was signed before genesis.
+            if !ceiling.covers(duty) || (is_slashable && !edition.has_begun(clock, now_ms)) {
+                return Err(Violation::AboveCeiling(ceiling));
+            }
         }
 
         let Some(floor) = self.floor_with(key_floor) else {
@@ -230,18 +259,21 @@ impl Timeline {
     /// correction is too old.
     pub fn resume(
         &mut self,
-        now_ms: u64,
+        (now_ms, edition): (u64, Edition),
         correction: &Correction,
         is_restored: bool,
     ) -> Option<Floor> {
         let limit = match self.rules {
             Some(_) if now_ms.abs_diff(correction.asked_at_ms) > GAP_MS => return None,
-            Some(rules) => correction.limit.max(Floor::covering(rules.clock, now_ms)),
+            Some(rules) => edition
+                .covering(rules.clock, now_ms)
+                .map_or(correction.limit, |covering| covering.max(correction.limit)),
             None => correction.limit,
         };
 
         // Another signer may have had the keys until now, and no voter knows what that one signed.
-        if self.paused_since_ms.take().is_some() || is_restored {
+        let was_waiting = self.paused_since_ms.take().is_some() || is_restored;
+        if was_waiting && (limit != Floor::default() || edition == Edition::Rules5) {
             self.floor = Some(ActiveFloor {
                 marks: limit,
                 cause: FloorCause::Resume,

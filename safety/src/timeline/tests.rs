@@ -10,6 +10,10 @@ const EPOCH_MS: u64 = 384_000;
 /// The start of epoch 100.
 const START: u64 = 100 * EPOCH_MS;
 
+fn at(now_ms: u64) -> (u64, Edition) {
+    (now_ms, Edition::Current)
+}
+
 fn rules() -> TimeRules {
     TimeRules {
         clock: SlotClock::new(0, 12_000, 32).unwrap(),
@@ -20,7 +24,7 @@ fn rules() -> TimeRules {
 fn running(rules: Option<TimeRules>) -> Timeline {
     let mut timeline = Timeline::default();
     timeline.advance(
-        START,
+        at(START),
         Some(TimeNote {
             rules,
             quiet_since_ms: None,
@@ -35,7 +39,7 @@ fn running(rules: Option<TimeRules>) -> Timeline {
 
 fn after_gap(length_ms: u64, is_stalled: bool) -> Timeline {
     let mut timeline = running(Some(rules()));
-    timeline.advance(START + length_ms, None, |_| is_stalled.then_some(50));
+    timeline.advance(at(START + length_ms), None, |_| is_stalled.then_some(50));
     timeline
 }
 
@@ -54,7 +58,12 @@ fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
 
 fn judge(timeline: &mut Timeline, now_ms: u64, duty: AgreedDuty) -> Ruling {
     let mut history = History::default();
-    let ruling = timeline.judge(now_ms, (&mut history, None), (&duty, &Root([1; 32])), None);
+    let ruling = timeline.judge(
+        at(now_ms),
+        (&mut history, None),
+        (&duty, &Root([1; 32])),
+        None,
+    );
 
     assert_eq!(
         history != History::default(),
@@ -118,14 +127,69 @@ fn a_gap_raises_the_floor_unless_a_quorum_was_quiet_throughout() {
             term: 2,
         };
 
-        timeline.advance(START + 2 * LONG_GAP_MS, Some(note), |_| None);
+        timeline.advance(at(START + LONG_GAP_MS), Some(note), |_| None);
 
+        assert_eq!(timeline.floor().is_none(), is_free);
+    }
+}
+
+#[test]
+fn a_long_silence_pauses_even_if_no_record_was_lost() {
+    for (edition, paused_since_ms) in [(Edition::Current, Some(START)), (Edition::Rules5, None)] {
+        let mut timeline = running(Some(rules()));
+        let proof = TimeNote {
+            rules: Some(rules()),
+            quiet_since_ms: Some(START),
+            term: 2,
+        };
+
+        timeline.advance((START + LONG_GAP_MS + 1, edition), Some(proof), |_| None);
+
+        assert_eq!(timeline.paused_since_ms(), paused_since_ms);
+        assert_eq!(timeline.floor(), None);
+    }
+}
+
+#[test]
+fn before_genesis_nothing_is_signed_and_neither_a_gap_nor_a_resumption_sets_a_floor() {
+    let genesis_ms = 2 * START;
+    let rules = TimeRules {
+        clock: SlotClock::new(genesis_ms / 1_000, 12_000, 32).unwrap(),
+        pauses: true,
+    };
+    let later_ms = START + 2 * LONG_GAP_MS;
+    let exit = AgreedDuty::VoluntaryExit {
+        epoch: 0,
+        validator_index: 1,
+    };
+
+    for (edition, floor) in [(Edition::Current, None), (Edition::Rules5, Some([0; 3]))] {
+        let mut timeline = running(Some(rules));
+        let mut signs = |duty| {
+            let history = &mut History::default();
+            let message = (&duty, &Root([1; 32]));
+            timeline.judge((genesis_ms - 1, edition), (history, None), message, None)
+                == Ruling::Safe
+        };
+        assert_eq!(signs(vote(0, 0)), edition == Edition::Rules5);
+        assert!(signs(exit));
+
+        timeline.advance((later_ms, edition), None, |_| None);
+        assert_eq!(marks(&timeline), floor);
+        assert!(timeline.lineage().last_branch().is_some());
+
+        assert_eq!(timeline.paused_since_ms(), Some(START));
+        timeline
+            .resume((later_ms, edition), &correction(later_ms, None), false)
+            .unwrap();
+        assert_eq!(marks(&timeline), floor);
         assert_eq!(
-            (
-                timeline.floor().is_none(),
-                timeline.paused_since_ms().is_none()
-            ),
-            (is_free, is_free)
+            timeline.floor().map(|floor| floor.cause),
+            floor.map(|_| FloorCause::Resume)
+        );
+        assert_eq!(
+            judge(&mut timeline, genesis_ms, vote(0, 0)) == Ruling::Safe,
+            floor.is_none()
         );
     }
 }
@@ -180,7 +244,7 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
         pauses: Timeline::default().pauses_by_default(),
         ..rules()
     }));
-    upgraded.advance(START + 2 * LONG_GAP_MS, None, |_| None);
+    upgraded.advance(at(START + 2 * LONG_GAP_MS), None, |_| None);
     assert_eq!(upgraded.paused_since_ms(), None);
     assert!(Timeline::of_new_cluster().pauses_by_default());
 
@@ -189,7 +253,7 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     assert_eq!(timeline.paused_since_ms(), Some(START));
 
     assert_eq!(
-        timeline.resume(now_ms, &correction(now_ms - GAP_MS - 1, None), false),
+        timeline.resume(at(now_ms), &correction(now_ms - GAP_MS - 1, None), false),
         None
     );
     assert_eq!(
@@ -198,7 +262,7 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     );
 
     timeline
-        .resume(now_ms, &correction(now_ms - GAP_MS, None), false)
+        .resume(at(now_ms), &correction(now_ms - GAP_MS, None), false)
         .unwrap();
     assert_eq!(
         (marks(&timeline), timeline.gap_awaiting_voters()),
@@ -213,13 +277,13 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
 #[test]
 fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
     let mut timeline = running(Some(rules()));
-    timeline.advance(START - GAP_MS, None, |_| None);
+    timeline.advance(at(START - GAP_MS), None, |_| None);
     assert_eq!(marks(&timeline), None);
 
     let now_ms = 90 * EPOCH_MS;
-    timeline.advance(now_ms, None, |_| None);
+    timeline.advance(at(now_ms), None, |_| None);
     let floor = timeline.floor();
-    timeline.advance(now_ms + 1, None, |_| None);
+    timeline.advance(at(now_ms + 1), None, |_| None);
 
     assert_eq!(
         (marks(&timeline), timeline.floor()),
@@ -227,7 +291,7 @@ fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
     );
 
     timeline
-        .resume(now_ms, &correction(now_ms, Some(40)), false)
+        .resume(at(now_ms), &correction(now_ms, Some(40)), false)
         .unwrap();
     assert_eq!(
         (marks(&timeline), timeline.newest_ms()),
@@ -240,9 +304,9 @@ fn returning_voters_end_only_the_bounds_that_a_stalled_chain_got() {
     let mut timeline = after_gap(13_000, false);
     assert_eq!(timeline.gap_awaiting_voters(), None);
 
-    timeline.advance(105 * EPOCH_MS, None, |_| Some(50));
+    timeline.advance(at(105 * EPOCH_MS), None, |_| Some(50));
     let first_gap = timeline.gap_awaiting_voters().unwrap();
-    timeline.advance(110 * EPOCH_MS, None, |_| Some(50));
+    timeline.advance(at(110 * EPOCH_MS), None, |_| Some(50));
     timeline.voters_returned(first_gap);
     assert_eq!(marks(&timeline), Some([3_521, 109, 110]));
 
@@ -307,35 +371,13 @@ fn a_key_without_a_record_of_the_stall_cannot_surround_a_vote_of_it() {
 }
 
 #[test]
-fn a_floor_far_ahead_is_reported_unless_the_operator_chose_it() {
-    for (cause, set_at_ms, target, is_ahead) in [
-        (FloorCause::Gap, START, 101, false),
-        (FloorCause::Gap, START, 102, true),
-        (FloorCause::Resume, START, 200, false),
-        (FloorCause::Resume, START + EPOCH_MS, 200, true),
-    ] {
-        let floor = ActiveFloor {
-            marks: Floor {
-                slot: 0,
-                source: 0,
-                target,
-            },
-            cause,
-            set_at_ms,
-        };
-
-        assert_eq!(floor.is_ahead(rules().clock, START), is_ahead, "{floor:?}");
-    }
-}
-
-#[test]
 fn a_branch_outranks_the_term_that_fast_clocks_have_left() {
     let fast_term = START / 1_000 + 9 * 3_600;
     let mut timeline = running(Some(rules()));
 
     for term in [fast_term, 7] {
         timeline.advance(
-            START,
+            at(START),
             Some(TimeNote {
                 rules: Some(rules()),
                 quiet_since_ms: None,

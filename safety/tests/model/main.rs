@@ -15,6 +15,7 @@ use world::{Command, Group, NODES, TICK_MS, World, members};
 
 const NEVER_TWO: &str = "never two";
 const SIGNS_AGAIN: &str = "signs again";
+const KEEPS_SIGNING: &str = "while a quorum is healthy, no floor rises and signing goes on";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -32,6 +33,8 @@ enum Fault {
     /// Makes clocks wrong by so many milliseconds.
     SetClock(i64),
     LongOutage,
+    /// All volumes are lost, and the cluster is formed anew, without the key.
+    Reinstall,
     ChainJustifies,
 }
 
@@ -47,13 +50,22 @@ enum Limit {
     OperatorKnowsJustifiedEpoch,
 }
 
-/// How `babbffb0` differs.
+/// How the releases `babbffb0` and `fe570577` differ, and one simplification that was tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OldRule {
     NoGapRule,
     /// A branch keeps its low term, and a snapshot is installed unchecked.
     UnrankedForks,
     SilenceIsProof,
+    /// A node that nobody vouches for, or that hears no leader, has a floor set after a countdown.
+    DueFloor,
+    /// An import sets no floor if its history is at most ten epochs old.
+    TenEpochs,
+    /// Turning the gap rule on sets no floor.
+    NoFirstFloor,
+    UncheckedJustifiedEpoch,
+    /// Only a live lease shows that a node holds every record.
+    NoCompleteness,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -65,11 +77,14 @@ struct Bounds {
 
 #[derive(Debug, Clone, Copy)]
 struct Scenario {
+    voters: Group,
     faults: &'static [Fault],
     commands: &'static [Command],
     is_stalled: bool,
     /// Whether clocks were hours ahead, and have been corrected, before the first snapshot.
     had_fast_clocks: bool,
+    /// Whether the gap rule was turned on only after the first snapshot.
+    was_upgraded: bool,
     bounds: Bounds,
     dropped: Option<Limit>,
     old: &'static [OldRule],
@@ -120,7 +135,7 @@ impl Model for Scenario {
         }
         if left.faults > 0 {
             for &fault in self.faults {
-                actions.extend((1..=0b0111).map(|group| Action::Inject(fault, group)));
+                actions.extend((1..=self.voters).map(|group| Action::Inject(fault, group)));
             }
         }
     }
@@ -150,22 +165,40 @@ impl Model for Scenario {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = vec![Property::<Self>::always(NEVER_TWO, |_, (world, _)| {
-            !world.has_signed_twice
-        })];
+        let never_two =
+            Property::<Self>::always(NEVER_TWO, |_, (world, _)| !world.has_signed_twice);
+        let signs_again = Property::<Self>::always(SIGNS_AGAIN, |scenario, (world, _)| {
+            world.clone().signs_again(scenario)
+        });
+        let keeps_signing = Property::<Self>::always(KEEPS_SIGNING, |scenario, (world, _)| {
+            world.keeps_signing(scenario)
+        });
 
-        if self.dropped.is_none() && self.old.is_empty() {
-            properties.push(Property::<Self>::always(
-                SIGNS_AGAIN,
-                |scenario, (world, _)| world.clone().signs_again(scenario),
-            ));
+        match (self.dropped, self.old) {
+            (None, []) => vec![never_two, signs_again, keeps_signing],
+            (None, [OldRule::DueFloor]) => vec![keeps_signing],
+            _ => vec![never_two],
         }
-
-        properties
     }
 }
 
 impl Scenario {
+    fn has(&self, rule: OldRule) -> bool {
+        self.old.contains(&rule)
+    }
+
+    fn keeps(&self, limit: Limit) -> bool {
+        self.dropped != Some(limit)
+    }
+
+    const fn with(self, old: &'static [OldRule]) -> Self {
+        Self { old, ..self }
+    }
+
+    const fn on_one_node(self) -> Self {
+        Self { voters: 1, ..self }
+    }
+
     const fn within(self, entries: u8, epochs: u8, faults: u8) -> Self {
         Self {
             bounds: Bounds {
@@ -191,9 +224,13 @@ impl Scenario {
     }
 
     fn signs_twice(self) {
+        self.breaks(NEVER_TWO);
+    }
+
+    fn breaks(self, property: &'static str) {
         let checker = self.checker().spawn_dfs().join();
         let path = checker
-            .discovery(NEVER_TWO)
+            .discovery(property)
             .unwrap_or_else(|| panic!("no counterexample for {self:?}"));
         println!(
             "{:?}, {:?}: {:?}",
@@ -205,10 +242,12 @@ impl Scenario {
 }
 
 const RESTORED_DISKS: Scenario = Scenario {
+    voters: 0b0111,
     faults: &[Fault::RestoreDisks],
     commands: &[Command::Sign],
     is_stalled: false,
     had_fast_clocks: false,
+    was_upgraded: false,
     bounds: Bounds {
         entries: 2,
         epochs: 2,
@@ -234,6 +273,7 @@ const MACHINES: Scenario = Scenario {
 const CLOCKS: Scenario = Scenario {
     faults: &[
         Fault::RestoreDisks,
+        Fault::SetClock(0),
         Fault::SetClock(-4_000),
         Fault::SetClock(-(TICK_MS as i64)),
         Fault::SetClock(9 * 3_600_000),
@@ -259,10 +299,62 @@ const OPERATOR: Scenario = Scenario {
     ..RESTORED_DISKS
 };
 
+const SICK_NODE: Scenario = Scenario {
+    faults: &[Fault::Crash, Fault::SetClock(-7_000)],
+    ..RESTORED_DISKS
+};
+
+const IMPORTS: Scenario = Scenario {
+    faults: &[Fault::Reinstall, Fault::RestoreDisks],
+    commands: &[
+        Command::Sign,
+        Command::DeleteKey,
+        Command::Import,
+        Command::TakeOver,
+    ],
+    ..RESTORED_DISKS
+};
+
+const UPGRADED: Scenario = Scenario {
+    was_upgraded: true,
+    ..RESTORED_DISKS
+};
+
+const OLD_EPOCH: Scenario = Scenario {
+    commands: &[
+        Command::Sign,
+        Command::SignOther,
+        Command::ResumeWithOldEpoch,
+    ],
+    ..RESTORED_DISKS.on_one_node().within(4, 2, 1)
+};
+
 #[test]
 fn one_fault_neither_signs_twice_nor_silences_the_key() {
-    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR] {
+    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR, IMPORTS, UPGRADED] {
         scenario.within(2, 1, 1).holds();
+    }
+    SICK_NODE.within(2, 0, 2).holds();
+}
+
+#[test]
+fn a_single_node_neither_signs_twice_nor_falls_silent() {
+    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, IMPORTS, UPGRADED] {
+        scenario.on_one_node().within(3, 2, 2).holds();
+    }
+    OLD_EPOCH.holds();
+}
+
+/// This is why nodes track whether they hold every record after their lease has ended.
+#[test]
+fn only_completeness_lets_a_voter_restart_for_free_while_another_is_away() {
+    for (old, expected) in [(&[][..], true), (&[OldRule::NoCompleteness], false)] {
+        let scenario = RESTORED_DISKS.with(old);
+        let world = World::new(&scenario);
+        assert_eq!(
+            world.survives_a_restart_with_a_voter_away(&scenario),
+            expected
+        );
     }
 }
 
@@ -277,8 +369,19 @@ fn several_faults_neither_sign_twice_nor_silence_the_key() {
     }
     .within(4, 2, 1)
     .holds();
-    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR] {
+    for scenario in [
+        MACHINES,
+        CLOCKS,
+        STALLED_CHAIN,
+        OPERATOR,
+        SICK_NODE,
+        IMPORTS,
+        UPGRADED,
+    ] {
         scenario.within(3, 2, 2).holds();
+    }
+    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, IMPORTS] {
+        scenario.on_one_node().within(5, 3, 3).holds();
     }
 }
 
@@ -286,10 +389,6 @@ fn several_faults_neither_sign_twice_nor_silence_the_key() {
 #[ignore = "slow computation"]
 fn every_limit_is_needed() {
     let signing = &[Command::Sign];
-    let resuming = Scenario {
-        commands: &[Command::Sign, Command::Resume],
-        ..RESTORED_DISKS
-    };
     let replacing = Scenario {
         commands: &[Command::Sign, Command::Replace],
         ..RESTORED_DISKS
@@ -312,7 +411,7 @@ fn every_limit_is_needed() {
                 ..STALLED_CHAIN.within(3, 2, 2)
             },
         ),
-        (Limit::OperatorKnowsJustifiedEpoch, resuming.within(3, 2, 1)),
+        (Limit::OperatorKnowsJustifiedEpoch, OLD_EPOCH),
     ] {
         Scenario {
             dropped: Some(limit),
@@ -340,12 +439,18 @@ fn each_old_rule_signs_twice() {
     // own.
     let one_disk = Scenario {
         faults: &[Fault::RestoreOneDisk],
+        old: &[OldRule::NoGapRule, OldRule::DueFloor],
         ..without_gap_rule.within(4, 2, 1)
     };
     one_disk.holds();
+    one_disk.with(&[OldRule::NoGapRule]).holds();
 
     Scenario {
-        old: &[OldRule::NoGapRule, OldRule::UnrankedForks],
+        old: &[
+            OldRule::NoGapRule,
+            OldRule::DueFloor,
+            OldRule::UnrankedForks,
+        ],
         ..one_disk
     }
     .signs_twice();
@@ -355,4 +460,24 @@ fn each_old_rule_signs_twice() {
         ..one_disk
     }
     .signs_twice();
+}
+
+#[test]
+fn the_faults_of_0_2_0_come_back_with_its_rules() {
+    let reinstalled = Scenario {
+        faults: &[Fault::Reinstall],
+        commands: &[Command::Sign, Command::Import],
+        ..RESTORED_DISKS
+    };
+    reinstalled.with(&[OldRule::TenEpochs]).signs_twice();
+
+    let upgraded = UPGRADED.within(2, 1, 1);
+    upgraded.with(&[OldRule::NoFirstFloor]).signs_twice();
+
+    OLD_EPOCH
+        .with(&[OldRule::UncheckedJustifiedEpoch])
+        .signs_twice();
+
+    let sick_node = SICK_NODE.within(2, 0, 2);
+    sick_node.with(&[OldRule::DueFloor]).breaks(KEEPS_SIGNING);
 }

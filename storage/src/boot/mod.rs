@@ -6,7 +6,7 @@
 //! DIR/boot          counter and nonce of the latest boot, durable before a socket opens: a copy or an older image of a
 //!                   directory shows a lower counter, or a second nonce for the same counter
 //! DIR/peers         the latest admitted boot of each other node ([`PeerBook`])
-//! DIR/floor-due     records may be lost: every history must be raised to this before anything is signed ([`crate::Note`])
+//! DIR/floor-due     this disk may lack records, so somebody must vouch for it ([`crate::Note`])
 //! ```
 //! The `raft` crate compares the boots. These files are never repaired: a directory that is missing
 //! one of them has lost data, and must not continue as the same node.

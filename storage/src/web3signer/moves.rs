@@ -67,7 +67,8 @@ const WITHOUT_SIGNER_SECONDS: &str = "extract(epoch FROM clock_timestamp() - off
 const SWITCH_OFF: &str = "
 WITH off AS (UPDATE validators SET enabled = false WHERE id = ANY($1) AND enabled RETURNING id)
 INSERT INTO consigner_moves (validator_id, cluster, off_since) SELECT id, $2, clock_timestamp() FROM off
-ON CONFLICT (validator_id) DO UPDATE SET cluster = excluded.cluster, off_since = excluded.off_since";
+ON CONFLICT (validator_id) DO UPDATE SET cluster = excluded.cluster, off_since = excluded.off_since
+RETURNING (SELECT public_key FROM validators WHERE id = validator_id)";
 
 const RECORD_IMPORT_REQUEST: &str = "
 UPDATE consigner_moves m SET asked_at = clock_timestamp() FROM validators v
@@ -128,6 +129,8 @@ pub struct Finished {
 pub struct SwitchedOff {
     /// The validators, without those that somebody else had switched off.
     pub validators: Vec<PublicKey>,
+    /// Those of them that were enabled until this call.
+    pub stopped_now: Vec<PublicKey>,
     /// Everything that they have signed.
     pub histories: Vec<HistoryImport>,
     /// Whether an earlier call to import one of them may still arrive at the cluster.
@@ -205,10 +208,11 @@ pub async fn switch_off(
     in_transaction(db, async |transaction: &Transaction<'_>| {
         ensure_table(transaction).await?;
         let ids = lock_validators(transaction, keys).await?;
-        transaction
-            .execute(SWITCH_OFF, &[&ids, &cluster])
+        let disabled = transaction
+            .query(SWITCH_OFF, &[&ids, &cluster])
             .await
             .map_err(failed("disabling validators"))?;
+        let stopped_now = disabled.iter().map(public_key).collect::<Result<_, _>>()?;
 
         let sql = format!(
             "SELECT validator_id, {IMPORT_PENDING_SECONDS} > 0 FROM consigner_moves
@@ -241,6 +245,7 @@ pub async fn switch_off(
 
         Ok(SwitchedOff {
             validators,
+            stopped_now,
             histories,
             import_arrives,
         })

@@ -215,7 +215,7 @@ pub fn check_configured_clock_protection(config: &Config) -> CheckResult {
         has_genesis_time: settings.clock.is_some(),
         is_in_force: true,
         pauses: settings.pauses != Some(false),
-        floor_alert: None,
+        ..TimeStatus::default()
     }])
 }
 
@@ -403,7 +403,7 @@ mod tests {
             has_genesis_time: true,
             is_in_force: true,
             pauses: true,
-            floor_alert: None,
+            ..TimeStatus::default()
         };
         for (node, status, reason) in [
             (on.clone(), Pass, "on"),

@@ -2,6 +2,7 @@
 
 use super::passphrase::{Passphrase, ReadAs};
 use crate::access::AccessArgs;
+use crate::beacon::JustifiedArgs;
 use crate::enclave::EnclaveArgs;
 use crate::output;
 use clap::{Args, ValueEnum};
@@ -100,10 +101,8 @@ pub(in crate::keys) struct GenerateArgs {
     pub(super) import: bool,
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// Highest epoch that your beacon nodes have justified; needed if the chain is stalled and a
-    /// key has no recent history
-    #[arg(long, value_name = "EPOCH")]
-    pub(super) justified_epoch: Option<u64>,
+    #[command(flatten)]
+    pub(super) justified: JustifiedArgs,
     #[command(flatten)]
     pub(super) enclave: EnclaveArgs,
 }

@@ -89,7 +89,8 @@ async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
     let mut importer = Importer::new(
         &args.access.admin_client()?,
         args.enclave.trust(&args.access)?,
-        args.justified_epoch,
+        args.justified,
+        None,
     );
 
     match importer.check_and_rank_nodes().await {

@@ -4,12 +4,13 @@
 //! permanently, no further batches are sent.
 
 use super::history::History;
-use super::importer::{Importer, SendError};
+use super::importer::Importer;
 use super::report::KeyOutcome;
 use consigner_api::wire::KeyStatus;
-use consigner_base::error::one_line;
+use consigner_base::error::Result;
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use tokio::sync::mpsc;
 
@@ -38,7 +39,7 @@ pub(super) async fn send_all(
             Some(reason) => Err(reason),
             None => send_batch(importer, history, accept, &batch)
                 .await
-                .map_err(|error| abort_reason.get_or_init(|| one_line(&error))),
+                .map_err(|error| abort_reason.get_or_init(|| error.to_string())),
         };
         match result {
             Ok(statuses) => outcomes.extend(
@@ -57,21 +58,58 @@ pub(super) async fn send_all(
     outcomes
 }
 
+/// Sends the keys that do not sign elsewhere, and returns a status for each key of the batch.
 async fn send_batch(
     importer: &Importer,
     history: Option<&History>,
     accept: &[PublicKey],
     batch: &[OpenedKey],
-) -> Result<Vec<KeyStatus>, SendError> {
-    let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
-    let interchange = history
-        .map(|history| history.interchange_for(batch.iter().map(|opened| &opened.public_key)));
-    let is_in_batch = |key: &&PublicKey| batch.iter().any(|opened| opened.public_key == **key);
-    let accept: Vec<PublicKey> = accept.iter().filter(is_in_batch).copied().collect();
+) -> Result<Vec<KeyStatus>> {
+    let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));
+    let elsewhere = ask_chain(importer, history, &keys).await?;
 
-    importer
+    let to_send = || {
+        let batch = batch.iter();
+        batch.filter(|opened| !elsewhere.contains_key(&opened.public_key))
+    };
+    let secrets: Vec<&SecretKey> = to_send().map(|opened| &opened.secret).collect();
+    let interchange =
+        history.map(|history| history.interchange_for(to_send().map(|opened| &opened.public_key)));
+    let accept = Vec::from_iter(accept.iter().filter(|key| keys.contains(key)).copied());
+
+    let mut answers = importer
         .send(&secrets, interchange.as_deref(), &accept)
-        .await
+        .await?
+        .into_iter();
+    let status_of = |key| match elsewhere.get(key) {
+        Some(reason) => Some(KeyStatus {
+            pubkey: None,
+            status: "error".to_owned(),
+            message: Some(reason.clone()),
+        }),
+        None => answers.next(),
+    };
+    Ok(keys.iter().filter_map(status_of).collect())
+}
+
+/// If beacon nodes were named, reads the justified epoch, and returns the keys that sign elsewhere.
+pub(super) async fn ask_chain(
+    importer: &Importer,
+    history: Option<&History>,
+    keys: &[PublicKey],
+) -> Result<BTreeMap<PublicKey, String>> {
+    let Some(chain) = &importer.chain else {
+        return Ok(BTreeMap::new());
+    };
+
+    let live = chain.live_keys(keys).await?;
+    let histories = history.map(|history| history.part_for(keys).reduce());
+    let elsewhere = chain
+        .signing_elsewhere(live, histories.unwrap_or_default())
+        .await?;
+
+    importer.refresh_justified().await?;
+    Ok(elsewhere)
 }
 
 fn key_outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {

@@ -1,6 +1,7 @@
 //! The flags of `consigner keys import`, and the sources that they name.
 
 use crate::access::AccessArgs;
+use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::enclave::EnclaveArgs;
 use clap::Args;
 use consigner_keys::DecryptPool;
@@ -30,10 +31,10 @@ pub(in crate::keys) struct ImportArgs {
     /// by two signers; confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
-    /// Highest epoch that your beacon nodes have justified; needed if the chain is stalled and a
-    /// key has no recent history
-    #[arg(long, value_name = "EPOCH")]
-    pub(super) justified_epoch: Option<u64>,
+    #[command(flatten)]
+    pub(super) beacon: BeaconArgs,
+    #[command(flatten)]
+    pub(super) justified: JustifiedArgs,
     #[command(flatten)]
     pub(super) enclave: EnclaveArgs,
     #[command(flatten)]

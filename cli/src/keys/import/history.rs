@@ -75,6 +75,13 @@ impl History {
         &self,
         public_keys: impl IntoIterator<Item = &'k PublicKey>,
     ) -> String {
+        self.part_for(public_keys).to_json()
+    }
+
+    pub(super) fn part_for<'k>(
+        &self,
+        public_keys: impl IntoIterator<Item = &'k PublicKey>,
+    ) -> Interchange {
         let mut part = Interchange::new(self.genesis_validators_root);
         for (key, records) in public_keys
             .into_iter()
@@ -83,7 +90,7 @@ impl History {
             part.records_mut(*key).clone_from(records);
         }
 
-        part.to_json()
+        part
     }
 
     /// Whether the file has a record of a key.

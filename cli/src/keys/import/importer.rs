@@ -3,9 +3,11 @@
 //! Trust is checked again before every call, because a different process may answer after a
 //! failover, behind a load balancer, or after a keyholder restarts.
 
+use crate::beacon::{Chain, JustifiedArgs};
 use crate::enclave::{Accepted, Encryption, Trust, TrustError};
 use crate::output;
 use consigner_api::client::keyholder::{self, BALANCER_TRIES, KeyholderEvidence};
+use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, admin, keys, retry};
 use consigner_api::wire::KeyStatus;
 use consigner_base::bail;
@@ -69,7 +71,10 @@ pub(in crate::keys) struct Importer {
     /// A client for each endpoint, in the order in which they are tried.
     nodes: Vec<ClusterClient>,
     trust: Trust,
-    justified_epoch: Option<u64>,
+    given: JustifiedArgs,
+    pub(in crate::keys) chain: Option<Chain>,
+    /// What the chain last reported.
+    justified_on_chain: Cell<Option<u64>>,
     weakest_used: Cell<Option<Encryption>>,
 }
 
@@ -77,7 +82,8 @@ impl Importer {
     pub(in crate::keys) fn new(
         client: &ClusterClient,
         trust: Trust,
-        justified_epoch: Option<u64>,
+        given: JustifiedArgs,
+        chain: Option<Chain>,
     ) -> Self {
         Self {
             nodes: client
@@ -86,7 +92,9 @@ impl Importer {
                 .map(|url| client.at(url))
                 .collect(),
             trust,
-            justified_epoch,
+            given,
+            chain,
+            justified_on_chain: Cell::new(None),
             weakest_used: Cell::new(None),
         }
     }
@@ -145,6 +153,30 @@ impl Importer {
         Ok(())
     }
 
+    /// Reads the justified epoch for the next calls. An import can take many epochs, so do this
+    /// before each batch.
+    pub(in crate::keys) async fn refresh_justified(&self) -> Result<(), Error> {
+        if let Some(chain) = &self.chain {
+            self.justified_on_chain.set(Some(chain.justified().await?));
+        }
+        Ok(())
+    }
+
+    /// The terms of a call with this history.
+    pub(in crate::keys) fn terms<'a>(
+        &self,
+        history: Option<&'a str>,
+        accept: &'a [PublicKey],
+    ) -> ImportTerms<'a> {
+        ImportTerms {
+            history,
+            accept,
+            justified_epoch: (self.given.justified_epoch).max(self.justified_on_chain.get()),
+            allow_lower_source: self.given.allow_lower_source,
+            is_signer_stopped: false,
+        }
+    }
+
     /// The weakest encryption with which any secret was sent; `None` if no secret was sent.
     pub(in crate::keys) fn weakest_encryption(&self) -> Option<Encryption> {
         self.weakest_used.get()
@@ -159,7 +191,7 @@ impl Importer {
         accept: &[PublicKey],
     ) -> Result<Vec<KeyStatus>, SendError> {
         retry(RETRY_TIMEOUT, SendError::is_transient, || {
-            self.send_once(secrets, history, accept)
+            self.send_once(secrets, self.terms(history, accept))
         })
         .await
     }
@@ -168,8 +200,7 @@ impl Importer {
     pub(in crate::keys) async fn send_once(
         &self,
         secrets: &[&SecretKey],
-        history: Option<&str>,
-        accept: &[PublicKey],
+        terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, SendError> {
         self.call_trusted_node(async |node, accepted| {
             if !secrets.is_empty() {
@@ -180,15 +211,7 @@ impl Importer {
                     .map_or(current, |before| before.min(current));
                 self.weakest_used.set(Some(weakest));
             }
-            keys::import(
-                node,
-                secrets,
-                accepted.recipient(),
-                history,
-                accept,
-                self.justified_epoch,
-            )
-            .await
+            keys::import(node, secrets, accepted.recipient(), terms).await
         })
         .await
     }
@@ -226,13 +249,10 @@ impl Importer {
     pub(in crate::keys) async fn rejected_keys(
         &self,
         batch: &[PublicKey],
-        history: &str,
-        accept: &[PublicKey],
+        terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, SendError> {
-        self.call_trusted_node(async |node, _| {
-            keys::objections(node, batch, Some(history), accept, self.justified_epoch).await
-        })
-        .await
+        self.call_trusted_node(async |node, _| keys::objections(node, batch, terms).await)
+            .await
     }
 
     /// Runs `call` on the first node that is trusted and available. An endpoint that led to the

@@ -18,6 +18,7 @@ use crate::exit::{CommandResult, failed, usage};
 use crate::output;
 use crate::progress::{Progress, format_duration};
 pub(super) use batch::{BATCH, OpenedKey};
+use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
 use consigner_base::error::{Context as _, one_line};
@@ -96,7 +97,11 @@ async fn import(
     let mut importer = Importer::new(
         client,
         args.enclave.trust(&args.access)?,
-        args.justified_epoch,
+        args.justified,
+        args.beacon
+            .connect(client)
+            .await
+            .context("nothing was sent")?,
     );
     let cluster_keys: BTreeSet<PublicKey> = keys::list(client)
         .await?
@@ -122,10 +127,16 @@ async fn import(
                 status: StatusCode::CONFLICT,
                 ..
             },
-        ) = keys::objections(client, &[new_key], None, &[], None).await
+        ) = keys::objections(client, &[new_key], ImportTerms::default()).await
     {
         return Err(refusal.into());
     }
+
+    // Likewise find out now whether the beacon nodes answer every question.
+    let known_keys = candidates.iter().filter_map(|it| it.public_key);
+    batch::ask_chain(&importer, history, &Vec::from_iter(known_keys.take(BATCH)))
+        .await
+        .context("nothing was sent")?;
 
     let mut report = ImportReport::default();
     report.warnings = describe_unread_files(args, &gathered.leftovers);

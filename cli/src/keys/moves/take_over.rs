@@ -5,6 +5,7 @@ use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, UNCHANGED, move
 use super::sides::{Sides, SidesArgs};
 use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
+use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::confirm::require_confirmation;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
@@ -14,14 +15,15 @@ use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, decrypt_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
+use consigner_api::client::keys::ImportTerms;
 use consigner_api::wire::KeyStatus;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_keys::DecryptPool;
 use consigner_keys::source::{Loading, LoosePermissions, fetcher};
 use consigner_node::source::{self, Gathered};
 use consigner_rules::PublicKey;
-use consigner_storage::web3signer::SignerRecords;
 use consigner_storage::web3signer::moves::Way;
+use consigner_storage::web3signer::{self, SignerRecords};
 use std::sync::Arc;
 
 /// A database that is in use has an attestation within this many epochs (about an hour on mainnet);
@@ -41,7 +43,8 @@ signing with the key, and only above the slots and epochs that Web3Signer signed
 is moved on its own; if that fails, the others are not moved. A Web3Signer without slashing
 protection, or with another database, would keep signing: make sure that there is none.
 
-The command may be stopped and repeated at any time; `consigner keys hand-back` reverses it.
+The command may be stopped and repeated at any time; a key that was between the signers then
+signs from the next epoch on. `consigner keys hand-back` reverses the command.
 Exit codes: 0 every key signs in the cluster, 1 none does, 2 usage, 3 some do not (each is
 reported with the reason).";
 
@@ -55,10 +58,10 @@ pub(in crate::keys) struct TakeOverArgs {
     /// they have signed since
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
-    /// Highest epoch that your beacon nodes have justified; needed if the chain is stalled and a
-    /// key has no recent history
-    #[arg(long, value_name = "EPOCH")]
-    justified_epoch: Option<u64>,
+    #[command(flatten)]
+    beacon: BeaconArgs,
+    #[command(flatten)]
+    justified: JustifiedArgs,
     #[command(flatten)]
     enclave: EnclaveArgs,
     #[command(flatten)]
@@ -83,7 +86,11 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     let mut importer = Importer::new(
         client,
         args.enclave.trust(&args.sides.access)?,
-        args.justified_epoch,
+        args.justified,
+        args.beacon
+            .connect(client)
+            .await
+            .context("nothing was changed")?,
     );
     importer
         .check_and_rank_nodes()
@@ -203,11 +210,27 @@ async fn run_preflight(
         .collect();
     let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
 
+    if let Some(chain) = &importer.chain {
+        let live = chain.live_keys(moving).await?;
+        // Web3Signer has kept signing since its records were first read.
+        let validators = web3signer::read(&sides.database).await?.validators;
+        let histories = validators.into_iter().filter_map(|it| it.history);
+        let elsewhere = chain.signing_elsewhere(live, histories).await?;
+        result.refused.extend(elsewhere);
+    }
+
+    importer.refresh_justified().await?;
     for batch in [moving, &result.behind].concat().chunks(BATCH) {
         let history = sides.web3signer_history_of(batch, result.root).to_json();
+        let terms = ImportTerms {
+            is_signer_stopped: batch.iter().all(|key| {
+                sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_held(key)
+            }),
+            ..importer.terms(Some(&history), accept)
+        };
         for KeyStatus {
             pubkey, message, ..
-        } in importer.rejected_keys(batch, &history, accept).await?
+        } in importer.rejected_keys(batch, terms).await?
         {
             let key = pubkey
                 .and_then(|key| key.parse().ok())

@@ -3,6 +3,7 @@
 use super::report::{ERROR, LEFT, MoveOutcome};
 use crate::keys::import::{Importer, OpenedKey};
 use crate::output;
+use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
@@ -79,6 +80,7 @@ impl Transfer<'_> {
         ));
         let SwitchedOff {
             validators,
+            stopped_now,
             histories,
             import_arrives,
         } = switched_off;
@@ -87,9 +89,21 @@ impl Transfer<'_> {
         let (moving, disabled_by_others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
             .iter()
             .partition(|opened| validators.contains(&opened.public_key));
-        let mut outcomes = self
-            .import_with_retry(moving, &history, import_arrives)
-            .await;
+        // A key that an earlier command has disabled may have signed elsewhere since, even in this
+        // cluster before it lost its records. So it gets a floor, like any other new key.
+        let (fresh, interrupted): (Vec<&OpenedKey>, Vec<&OpenedKey>) = moving
+            .into_iter()
+            .partition(|opened| stopped_now.contains(&opened.public_key));
+        let mut outcomes = Vec::new();
+        for (group, is_signer_stopped) in [(fresh, true), (interrupted, false)] {
+            let terms = ImportTerms {
+                is_signer_stopped,
+                ..self.importer.terms(Some(&history), self.accept)
+            };
+            if !group.is_empty() {
+                outcomes.extend(self.import_with_retry(group, terms, import_arrives).await);
+            }
+        }
 
         let reason = "somebody else disabled it in Web3Signer's database during the move, so it may be \
              signing elsewhere";
@@ -104,6 +118,9 @@ impl Transfer<'_> {
     /// Sends an import without keys, to prove that the cluster answers in time, lets this operator
     /// import, and signs for the same chain.
     async fn check_cluster_ready(&self) -> Result<(), String> {
+        let justified = self.importer.refresh_justified().await;
+        justified.map_err(|error| error.to_string())?;
+
         let history = Interchange::new(self.root).to_json();
         match tokio::time::timeout(RETRY_TIMEOUT, self.importer.send(&[], Some(&history), &[]))
             .await
@@ -120,14 +137,14 @@ impl Transfer<'_> {
     async fn import_with_retry(
         &self,
         mut moving: Vec<&OpenedKey>,
-        history: &str,
+        terms: ImportTerms<'_>,
         mut import_may_arrive: bool,
     ) -> Vec<MoveOutcome> {
         let started = Instant::now();
         let mut outcomes = Vec::new();
         loop {
             let results = self
-                .try_import(&moving, history, import_may_arrive)
+                .try_import(&moving, terms, import_may_arrive)
                 .await
                 .unwrap_or_else(|reason| {
                     import_may_arrive = true;
@@ -172,7 +189,7 @@ impl Transfer<'_> {
     async fn try_import(
         &self,
         moving: &[&OpenedKey],
-        history: &str,
+        terms: ImportTerms<'_>,
         import_may_arrive: bool,
     ) -> Result<Vec<AttemptResult>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|opened| opened.public_key).collect();
@@ -189,8 +206,7 @@ impl Transfer<'_> {
         let secrets: Vec<&SecretKey> = to_import.iter().map(|opened| &opened.secret).collect();
         let call = tokio::time::timeout(
             IMPORT_CALL_TIMEOUT,
-            self.importer
-                .send_once(&secrets, Some(history), self.accept),
+            self.importer.send_once(&secrets, terms),
         )
         .await;
         let answers = call

@@ -3,14 +3,18 @@
 
 use super::dev;
 use super::web3signer::{DATABASE, SCHEMA};
-use crate::common::{START, attestation, consigner, deployment, mainnet, patiently};
+use crate::common::{self, START, attestation, consigner, deployment, mainnet, patiently};
 use consigner_api::client::ClusterClient;
+use consigner_base::time::now_ms;
 use consigner_dev::signing::{Chain, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_rules::PublicKey;
+use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::postgres::{PASSWORD, Postgres, ROLE};
+use consigner_testkit::process::Process;
+use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -363,6 +367,67 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     assert!(both.is_empty(), "signed in both places: {both:?}");
 
     keys_that_do_not_move_get_their_history(&site, step + 2, &take_over, &hand_back).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
+async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
+    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let postgres = Postgres::start(server.path());
+    let _node = production_node(dir.path());
+    let site = Site::new(dir.path(), files.path(), postgres);
+
+    let epoch = site.chain.network().epoch_at_time(now_ms()).unwrap();
+    let (_, ids, _) = common::output(&["cluster", "status", "--dir", &site.dir, "--wait", "2min"]);
+    let (_, instance) = ids.rsplit_once("instance ").unwrap();
+    let instance = instance.split_whitespace().next().unwrap();
+    for statement in [
+        format!("CALL attest({}, {}, {THEIRS})", epoch - 2, epoch - 1),
+        // What a command leaves behind that was killed, or whose cluster has lost the import.
+        format!(
+            "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL,
+                 off_since timestamptz, asked_at timestamptz);
+             GRANT ALL ON consigner_moves TO {ROLE};
+             UPDATE validators SET enabled = false WHERE id <= 2;
+             INSERT INTO consigner_moves SELECT id, '{instance}', now() FROM validators WHERE id <= 2"
+        ),
+    ] {
+        site.postgres.sql(DATABASE, &statement);
+    }
+
+    let source = site.source.iter().map(String::as_str);
+    let (code, printed) = site.run("take-over", &Vec::from_iter(source.chain(["--yes"])));
+    assert_eq!(code, 0, "{printed}");
+
+    for (number, key) in site.keys.iter().enumerate() {
+        let line = printed.lines().find(|line| line.contains(&key.to_string()));
+        let expected = if number < 2 {
+            "signs from epoch"
+        } else {
+            "signs at once"
+        };
+        assert!(line.unwrap().contains(expected), "{printed}");
+    }
+}
+
+/// A single node without keys, which is no development node.
+fn production_node(dir: &Path) -> Process {
+    let port = reserve_nodes(1).to_string();
+    let flags = ["--nodes", "1", "--validators", "0", "--base-port", &port];
+    let mut dev = common::start_dev(dir, &flags);
+    dev.until_ready();
+    dev.signal(Signal::TERM);
+    assert_eq!(dev.ended(common::STOP).code(), Some(0));
+
+    let config = dir.join("node1/config.yaml");
+    let text = std::fs::read_to_string(&config).unwrap();
+    let (before, after) = text.split_once("  import:\n").unwrap();
+    let (_count, after) = after.split_once('\n').unwrap();
+    std::fs::write(&config, format!("{before}{after}")).unwrap();
+
+    let mut run = consigner();
+    run.args(["run", "--config"]).arg(config);
+    Process(run.stderr(Stdio::null()).spawn().unwrap())
 }
 
 /// Starts with all keys in the cluster. They are then switched on and off in Web3Signer by hand.

@@ -13,34 +13,13 @@ fn slot_now() -> u64 {
     mainnet().network().slot_at_time(now_ms()).unwrap()
 }
 
-/// Imports three keys. Only the first has a history, so the others get a floor.
-fn import_keys(site: &Site, epoch: u64) -> [PublicKey; 3] {
-    std::fs::create_dir(site.path("keys")).unwrap();
-    let keys = [0, 1, 2].map(|number| {
-        let secret = interop_secret(number);
-        site.write(
-            &format!("keys/{number}.yaml"),
-            &format!(
-                "type: file-raw\nprivateKey: \"{}\"\n",
-                secret.expose_hex().as_str()
-            ),
-        );
-        secret.public_key()
-    });
-
-    let vote =
-        json!({"source_epoch": (epoch - 2).to_string(), "target_epoch": (epoch - 1).to_string()});
-    let history = json!({
-        "metadata": {"interchange_format_version": "5", "genesis_validators_root": mainnet().network().genesis_validators_root()},
-        "data": [{"pubkey": keys[0], "signed_blocks": [], "signed_attestations": [vote]}],
-    });
-    site.write("history.json", &history.to_string());
-
-    site.ends(
-        0,
-        "keys import --dir cluster --web3signer-config keys --slashing-protection history.json",
-    );
-    keys
+/// Imports three keys. Only the first comes without a floor.
+async fn import_keys(site: &Site, epoch: u64) -> [PublicKey; 3] {
+    let secrets = [0, 1, 2].map(interop_secret);
+    site.take_over(&secrets[0], epoch).await;
+    site.write_keys(&secrets);
+    site.ends(0, "keys import --dir cluster --web3signer-config keys");
+    secrets.map(|secret| secret.public_key())
 }
 
 /// Asks until the attestation has this outcome, because audit lines reach the disk a moment after
@@ -75,7 +54,7 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     let chain = mainnet();
     let slot = slot_now();
     let epoch = chain.network().epoch_at_slot(slot);
-    let [known, new, silent] = import_keys(&site, epoch);
+    let [known, new, silent] = import_keys(&site, epoch).await;
     let stranger = interop_secret(3).public_key();
     let vote = async |client: &str, node: u16, public_key, head| {
         let body = chain.attestation(&Vote {
@@ -123,7 +102,7 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     assert!(matches!(vote("teku", 1, new, 1).await, Signed::Refused(_)));
     assert_says(
         summary(&explained(&site, new, slot, "failed")),
-        &["the floor", "imported without a recent history"],
+        &["the floor", "when the key was imported"],
     );
 
     // Only the audit log of node 3 knows of these two, and the command asks node 1.

@@ -2,10 +2,12 @@
 //! first cluster.
 
 mod access;
+mod beacon;
 mod credentials;
 mod explain;
 mod files;
 mod first_cluster;
+mod floors;
 mod machines;
 mod revocation;
 mod runbooks;

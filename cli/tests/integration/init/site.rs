@@ -2,15 +2,19 @@
 
 use crate::common::{consigner, mainnet, patiently};
 use consigner_api::client::ClusterClient;
+use consigner_api::client::keys::{self, ImportTerms};
 use consigner_base::pem;
 use consigner_dev::signing::{Duty, Signed, public_keys};
+use consigner_keys::SecretKey;
 use consigner_net::ClientTls;
 use consigner_net::tls::CertificateInfo;
+use consigner_rules::PublicKey;
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt as _;
@@ -172,6 +176,30 @@ impl Site {
         assert!(chain.verify(&duty, &signature).unwrap());
     }
 
+    /// Imports a key as `keys take-over` does, so that it may vote in this epoch at once.
+    pub async fn take_over(&self, secret: &SecretKey, epoch: u64) {
+        let history = history_until(&[secret.public_key()], epoch - 1);
+        let terms = ImportTerms {
+            history: Some(&history),
+            is_signer_stopped: true,
+            ..ImportTerms::default()
+        };
+
+        let admin = self.client("admin", &self.host(1));
+        let answers = keys::import(&admin, &[secret], None, terms).await.unwrap();
+        assert_eq!(answers[0].message.as_deref(), Some("signs at once"));
+    }
+
+    /// Writes a key file for each of these keys into the folder `keys`.
+    pub fn write_keys(&self, secrets: &[SecretKey]) {
+        std::fs::create_dir(self.path("keys")).unwrap();
+        for (number, secret) in secrets.iter().enumerate() {
+            let hex = secret.expose_hex();
+            let text = format!("type: file-raw\nprivateKey: \"{}\"\n", hex.as_str());
+            self.write(&format!("keys/{number}.yaml"), &text);
+        }
+    }
+
     pub fn certificate(&self, file: &str) -> CertificateInfo {
         CertificateInfo::parse(&pem::certificates(&self.path(file)).unwrap()[0]).unwrap()
     }
@@ -190,6 +218,18 @@ impl Site {
             .map(file)
             .collect()
     }
+}
+
+/// An interchange file in which these validators of mainnet have last voted in this epoch.
+pub fn history_until(keys: &[PublicKey], epoch: u64) -> String {
+    let vote = json!({"source_epoch": (epoch - 1).to_string(), "target_epoch": epoch.to_string()});
+    let entry = |key| json!({"pubkey": key, "signed_blocks": [], "signed_attestations": [vote]});
+    let root = mainnet().network().genesis_validators_root();
+    json!({
+        "metadata": {"interchange_format_version": "5", "genesis_validators_root": root},
+        "data": Vec::from_iter(keys.iter().map(entry)),
+    })
+    .to_string()
 }
 
 #[track_caller]

@@ -421,9 +421,14 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
             .contains(&key(1).to_string())
     );
 
-    let plain = keys::import(&client, &[&interop_secret(5)], None, None, &[], None)
-        .await
-        .unwrap();
+    let plain = keys::import(
+        &client,
+        &[&interop_secret(5)],
+        None,
+        keys::ImportTerms::default(),
+    )
+    .await
+    .unwrap();
     assert_eq!(plain[0].status, "imported");
 
     site.start_keyholder(1, None).await;

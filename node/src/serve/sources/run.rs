@@ -155,6 +155,7 @@ impl Sources {
                     origin,
                     ImportCandidate {
                         justified: None,
+                        is_signer_stopped: false,
                         public_key,
                         secret: secret.into(),
                         history: None,

@@ -252,7 +252,7 @@ fn the_messages_of_a_rejoin_keep_their_bytes() {
     let status = LogStatusReply {
         last: Some(position(7)),
         is_complete: true,
-        is_floor_due: false,
+        is_doubted: false,
         clock_ms: 9,
     };
     assert_bytes(&status, "019493040107c3c209");

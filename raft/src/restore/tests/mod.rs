@@ -435,7 +435,7 @@ fn a_clock_behind_the_newest_source_is_refused_with_both_times() {
 
     assert_eq!(check_clock(&restored, now), Ok(()));
     assert_eq!(
-        check_clock(&restored, now - 12_000),
+        check_clock(&restored, now - 4_000),
         Ok(()),
         "two machines differ a little"
     );
@@ -689,7 +689,7 @@ fn a_floor_lies_a_little_above_the_clock() {
     } = floor(ResumeAt::Now).unwrap();
     assert_eq!(
         (epoch, least.slot, least.source, least.target),
-        (502, 502 * 32 - 1, 501, 501)
+        (502, 502 * 32 - 1, 500, 501)
     );
     assert_eq!(
         wait.to_string(),

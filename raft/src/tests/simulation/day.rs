@@ -10,7 +10,6 @@ use crate::election::messages::Now;
 use consigner_rules::primitives::RequestId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{PublicKey, Root, SignIntent};
-use consigner_safety::admission::handshake::UNKNOWN_MAX;
 use consigner_safety::clock::CLOCKS_APART_MAX_MS;
 use consigner_safety::timeline::{GAP_MS, Timeline};
 use std::time::Duration;
@@ -31,7 +30,7 @@ const UNNOTICED_ROLLBACK: Duration = ms(GAP_MS + CLOCKS_APART_MAX_MS);
 
 /// How long the nodes that rollbacks have left may take to sign: a wait for absent voters, and a
 /// floor.
-const RECOVERY_MAX: Duration = UNKNOWN_MAX.saturating_mul(2);
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {

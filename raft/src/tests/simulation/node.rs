@@ -160,7 +160,7 @@ impl Node {
             acked: AckedPositions::default(),
             appends: Appends::default(),
             lease: Rc::new(Lease::new(X)),
-            handshake: Handshake::new(id, false),
+            handshake: Handshake::new(id),
             rejoin: Rejoin::default(),
             signing: Signing::new(),
             witness: Witness::new(millis(true_wall(now)), millis(now)),

@@ -1,6 +1,4 @@
 //! The rounds in which a node asks to be let in, and those in which it polls the other voters.
-//!
-//! The floor that a handshake demands is left out, so the gap rule has to cover those starts alone.
 
 use super::X;
 use super::calls::{Call, Question, Reply};
@@ -96,6 +94,7 @@ impl Node {
         let holdings = LogStatus {
             last: self.disk.last(),
             is_complete,
+            quiet_for_ms: self.quiet_for_ms(),
             ..LogStatus::default()
         };
         Reply::Greeting(Box::new(Greeting { welcome, holdings }))
@@ -162,8 +161,9 @@ impl Node {
             now: self.now,
             voters: self.voters.clone(),
             last: self.disk.last(),
-            is_floor_due: false,
-            has_genesis_time: true,
+            is_doubted: false,
+            quiet_for_ms: self.quiet_for_ms(),
+            has_gap_rule: true,
             hellos: self.entry.hellos(),
         };
 

@@ -10,6 +10,7 @@ use crate::proposals::order::order;
 use crate::types::Logged;
 use consigner_rules::{Command, CommandBatch, Outcome, Ruling, SignIntent, Verdict};
 use consigner_safety::proposal::Delay;
+use consigner_safety::timeline::Edition;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use openraft::EntryPayload;
@@ -182,7 +183,7 @@ impl Node {
 
         self.disk
             .timeline
-            .advance(batch.proposed_at_ms, note, |_| None);
+            .advance((batch.proposed_at_ms, Edition::Current), note, |_| None);
         intents
             .iter()
             .map(|intent| self.judge(batch.proposed_at_ms, intent))
@@ -202,7 +203,7 @@ impl Node {
         };
 
         let ruling = self.disk.timeline.judge(
-            now_ms,
+            (now_ms, Edition::Current),
             (&mut self.disk.history, None),
             (&duty, &signing_root),
             None,

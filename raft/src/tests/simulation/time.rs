@@ -7,7 +7,7 @@ use crate::election::messages::Now;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::lineage::must_trust_rollback_claim;
 use consigner_safety::proposal::{Delay, LeaderView};
-use consigner_safety::timeline::{TimeNote, TimeRules, Timeline};
+use consigner_safety::timeline::{Edition, TimeNote, TimeRules, Timeline};
 use consigner_safety::witness::Report;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn rules() -> Option<TimeRules> {
 pub fn first_timeline() -> Timeline {
     let mut timeline = Timeline::default();
     timeline.advance(
-        millis(true_wall(START)),
+        (millis(true_wall(START)), Edition::Current),
         Some(TimeNote {
             rules: rules(),
             quiet_since_ms: None,
@@ -65,6 +65,11 @@ impl Node {
         self.witness.report(millis(self.wall), millis(self.now))
     }
 
+    pub fn quiet_for_ms(&mut self) -> u64 {
+        let report = self.report();
+        report.quiet_for_ms(report.clock_ms)
+    }
+
     pub fn believes(&self, node: u64) -> bool {
         must_trust_rollback_claim(
             self.disk.log_term(),
@@ -82,9 +87,11 @@ impl Node {
             term: self.disk.term(),
             rules: rules(),
             timeline: &self.disk.timeline,
+            has_validators: true,
             voters: &self.voters,
             reports: &self.reports,
         };
-        self.proposer.step(self.now, view)
+        // The gap rule is on from the start, so no entry needs the floor that turns it on.
+        Ok(self.proposer.step(self.now, view)?.note)
     }
 }

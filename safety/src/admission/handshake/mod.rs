@@ -3,30 +3,23 @@
 //!
 //! The first round is read-only, so that a cloned node that one member refuses does not replace the
 //! original on any other. Members store the boot in a second round. No leader is needed.
+//!
+//! A node that nobody can vouch for sets no floor itself. It waits until a quorum has been quiet for
+//! the length of a gap, so that the next entry sets one: see [`crate::timeline`].
 
 #[cfg(test)]
 mod tests;
 
 use super::{Admission, LogStatus, Responses, is_quorum_with, judge};
+use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::primitives::LogPosition;
+use crate::timeline::GAP_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// How long a quorum that cannot know whether it holds every record waits for the absent voters. A
-/// validator misses duties for at most this time plus the rest of an epoch.
-pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
-
-/// A due floor is computed this far ahead of the clock. Nodes whose clocks differ by more cannot
-/// set a floor together.
-pub const FLOOR_MARGIN_MS: u64 = 12_000;
 
 /// How long the last report of a silent member stays valid. After that, it may have committed
 /// entries that this node has not seen.
 const REPORT_MAX: Duration = Duration::from_secs(10);
-
-/// The largest apparent clock skew between members that kept running, including the latency of a
-/// call.
-const RUNNING_CLOCKS_APART_MS: u64 = 2_600;
 
 /// What one member answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,10 +68,12 @@ pub struct LocalView {
     pub voters: Vec<BTreeSet<u64>>,
     /// The end of its log.
     pub last: Option<LogPosition>,
-    /// Whether it has promised a floor that is not set yet.
-    pub is_floor_due: bool,
-    /// Whether it can compute a floor.
-    pub has_genesis_time: bool,
+    /// See [`LogStatus::is_doubted`].
+    pub is_doubted: bool,
+    /// See [`LogStatus::quiet_for_ms`].
+    pub quiet_for_ms: u64,
+    /// Whether a gap in the log sets a floor.
+    pub has_gap_rule: bool,
     /// When each member last asked to be admitted, and where its log ended.
     pub hellos: BTreeMap<u64, (Duration, Option<LogPosition>)>,
 }
@@ -99,23 +94,17 @@ pub enum Action {
 pub enum Wait {
     /// More members must answer, or stop objecting.
     Members,
-    /// Records may be lost. After this time, the node continues with a floor.
-    Countdown(Duration),
-    /// A floor is needed, but the clocks of these members are too far from this node's.
+    /// Records may be lost, and the logs do not show a gap yet.
+    Gap,
+    /// Records may be lost, and the clocks of these members are too far from this node's.
     Clocks(BTreeSet<u64>),
-    /// A floor is needed, but too few members run a version that can set one.
-    Upgrade,
-    /// A floor is needed, but the node cannot compute one.
-    GenesisTime,
+    /// Records may be lost, and no gap rule would cover them.
+    Operator,
 }
 
 /// The terms on which a node takes part.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EntryTerms {
-    /// If set, the node must first record that a floor is due, on its own disk and on a quorum
-    /// drawn from these members. A quorum must know, because any member may become leader, even one
-    /// that never restarted.
-    pub floor_with: Option<BTreeSet<u64>>,
     /// Whether it must take a [`branch_term`](crate::lineage::Lineage::branch_term), because an
     /// absent voter may hold more.
     pub starts_branch: bool,
@@ -129,23 +118,18 @@ pub struct EntryTerms {
 #[derive(Debug, Default)]
 pub struct Handshake {
     me: u64,
-    was_floor_due: bool,
     is_registering: bool,
     /// Each member's last report, and its time.
     reports: BTreeMap<u64, (Duration, LogStatus)>,
     /// The members that did not answer in the last round.
     silent: BTreeSet<u64>,
-    /// The first and the latest round with the result [`Admission::Unknown`].
-    unknown_period: Option<(Duration, Duration)>,
     stranded_since: Option<Duration>,
 }
 
 impl Handshake {
-    /// For node `me`, whose previous boot may have left a floor due.
-    pub fn new(me: u64, was_floor_due: bool) -> Self {
+    pub fn new(me: u64) -> Self {
         Self {
             me,
-            was_floor_due,
             ..Self::default()
         }
     }
@@ -177,11 +161,11 @@ impl Handshake {
     pub fn is_stranded(&mut self, now: Duration, lags_without_leader: bool) -> bool {
         self.stranded_since = lags_without_leader.then(|| self.stranded_since.unwrap_or(now));
         self.stranded_since
-            .is_some_and(|since| now.saturating_sub(since) >= UNKNOWN_MAX)
+            .is_some_and(|since| now.saturating_sub(since) >= Duration::from_millis(GAP_MS))
     }
 
-    /// The terms on which a stranded node continues without the entries that it was waiting for: it
-    /// sets a floor and starts a branch.
+    /// The terms on which a stranded node continues without the entries that it was waiting for.
+    /// While the others store entries, the fault is this node's own, and it keeps waiting.
     pub fn give_up_reach(&mut self, local: &LocalView, round: &Round) -> Result<EntryTerms, Wait> {
         if !is_quorum_with(&local.voters, self.me, &round.welcomed) {
             // This node may be the one that is cut off.
@@ -195,94 +179,63 @@ impl Handshake {
 
     fn decide_terms(&mut self, local: &LocalView, round: &Round) -> Result<EntryTerms, Wait> {
         let responses = self.merge_reports(local, round);
-        // A few lost answers do not restart the countdown.
-        self.unknown_period
-            .take_if(|(_, latest)| local.now.saturating_sub(*latest) >= REPORT_MAX);
+        // A doubted disk may hold the start of a branch that has no floor yet. Where the gap rule is
+        // on, the next entry of that branch sets one.
+        let is_doubted = !local.has_gap_rule
+            && (local.is_doubted || responses.holdings.values().any(|peer| peer.is_doubted))
+            && !responses.is_nothing_lost();
 
         match judge(&local.voters, self.me, &responses) {
             Admission::Wait => Err(Wait::Members),
-            Admission::Enter { reach } => {
-                // A node that relies on a peer with a due floor needs that floor too. This node's
-                // own due floor is not renewed if another voter held every record throughout: that
-                // floor is in the past, and stays unchanged.
-                let needs_floor = responses.holdings.values().any(|peer| peer.is_floor_due)
-                    || (local.is_floor_due && !responses.is_nothing_lost());
-                let floor_with = if needs_floor {
-                    Some(self.floor_quorum(local, &responses)?)
-                } else {
-                    None
-                };
-                Ok(EntryTerms {
-                    floor_with,
-                    starts_branch: false,
-                    reach,
-                    is_complete: local.last >= reach,
-                })
-            }
-            Admission::Unknown => {
-                let since = self.unknown_period.map_or(local.now, |(since, _)| since);
-                self.unknown_period = Some((since, local.now));
-                let terms = self.terms_for_branch(local, &responses)?;
-
-                let remaining = (since + UNKNOWN_MAX).saturating_sub(local.now);
-                // A floor that became due during this boot was announced by a peer whose own
-                // countdown has ended.
-                let has_peer_waited = local.is_floor_due && !self.was_floor_due;
-                if remaining.is_zero() || has_peer_waited {
-                    Ok(terms)
-                } else {
-                    Err(Wait::Countdown(remaining))
-                }
+            Admission::Enter { reach } if !is_doubted => Ok(EntryTerms {
+                starts_branch: false,
+                reach,
+                is_complete: local.last >= reach,
+            }),
+            Admission::Enter { .. } | Admission::Unknown => {
+                self.terms_for_branch(local, &responses)
             }
         }
     }
 
+    /// Lets the node continue although records may be lost, once the next entry of a quorum with
+    /// this node is sure to follow a gap.
     fn terms_for_branch(
         &self,
         local: &LocalView,
         responses: &Responses,
     ) -> Result<EntryTerms, Wait> {
-        Ok(EntryTerms {
-            floor_with: Some(self.floor_quorum(local, responses)?),
-            starts_branch: true,
-            ..EntryTerms::default()
-        })
-    }
+        if !local.has_gap_rule {
+            return Err(Wait::Operator);
+        }
 
-    /// The members that can set a floor with this node. A member with a wrong clock counts as
-    /// absent, because its floor would either be too low or block all validators for days.
-    fn floor_quorum(
-        &self,
-        local: &LocalView,
-        responses: &Responses,
-    ) -> Result<BTreeSet<u64>, Wait> {
-        let mut eligible = BTreeSet::new();
         let mut skewed = BTreeSet::new();
-        for (node, peer) in responses
-            .holdings
-            .iter()
-            .filter(|(node, _)| responses.welcomed.contains(node))
-        {
-            if peer.ahead_ms.unsigned_abs() > FLOOR_MARGIN_MS {
+        let mut quiet = BTreeSet::new();
+        let mut is_own_log_quiet = local.quiet_for_ms > GAP_MS;
+        for (node, peer) in &responses.holdings {
+            if !responses.welcomed.contains(node) {
+                continue;
+            }
+
+            if peer.ahead_ms.unsigned_abs() > CLOCKS_APART_MAX_MS {
                 skewed.insert(*node);
-            } else if !peer.is_legacy {
-                eligible.insert(*node);
+            } else if peer.quiet_for_ms > GAP_MS {
+                quiet.insert(*node);
+                is_own_log_quiet |= local.last <= peer.last;
             }
         }
 
-        if !is_quorum_with(&local.voters, self.me, &eligible) {
-            return Err(if skewed.is_empty() {
-                Wait::Upgrade
-            } else {
-                Wait::Clocks(skewed)
-            });
+        if !is_quorum_with(&local.voters, self.me, &(&responses.welcomed - &skewed)) {
+            return Err(Wait::Clocks(skewed));
+        }
+        if !is_own_log_quiet || !is_quorum_with(&local.voters, self.me, &quiet) {
+            return Err(Wait::Gap);
         }
 
-        if local.has_genesis_time {
-            Ok(eligible)
-        } else {
-            Err(Wait::GenesisTime)
-        }
+        Ok(EntryTerms {
+            starts_branch: true,
+            ..EntryTerms::default()
+        })
     }
 
     /// Stores the reports of this round, drops expired ones, and returns what is known of the other
@@ -317,7 +270,7 @@ impl Handshake {
             // The added 0 is the offset of this node's own clock.
             let is_clock_confirmed = other_offsets_ms
                 .chain([0])
-                .any(|other| other.abs_diff(report.ahead_ms) <= RUNNING_CLOCKS_APART_MS);
+                .any(|other| other.abs_diff(report.ahead_ms) <= CLOCKS_APART_MAX_MS);
 
             holdings.insert(
                 *node,

@@ -10,9 +10,13 @@ const AHEAD: Option<LogPosition> = Some(LogPosition {
 const RESTARTED: LogStatus = LogStatus {
     last: None,
     is_complete: false,
-    is_floor_due: false,
-    is_legacy: false,
+    is_doubted: false,
+    quiet_for_ms: 0,
     ahead_ms: 0,
+};
+const QUIET: LogStatus = LogStatus {
+    quiet_for_ms: GAP_MS + 1,
+    ..RESTARTED
 };
 const COMPLETE: LogStatus = LogStatus {
     last: AHEAD,
@@ -25,7 +29,7 @@ fn at(second: u64) -> LocalView {
     LocalView {
         now,
         voters: vec![[1, 2, 3].into()],
-        has_genesis_time: true,
+        has_gap_rule: true,
         ..LocalView::default()
     }
 }
@@ -50,7 +54,7 @@ fn round(holdings: &[LogStatus]) -> Round {
 }
 
 fn first_terms(local: &LocalView, holdings: &[LogStatus]) -> Result<EntryTerms, Wait> {
-    Handshake::new(1, local.is_floor_due).decide_terms(local, &round(holdings))
+    Handshake::new(1).decide_terms(local, &round(holdings))
 }
 
 fn catching_up() -> EntryTerms {
@@ -62,19 +66,14 @@ fn catching_up() -> EntryTerms {
 
 fn branching() -> EntryTerms {
     EntryTerms {
-        floor_with: Some([2].into()),
         starts_branch: true,
         ..EntryTerms::default()
     }
 }
 
-fn countdown(seconds: u64) -> Result<EntryTerms, Wait> {
-    Err(Wait::Countdown(Duration::from_secs(seconds)))
-}
-
 #[test]
 fn a_silent_member_is_asked_twice_and_the_start_is_stored_before_the_node_enters() {
-    let mut handshake = Handshake::new(1, false);
+    let mut handshake = Handshake::new(1);
 
     for expected in [
         Action::Wait(Wait::Members),
@@ -88,7 +87,7 @@ fn a_silent_member_is_asked_twice_and_the_start_is_stored_before_the_node_enters
 #[test]
 fn one_objection_outweighs_a_quorum_and_the_registration_starts_over() {
     for objection in [Answer::Expelled, Answer::HeldBack(String::new())] {
-        let mut handshake = Handshake::new(1, false);
+        let mut handshake = Handshake::new(1);
         let mut objecting = round(&[COMPLETE]);
         objecting.add(3, objection);
 
@@ -108,124 +107,110 @@ fn one_objection_outweighs_a_quorum_and_the_registration_starts_over() {
 }
 
 #[test]
-fn the_countdown_survives_a_few_lost_answers_and_ends_in_a_branch() {
-    let mut handshake = Handshake::new(1, false);
-    let mut terms_at =
-        |second, holdings: &[LogStatus]| handshake.decide_terms(&at(second), &round(holdings));
+fn a_node_that_nobody_vouches_for_waits_until_the_logs_of_a_quorum_have_a_gap() {
+    let almost_quiet = LogStatus {
+        quiet_for_ms: GAP_MS,
+        ..RESTARTED
+    };
+    assert_eq!(first_terms(&at(0), &[almost_quiet]), Err(Wait::Gap));
+    assert_eq!(first_terms(&at(0), &[QUIET]), Ok(branching()));
 
-    for (second, left) in [(0, 30), (10, 30), (19, 21), (28, 12), (37, 3)] {
-        assert_eq!(terms_at(second, &[RESTARTED]), countdown(left));
-        assert_eq!(terms_at(second + 1, &[]), Err(Wait::Members));
-    }
-
-    assert_eq!(terms_at(40, &[RESTARTED]), Ok(branching()));
-}
-
-#[test]
-fn only_a_floor_that_a_peer_has_just_demanded_ends_the_countdown() {
-    let due = LocalView {
-        is_floor_due: true,
+    // A peer's silence says nothing about the age of entries that only this node has.
+    let with_more = |quiet_for_ms| LocalView {
+        last: AHEAD,
+        quiet_for_ms,
         ..at(0)
     };
-
+    assert_eq!(first_terms(&with_more(GAP_MS), &[QUIET]), Err(Wait::Gap));
     assert_eq!(
-        Handshake::new(1, false).decide_terms(&due, &round(&[RESTARTED])),
+        first_terms(&with_more(GAP_MS + 1), &[QUIET]),
         Ok(branching())
     );
-    assert_eq!(first_terms(&due, &[RESTARTED]), countdown(30));
+    assert_eq!(
+        first_terms(&with_more(GAP_MS + 1), &[almost_quiet]),
+        Err(Wait::Gap)
+    );
 }
 
 #[test]
-fn a_due_floor_is_renewed_unless_a_peer_held_every_record() {
-    let due = LocalView {
-        is_floor_due: true,
+fn without_the_gap_rule_only_the_operator_can_vouch_instead() {
+    let local = LocalView {
+        has_gap_rule: false,
         ..at(0)
     };
-    let complete = EntryTerms {
-        is_complete: true,
-        ..EntryTerms::default()
-    };
-    let with_floor = Ok(EntryTerms {
-        floor_with: Some([2, 3].into()),
-        ..complete
-    });
 
-    assert_eq!(first_terms(&at(0), &[RESTARTED; 2]), Ok(complete));
-    assert_eq!(first_terms(&due, &[RESTARTED; 2]), with_floor);
+    assert_eq!(first_terms(&local, &[QUIET]), Err(Wait::Operator));
     assert_eq!(
-        first_terms(
-            &at(0),
-            &[
-                RESTARTED,
-                LogStatus {
-                    is_floor_due: true,
-                    ..RESTARTED
-                }
-            ]
-        ),
-        with_floor
+        Handshake::new(1).give_up_reach(&local, &round(&[QUIET; 2])),
+        Err(Wait::Operator)
     );
-    assert_eq!(first_terms(&due, &[COMPLETE]), Ok(catching_up()));
 }
 
 #[test]
-fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
-    let wrong_clock = LogStatus {
-        ahead_ms: -12_001,
-        ..RESTARTED
-    };
-    let legacy = LogStatus {
-        is_legacy: true,
-        ..RESTARTED
-    };
+fn a_doubted_disk_needs_the_gap_rule_or_a_peer_that_held_every_record() {
+    let complete = Ok(EntryTerms {
+        is_complete: true,
+        ..EntryTerms::default()
+    });
 
-    assert_eq!(
-        first_terms(
-            &at(0),
-            &[LogStatus {
-                ahead_ms: 12_000,
-                ..RESTARTED
-            }]
-        ),
-        countdown(30)
-    );
-
-    assert_eq!(
-        first_terms(
-            &LocalView {
-                has_genesis_time: false,
-                ..at(0)
-            },
-            &[RESTARTED]
-        ),
-        Err(Wait::GenesisTime)
-    );
-
-    for (peer, wait) in [
-        (wrong_clock, Wait::Clocks([2].into())),
-        (legacy, Wait::Upgrade),
+    for (has_gap_rule, own, peers, expected) in [
+        (false, false, false, &complete),
+        (false, true, false, &Err(Wait::Operator)),
+        (false, false, true, &Err(Wait::Operator)),
+        (true, true, true, &complete),
     ] {
-        assert_eq!(first_terms(&at(0), &[peer]), Err(wait));
-        assert_eq!(
-            Handshake::new(1, false).give_up_reach(&at(0), &round(&[RESTARTED, peer])),
-            Ok(branching())
-        );
+        let local = LocalView {
+            has_gap_rule,
+            is_doubted: own,
+            ..at(0)
+        };
+        let peer = LogStatus {
+            is_doubted: peers,
+            ..RESTARTED
+        };
+
+        assert_eq!(&first_terms(&local, &[RESTARTED, peer]), expected);
+        assert_eq!(first_terms(&local, &[COMPLETE, peer]), Ok(catching_up()));
     }
+}
+
+#[test]
+fn a_member_with_a_wrong_clock_counts_as_absent() {
+    let with_clock = |ahead_ms| LogStatus { ahead_ms, ..QUIET };
+
+    assert_eq!(first_terms(&at(0), &[with_clock(4_000)]), Ok(branching()));
+    assert_eq!(
+        first_terms(&at(0), &[with_clock(-4_001)]),
+        Err(Wait::Clocks([2].into()))
+    );
+    assert_eq!(
+        Handshake::new(1).give_up_reach(&at(0), &round(&[QUIET, with_clock(-4_001)])),
+        Ok(branching())
+    );
+}
+
+#[test]
+fn a_stranded_node_starts_no_branch_while_the_others_store_entries() {
+    let stranded = LocalView {
+        quiet_for_ms: 10 * GAP_MS,
+        ..at(0)
+    };
+
+    assert_eq!(
+        Handshake::new(1).give_up_reach(&stranded, &round(&[COMPLETE; 2])),
+        Err(Wait::Gap)
+    );
 }
 
 #[test]
 fn a_member_vouches_only_if_another_clock_confirms_its_own() {
     let slow = LogStatus {
-        ahead_ms: -2_601,
+        ahead_ms: -4_001,
         ..COMPLETE
     };
-    let due = LocalView {
-        is_floor_due: true,
-        ..at(0)
-    };
 
-    assert_eq!(first_terms(&due, &[slow]), countdown(30));
-    assert_eq!(first_terms(&due, &[slow; 2]), Ok(catching_up()));
+    assert_eq!(first_terms(&at(0), &[slow]), Err(Wait::Clocks([2].into())));
+    assert_eq!(first_terms(&at(0), &[slow; 2]), Ok(catching_up()));
 }
 
 #[test]
@@ -236,20 +221,20 @@ fn the_hello_of_a_member_that_is_gone_counts_for_ten_seconds() {
     };
 
     assert_eq!(first_terms(&after(9), &[RESTARTED]), Ok(catching_up()));
-    assert_eq!(first_terms(&after(10), &[RESTARTED]), countdown(30));
+    assert_eq!(first_terms(&after(10), &[RESTARTED]), Err(Wait::Gap));
 }
 
 #[test]
 fn a_stranded_node_starts_its_wait_over_if_it_hears_a_leader_or_no_quorum() {
-    let mut handshake = Handshake::new(1, false);
-    for (second, lags_without_leader) in [(0, true), (9, false), (10, true), (39, true)] {
+    let mut handshake = Handshake::new(1);
+    for (second, lags_without_leader) in [(0, true), (9, false), (10, true), (21, true)] {
         assert!(!handshake.is_stranded(at(second).now, lags_without_leader));
     }
-    assert!(handshake.is_stranded(at(40).now, true));
+    assert!(handshake.is_stranded(at(22).now, true));
 
     assert_eq!(
-        handshake.give_up_reach(&at(40), &round(&[])),
+        handshake.give_up_reach(&at(22), &round(&[])),
         Err(Wait::Members)
     );
-    assert!(!handshake.is_stranded(at(41).now, true));
+    assert!(!handshake.is_stranded(at(23).now, true));
 }

@@ -1,20 +1,32 @@
-//! Three voters, a spare and one key. Every decision about time is made by the code that the nodes
-//! run.
+//! One voter or three, a spare and one key. Every decision about time, about a node's start, and
+//! about the floor of an import or a resumption is made by the code that the nodes run.
 //!
 //! Raft is reduced to its contract: in one step, a node with the newest log of a group commits an
 //! entry with that group. Lost messages appear as the choice of the group, and as entries that only
 //! their leader stores.
 
+mod faults;
+mod liveness;
+mod operator;
+mod start;
+
 use crate::{Fault, Limit, OldRule, Scenario};
-use consigner_safety::admission::{self, Admission, LogStatus, Responses};
+use consigner_safety::admission::LogStatus;
+use consigner_safety::admission::handshake::{
+    Action, Answer, EntryTerms, Handshake, LocalView, Round, Wait,
+};
 use consigner_safety::clock::{SlotClock, clocks_agree};
 use consigner_safety::lineage::must_trust_rollback_claim;
-use consigner_safety::primitives::{Epoch, Root};
+use consigner_safety::primitives::{Epoch, LogPosition, PublicKey, Root};
 use consigner_safety::proposal::{Delay, LeaderView, Proposer, VOTERS_WAIT};
 use consigner_safety::quorum::is_quorum;
 use consigner_safety::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, History, Ruling};
-use consigner_safety::timeline::{Correction, LONG_GAP_MS, TimeRules, Timeline, stalled_at};
-use consigner_safety::witness::{PAUSE_MAX_MS, Witness};
+use consigner_safety::timeline::operator::{NewKey, check_justified, earliest_resumption};
+use consigner_safety::timeline::outlook::{BlockedVote, FloorEnd, floor_end};
+use consigner_safety::timeline::{
+    Correction, Edition, LONG_GAP_MS, TimeRules, Timeline, stalled_at,
+};
+use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +39,9 @@ pub const TICK_MS: u64 = 24_000;
 /// The second slot of an epoch: the ceiling reaches the next epoch, but not by a clock that is
 /// slightly slow.
 const START_MS: u64 = 10_000 * TICK_MS + 12_000;
+
+/// The justified epoch of a stalled chain.
+const STALLED_AT: Epoch = 9_990;
 
 fn clock() -> SlotClock {
     SlotClock::new(0, 12_000, 2).unwrap()
@@ -49,8 +64,18 @@ pub enum Command {
     /// The latest block and vote that the cluster accepts: what these conflict with includes all
     /// that earlier ones do.
     Sign,
+    /// The vote of a second validator, whose record only shows what the chain has justified.
+    SignOther,
     Resume,
+    /// The operator gives the epoch of a beacon node that has stood still since the key's last
+    /// recorded vote.
+    ResumeWithOldEpoch,
+    /// The key moves to another signer.
     DeleteKey,
+    /// The key comes back with an old history file, after its other signer, if any, was stopped.
+    Import,
+    /// The command stops the other signer itself, and brings that signer's history.
+    TakeOver,
     /// The spare takes the place of node 0.
     Replace,
 }
@@ -72,24 +97,58 @@ struct Log {
     voters: Group,
     timeline: Timeline,
     history: History,
+    key_floor: Option<ActiveFloor>,
     is_deleted: bool,
+    other_history: History,
 }
 
 impl Log {
-    fn rank(&self) -> (u64, usize, usize) {
-        self.entries.last().map_or((0, 0, 0), |last| {
-            (last.term, last.leader, self.entries.len())
+    fn last(&self) -> Option<LogPosition> {
+        self.entries.last().map(|last| LogPosition {
+            term: last.term,
+            node: last.leader as u64,
+            index: self.entries.len() as u64,
         })
+    }
+
+    fn last_term(&self) -> u64 {
+        self.last().map_or(0, |last| last.term)
     }
 
     fn signs(&mut self, now_ms: u64, duty: AgreedDuty, root: u8) -> bool {
         !self.is_deleted
             && self.timeline.judge(
-                now_ms,
-                (&mut self.history, None),
+                (now_ms, Edition::Current),
+                (&mut self.history, self.key_floor),
                 (&duty, &Root([root; 32])),
                 None,
             ) == Ruling::Safe
+    }
+
+    /// Source and target of each validator's last vote.
+    fn votes(&self) -> impl Iterator<Item = (Epoch, Epoch)> + use<> {
+        let marks = [self.history, self.other_history].map(|history| history.attestation);
+        let marks = marks.into_iter().flatten();
+        marks.map(|mark| (mark.max_source, mark.max_target))
+    }
+
+    fn signed_source(&self, now_ms: u64) -> Option<Epoch> {
+        let ceiling = Floor::covering(clock(), now_ms)?;
+        let past = self.votes().filter(|(_, target)| *target <= ceiling.target);
+        past.map(|(source, _)| source).max()
+    }
+
+    fn floor(&self) -> Option<ActiveFloor> {
+        self.timeline.floor_with(self.key_floor)
+    }
+
+    fn raise_floor(&mut self, marks: Floor, set_at_ms: u64) {
+        let floor = ActiveFloor {
+            marks,
+            cause: FloorCause::Restart,
+            set_at_ms,
+        };
+        self.timeline.raise(floor, stalled_at(self.votes()));
     }
 }
 
@@ -101,10 +160,16 @@ struct Node {
     vote: (u64, usize),
     voted_at_ms: u64,
     is_expelled: bool,
+    /// Only with [`OldRule::DueFloor`].
+    is_floor_due: bool,
+    /// Whether it has lost records of the last moments.
+    has_lost_moments: bool,
 
     // The rest is memory.
     witness: Witness,
     is_admitted: bool,
+    /// See [`EntryTerms::reach`].
+    reach: Option<LogPosition>,
     /// When it last knew that it held every record.
     complete_at_ms: Option<u64>,
     /// How far its monotonic clock is behind true time.
@@ -121,57 +186,112 @@ pub struct World {
     /// The justified epoch of a chain that has stopped justifying.
     stalled_at: Option<Epoch>,
     released: Vec<AgreedDuty>,
-    signs_elsewhere: bool,
+    /// The history file with which the key was first imported.
+    file: History,
+    /// The history of the signer that has the key now, if one has.
+    elsewhere: Option<History>,
     rollbacks: u8,
+    /// The nodes that were rolled back, and have stored no entry since.
+    restored: Group,
+    /// Whether most clocks were wrong at some time since the snapshot.
     had_wrong_quorum: bool,
+    /// The voters that no fault has hit, and that have stored every entry.
+    healthy: Group,
     pub has_signed_twice: bool,
+    /// Whether a floor rose, or a branch began, while the healthy voters were a quorum.
+    was_disturbed: bool,
+}
+
+impl Node {
+    fn new(voters: Group, true_ms: u64, error_ms: i64) -> Self {
+        let log = Arc::new(Log {
+            voters,
+            ..Log::default()
+        });
+        Self {
+            log: Arc::clone(&log),
+            committed: log,
+            vote: (0, 0),
+            voted_at_ms: 0,
+            is_expelled: false,
+            is_floor_due: false,
+            has_lost_moments: false,
+            witness: Witness::new(
+                true_ms.saturating_add_signed(error_ms),
+                true_ms - START_MS / 2,
+            ),
+            is_admitted: true,
+            reach: None,
+            complete_at_ms: None,
+            lost_ms: START_MS / 2,
+        }
+    }
 }
 
 impl World {
     /// A cluster that has just signed.
     pub fn new(scenario: &Scenario) -> Self {
-        let log = Arc::new(Log {
-            voters: 0b0111,
-            ..Log::default()
-        });
-        let witness = Witness::new(START_MS, START_MS / 2);
-        let nodes = std::array::from_fn(|_| Node {
-            log: Arc::clone(&log),
-            committed: Arc::clone(&log),
-            vote: (0, 0),
-            voted_at_ms: 0,
-            is_expelled: false,
-            witness,
-            is_admitted: true,
-            complete_at_ms: None,
-            lost_ms: START_MS / 2,
-        });
+        let all = scenario.voters;
+        let leader = usize::from(all > 1);
+        let nodes = std::array::from_fn(|_| Node::new(all, START_MS, 0));
         let mut world = Self {
             entries_written: 0,
             true_ms: START_MS,
             snapshot: Arc::new((START_MS, nodes.clone())),
             nodes,
             clock_errors_ms: [0; NODES],
-            stalled_at: scenario.is_stalled.then_some(9_990),
+            stalled_at: scenario.is_stalled.then_some(STALLED_AT),
             released: Vec::new(),
-            signs_elsewhere: false,
+            file: History::default(),
+            elsewhere: None,
             rollbacks: 0,
+            restored: 0,
             had_wrong_quorum: false,
+            healthy: 0,
             has_signed_twice: false,
+            was_disturbed: false,
         };
 
-        world.commit(scenario, 1, 0b0111, Command::Sign).unwrap();
+        let before_upgrade = Scenario {
+            old: &[OldRule::NoGapRule],
+            ..*scenario
+        };
+        let past = if scenario.was_upgraded {
+            &before_upgrade
+        } else {
+            scenario
+        };
+
+        world.commit(past, leader, all, Command::Sign).unwrap();
+        world.file = world.nodes[leader].log.history;
         world.tick();
         if scenario.had_fast_clocks {
             world.clock_errors_ms = [9 * 3_600_000; NODES];
-            world.commit(scenario, 1, 0b0011, Command::Pulse).unwrap();
+            world
+                .commit(past, leader, all & 0b0011, Command::Pulse)
+                .unwrap();
             world.clock_errors_ms = [0; NODES];
-            world.commit(scenario, 1, 0b0111, Command::Resume).unwrap();
+            world.commit(past, leader, all, Command::Resume).unwrap();
             world.run_until(world.true_ms + 3 * TICK_MS);
         }
 
-        world.commit(scenario, 1, 0b0111, Command::Pulse).unwrap();
+        world.commit(past, leader, all, Command::Pulse).unwrap();
+        if scenario.was_upgraded {
+            // The old rules keep no time.
+            for node in &mut world.nodes {
+                Arc::make_mut(&mut node.log).timeline = Timeline::default();
+                node.committed = Arc::clone(&node.log);
+            }
+        }
+
         world.take_snapshot();
+        if scenario.was_upgraded {
+            world.commit(scenario, leader, all, Command::Pulse).unwrap();
+            world.run_until(world.true_ms + 2 * TICK_MS);
+            world.commit(scenario, leader, all, Command::Pulse).unwrap();
+        }
+
+        world.healthy = all;
         world
     }
 
@@ -194,6 +314,28 @@ impl World {
 
     fn take_snapshot(&mut self) {
         self.snapshot = Arc::new((self.true_ms, self.nodes.clone()));
+        self.had_wrong_quorum = self.are_most_clocks_wrong();
+    }
+
+    fn voters(&self) -> Group {
+        let newest = self.nodes.iter().max_by_key(|node| node.log.last());
+        newest.unwrap().log.voters
+    }
+
+    fn are_most_clocks_wrong(&self) -> bool {
+        let is_wrong = |node: &usize| !clocks_agree(self.wall_ms(*node), self.true_ms);
+        let voters = members(self.voters());
+        2 * voters.clone().filter(is_wrong).count() > voters.count()
+    }
+
+    fn has_healthy_quorum(&self) -> bool {
+        2 * self.healthy.count_ones() > self.voters().count_ones()
+    }
+
+    fn report(&mut self, id: usize) -> Report {
+        let wall_ms = self.wall_ms(id);
+        let node = &mut self.nodes[id];
+        node.witness.report(wall_ms, self.true_ms - node.lost_ms)
     }
 
     const fn wall_ms(&self, node: usize) -> u64 {
@@ -205,9 +347,9 @@ impl World {
     pub fn may_lead(&self, leader: usize, group: Group) -> bool {
         let log = &self.nodes[leader].log;
         group & !log.voters == 0
-            && group.count_ones() > 1
+            && 2 * group.count_ones() > log.voters.count_ones()
             && members(group).all(|node| {
-                !self.nodes[node].is_expelled && self.nodes[node].log.rank() <= log.rank()
+                !self.nodes[node].is_expelled && self.nodes[node].log.last() <= log.last()
             })
     }
 
@@ -224,6 +366,15 @@ impl World {
         let mut log = self.propose(scenario, leader, group)?;
         let now_ms = self.wall_ms(leader);
 
+        self.healthy &= group;
+        self.restored &= !group;
+        self.was_disturbed |= self.has_healthy_quorum()
+            && log.timeline.floor() != self.nodes[leader].log.timeline.floor();
+        if !matches!(command, Command::Pulse | Command::Sign) {
+            // An operator may raise floors, and stop the key.
+            self.healthy = 0;
+        }
+
         if let Some(gap) = log
             .timeline
             .gap_awaiting_voters()
@@ -235,12 +386,19 @@ impl World {
         let mut stored_by = group;
         match command {
             Command::Pulse | Command::Sign => {}
-            Command::Resume => self.resume(scenario, &mut log, now_ms),
-            Command::DeleteKey => (log.is_deleted, self.signs_elsewhere) = (true, true),
+            Command::SignOther => self.sign_other(&mut log, now_ms),
+            Command::Resume => {
+                let justified = self.stalled_at.unwrap_or(clock().epoch_at(now_ms));
+                self.resume(scenario, &mut log, now_ms, justified);
+            }
+            Command::ResumeWithOldEpoch => self.resume_with_old_epoch(scenario, &mut log, now_ms),
+            Command::DeleteKey => self.delete_key(&mut log),
+            Command::Import => self.import(scenario, &mut log, now_ms, false),
+            Command::TakeOver => self.import(scenario, &mut log, now_ms, true),
             Command::Replace => {
                 (log.voters, stored_by) = (0b1110, group | 0b1000);
                 log.timeline.member_left();
-                if scenario.dropped != Some(Limit::RemovedNodesAreErased) {
+                if scenario.keeps(Limit::RemovedNodesAreErased) {
                     self.nodes[0].is_expelled = true;
                     Arc::make_mut(&mut self.snapshot).1[0].is_expelled = true;
                 }
@@ -253,10 +411,17 @@ impl World {
         let has_voted = command == Command::Sign && self.sign(&mut log, now_ms);
 
         let log = Arc::new(log);
-        for node in members(stored_by) {
-            let node = &mut self.nodes[node];
+        for id in members(stored_by) {
+            let report = self.report(id);
+            let node = &mut self.nodes[id];
+            if report.running_since_ms > report.clock_ms {
+                // It has just started, and this entry follows that start.
+                node.witness = Witness::new(report.clock_ms, self.true_ms - node.lost_ms);
+            }
+
             (node.log, node.committed) = (Arc::clone(&log), Arc::clone(&log));
             (node.is_admitted, node.complete_at_ms) = (true, Some(self.true_ms));
+            (node.reach, node.is_floor_due) = (None, false);
             node.witness.stored(now_ms);
         }
 
@@ -266,7 +431,7 @@ impl World {
     /// Expels the nodes that a peer knows to be rolled back, and then those whose committed entries
     /// the leader lacks.
     fn compare_pasts(&mut self, scenario: &Scenario, leader: usize, group: Group) {
-        let are_forks_ranked = !scenario.old.contains(&OldRule::UnrankedForks);
+        let are_forks_ranked = !scenario.has(OldRule::UnrankedForks);
         for (node, peer) in
             members(group).flat_map(|node| members(group).map(move |peer| (node, peer)))
         {
@@ -279,9 +444,9 @@ impl World {
             if peer_log.entries.iter().any(has_forgotten)
                 && (!are_forks_ranked
                     || must_trust_rollback_claim(
-                        own_log.rank().0,
+                        own_log.last_term(),
                         self.nodes[node].vote.0,
-                        self.nodes[peer].log.rank().0,
+                        self.nodes[peer].log.last_term(),
                     ))
             {
                 self.nodes[node].is_expelled = true;
@@ -305,38 +470,41 @@ impl World {
     /// The leader's log with one more entry, whose time is applied.
     fn propose(&mut self, scenario: &Scenario, leader: usize, group: Group) -> Option<Log> {
         let now_ms = self.wall_ms(leader);
-        if !self.may_lead(leader, group)
+        if !self.may_lead(leader, group) {
+            return None;
+        }
+
+        let was_admitted = self.nodes[leader].is_admitted;
+        let mut are_all_admitted = true;
+        for node in members(group) {
+            are_all_admitted &= self.admit(scenario, node, group, leader);
+        }
+        if !are_all_admitted
             || !members(group).all(|node| clocks_agree(self.wall_ms(node), now_ms))
+            || self.is_beyond_limits(scenario, leader, group)
         {
             return None;
         }
 
         let mut log = Log::clone(&self.nodes[leader].log);
         let voters = [ids(log.voters)];
-        let reports = members(group).map(|id| {
-            let wall_ms = self.wall_ms(id);
-            let node = &mut self.nodes[id];
-            (
-                id as u64,
-                node.witness.report(wall_ms, self.true_ms - node.lost_ms),
-            )
-        });
+        let reports = members(group).map(|id| (id as u64, self.report(id)));
         let reports = reports.collect();
 
-        let has_gap_rule = !scenario.old.contains(&OldRule::NoGapRule);
+        let has_gap_rule = !scenario.has(OldRule::NoGapRule);
         let rules = has_gap_rule.then(|| TimeRules {
             clock: clock(),
             pauses: true,
         });
         let (mut term, last_leader) = members(group).map(|node| self.nodes[node].vote).max()?;
         let branch_term = log.timeline.lineage().branch_term(now_ms);
-        // A restarted node waits for the absent voter, so two branches are taken to be a gap apart.
-        let waited_seconds = 12 * u64::from(self.entries_written);
+        let waited_seconds = self.waited_seconds();
         let view = LeaderView {
             now_ms,
             term: branch_term.max(term.saturating_sub(waited_seconds)),
             rules,
             timeline: &log.timeline,
+            has_validators: !log.entries.is_empty(),
             voters: &voters,
             reports: &reports,
         };
@@ -344,37 +512,23 @@ impl World {
         let mut proposer = Proposer::default();
         let first_try = proposer.step(Duration::ZERO, view);
         let starts_branch = first_try == Err(Delay::AbsentVoters);
-        let note = first_try
+        let preamble = first_try
             .or_else(|_| proposer.step(VOTERS_WAIT, view))
             .ok()?;
 
-        let is_unknown = members(group)
-            .any(|node| self.admission(scenario, &voters, node, group) == Admission::Unknown);
-        // Such a node waits for the absent voter, and for longer than a gap.
-        if is_unknown && log.entries.last()?.true_ms == self.true_ms {
-            return None;
+        let stalled = stalled_at(log.votes());
+        log.timeline
+            .advance((now_ms, Edition::Current), preamble.note, |_| stalled);
+
+        let is_floor_due = members(group).any(|node| self.nodes[node].is_floor_due);
+        let due_floor = Floor::covering(clock(), now_ms).filter(|_| is_floor_due);
+        let first_floor = (preamble.floor).filter(|_| !scenario.has(OldRule::NoFirstFloor));
+        if let Some(marks) = due_floor.or(first_floor) {
+            log.raise_floor(marks, now_ms);
         }
 
-        let stalled = stalled_at(
-            log.history
-                .attestation
-                .map(|mark| (mark.max_source, mark.max_target)),
-        );
-        log.timeline.advance(now_ms, note, |_| stalled);
-        if is_unknown && !has_gap_rule {
-            let marks = Floor::covering(clock(), now_ms);
-            log.timeline.raise(
-                ActiveFloor {
-                    marks,
-                    cause: FloorCause::Restart,
-                    set_at_ms: now_ms,
-                },
-                stalled,
-            );
-        }
-
-        term += u64::from(last_leader != leader || !self.nodes[leader].is_admitted);
-        if (starts_branch || is_unknown) && !scenario.old.contains(&OldRule::UnrankedForks) {
+        term += u64::from(last_leader != leader || !was_admitted);
+        if starts_branch && !scenario.has(OldRule::UnrankedForks) {
             term = term.max(branch_term + waited_seconds);
         }
 
@@ -393,57 +547,37 @@ impl World {
         Some(log)
     }
 
-    fn admission(
-        &self,
-        scenario: &Scenario,
-        voters: &[BTreeSet<u64>],
-        node: usize,
-        group: Group,
-    ) -> Admission {
-        if self.nodes[node].is_admitted {
-            return Admission::Enter { reach: None };
-        }
-
-        let peers = group & !(1 << node);
-        let still_holds =
-            |at_ms| at_ms == self.true_ms || scenario.old.contains(&OldRule::SilenceIsProof);
-
-        let holdings = members(peers).map(|peer| {
-            let is_complete = self.nodes[peer].complete_at_ms.is_some_and(still_holds);
-            (
-                peer as u64,
-                LogStatus {
-                    is_complete,
-                    ..LogStatus::default()
-                },
-            )
-        });
-
-        let responses = Responses {
-            welcomed: ids(peers),
-            is_refused: false,
-            holdings: holdings.collect(),
-        };
-        admission::judge(voters, node as u64, &responses)
+    /// A restarted node waits for the absent voter, so two branches are taken to be a gap apart.
+    fn waited_seconds(&self) -> u64 {
+        12 * u64::from(self.entries_written)
     }
 
-    fn resume(&self, scenario: &Scenario, log: &mut Log, now_ms: u64) {
-        let error = if scenario.dropped == Some(Limit::OperatorKnowsJustifiedEpoch) {
-            5
-        } else {
-            0
-        };
-        let justified = self.stalled_at.unwrap_or(clock().epoch_at(now_ms)) - error;
+    /// Whether an entry of this group would rely on an assumption that the scenario keeps.
+    fn is_beyond_limits(&self, scenario: &Scenario, leader: usize, group: Group) -> bool {
+        let log = &self.nodes[leader].log;
+        // A peer that had seen the lost records would have expelled the node.
+        let has_lost_moments = members(group).any(|node| self.nodes[node].has_lost_moments);
+        let is_recent = |entry: &Entry| self.true_ms - entry.true_ms <= LONG_GAP_MS;
+        let has_lost_deletion = self.elsewhere.is_some()
+            && !log.is_deleted
+            && log.timeline.paused_since_ms().is_none()
+            && log.entries.last().is_some_and(is_recent);
 
-        let correction = Correction {
-            asked_at_ms: now_ms,
-            limit: Floor::ceiling(clock(), now_ms),
-            justified: Some(justified),
-        };
+        (has_lost_moments && scenario.keeps(Limit::RollbackIsLongerThanAGap))
+            || (has_lost_deletion && scenario.keeps(Limit::LostDeletionIsAnHourOld))
+    }
 
-        log.timeline.resume(now_ms, &correction, false).unwrap();
-        // The message of a paused cluster tells the operator to do this first.
-        log.is_deleted |= self.signs_elsewhere;
+    fn sign_other(&self, log: &mut Log, now_ms: u64) {
+        let target = Floor::ceiling(clock(), now_ms).target;
+        log.timeline.judge(
+            (now_ms, Edition::Current),
+            (&mut log.other_history, None),
+            (
+                &vote(self.stalled_at.unwrap_or(target - 1), target),
+                &Root([1; 32]),
+            ),
+            None,
+        );
     }
 
     /// Clients share the leader's clock, right or wrong. Returns whether the vote was signed.
@@ -463,7 +597,7 @@ impl World {
         let vote = votes.find(|vote| log.signs(now_ms, *vote, 1));
 
         self.released.extend(block.into_iter().chain(vote));
-        self.has_signed_twice |= self.signs_elsewhere && vote.is_some();
+        self.has_signed_twice |= self.elsewhere.is_some() && vote.is_some();
         vote.is_some()
     }
 
@@ -488,162 +622,6 @@ impl World {
                     .into_iter()
                     .any(|later| later > target && signs(vote(source - 1, later)))
         })
-    }
-
-    /// Returns `None` if the fault cannot happen, or only beyond a limit that the scenario keeps.
-    pub fn inject(&mut self, scenario: &Scenario, fault: Fault, group: Group) -> Option<()> {
-        let needs_dropped =
-            |limit, is_beyond: bool| (!is_beyond || scenario.dropped == Some(limit)).then_some(());
-
-        match fault {
-            Fault::Snapshot => self.take_snapshot(),
-            Fault::Crash => members(group).for_each(|node| self.restart(node)),
-            Fault::RestoreOneDisk | Fault::LongOutage if group.count_ones() > 1 => return None,
-            Fault::RestoreDisks
-            | Fault::RestoreOneDisk
-            | Fault::RevertMemory
-            | Fault::RevertSuspended => {
-                for node in members(group) {
-                    let current = &self.nodes[node].log;
-                    let past = &self.snapshot.1[node].log;
-                    let mut lost = current
-                        .entries
-                        .iter()
-                        .filter(|entry| !past.entries.contains(entry));
-                    let first = lost.find(|entry| entry.stored_by & (1 << node) != 0);
-                    let has_voted = self.nodes[node].vote != self.snapshot.1[node].vote;
-                    let first_ms = first
-                        .map(|entry| entry.true_ms)
-                        .or(has_voted.then_some(self.nodes[node].voted_at_ms));
-                    needs_dropped(
-                        Limit::RollbackIsLongerThanAGap,
-                        first_ms == Some(self.true_ms),
-                    )?;
-
-                    let loses_deletion = current.is_deleted && !past.is_deleted;
-                    needs_dropped(
-                        Limit::LostDeletionIsAnHourOld,
-                        loses_deletion && !self.is_long_silent(),
-                    )?;
-
-                    self.roll_back(node, fault);
-                }
-            }
-            Fault::RunCopies => {
-                needs_dropped(Limit::OneCopyRuns, true)?;
-                let copies = self.snapshot.as_ref().clone();
-                self.take_snapshot();
-                (self.true_ms, self.nodes) = copies;
-                self.run_until(self.snapshot.0);
-            }
-            Fault::LoseAppends => {
-                let leader = members(group).next().filter(|_| group.count_ones() == 2)?;
-                self.compare_pasts(scenario, leader, group);
-                let mut log = self.propose(scenario, leader, group)?;
-                log.entries.last_mut()?.stored_by = 1 << leader;
-                let now_ms = self.wall_ms(leader);
-                self.nodes[leader].log = Arc::new(log);
-                self.nodes[leader].witness.stored(now_ms);
-            }
-            Fault::SetClock(error_ms) => {
-                members(group).for_each(|node| self.clock_errors_ms[node] = error_ms);
-                let wrong =
-                    (0..NODES).filter(|node| !clocks_agree(self.wall_ms(*node), self.true_ms));
-                self.had_wrong_quorum |= wrong.count() > 1;
-            }
-            Fault::LongOutage => self.run_until(self.true_ms + LONG_GAP_MS + TICK_MS),
-            Fault::ChainJustifies => self.stalled_at = None,
-        }
-
-        needs_dropped(
-            Limit::ClocksAreRightAroundARollback,
-            self.had_wrong_quorum && self.rollbacks > 0,
-        )?;
-
-        let has_recovered = scenario.is_stalled && self.stalled_at.is_none();
-        needs_dropped(
-            Limit::StallOutlastsLostRecords,
-            has_recovered && self.rollbacks > 1,
-        )
-    }
-
-    fn is_long_silent(&self) -> bool {
-        let entries = self
-            .nodes
-            .iter()
-            .filter(|node| !node.log.is_deleted)
-            .flat_map(|node| &node.log.entries);
-        entries
-            .map(|entry| entry.true_ms)
-            .chain([self.snapshot.0])
-            .all(|at_ms| self.true_ms - at_ms > LONG_GAP_MS)
-    }
-
-    fn restart(&mut self, id: usize) {
-        let wall_ms = self.wall_ms(id);
-        let node = &mut self.nodes[id];
-        node.witness = Witness::new(wall_ms, self.true_ms - node.lost_ms);
-        (node.is_admitted, node.complete_at_ms) = (false, None);
-    }
-
-    fn roll_back(&mut self, node: usize, fault: Fault) {
-        self.nodes[node] = self.snapshot.1[node].clone();
-        self.rollbacks += 1;
-        if fault == Fault::RevertMemory {
-            self.nodes[node].lost_ms += self.true_ms - self.snapshot.0;
-        } else if fault != Fault::RevertSuspended {
-            self.restart(node);
-        }
-    }
-
-    /// Whether the key attests within four epochs once clocks and links are repaired. The operator
-    /// acts only on what the status reports.
-    pub fn signs_again(mut self, scenario: &Scenario) -> bool {
-        self.clock_errors_ms = [0; NODES];
-        for _ in 0..4 {
-            self.tick();
-            let Some((leader, group)) = self.gather(scenario) else {
-                // Each rollback may cost one node. After two the way out is a restore, which the
-                // model does not have.
-                return self.rollbacks > 1;
-            };
-            if self.signs_elsewhere
-                || self.commit(scenario, leader, group, Command::Sign) == Some(true)
-            {
-                return true;
-            }
-
-            let timeline = &self.nodes[leader].log.timeline;
-            if timeline.paused_since_ms().is_some()
-                || timeline.blocked_vote().is_some()
-                || timeline
-                    .floor()
-                    .is_some_and(|floor| floor.is_ahead(clock(), self.true_ms))
-            {
-                self.commit(scenario, leader, group, Command::Resume);
-            }
-        }
-        false
-    }
-
-    /// Lets all nodes meet. Returns the leader and its followers, if a quorum is left.
-    fn gather(&mut self, scenario: &Scenario) -> Option<(usize, Group)> {
-        loop {
-            let running = (0..NODES).filter(|node| !self.nodes[*node].is_expelled);
-            let leader = running
-                .clone()
-                .max_by_key(|node| self.nodes[*node].log.rank())?;
-            let group =
-                running.map(|node| 1 << node).sum::<Group>() & self.nodes[leader].log.voters;
-            if !self.may_lead(leader, group) {
-                return None;
-            }
-
-            self.compare_pasts(scenario, leader, group);
-            if self.may_lead(leader, group) {
-                return Some((leader, group));
-            }
-        }
     }
 }
 

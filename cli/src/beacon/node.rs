@@ -1,0 +1,219 @@
+//! The calls to one beacon node.
+
+use bytes::Bytes;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_net::tls::anonymous_client;
+use consigner_net::{HttpsClient, Response};
+use consigner_rules::{Epoch, PublicKey, Root};
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{HeaderValue, Method, StatusCode};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// Validators in the body of one call, and in the query of one. The API allows 64 in a query.
+const POST_KEYS_MAX: usize = 1_000;
+const GET_KEYS_MAX: usize = 30;
+
+/// The answer about [`POST_KEYS_MAX`] validators has about 500 kB.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+const VALIDATORS: &str = "/eth/v1/beacon/states/head/validators";
+
+#[derive(Deserialize)]
+struct Envelope<T> {
+    data: T,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Genesis {
+    #[serde(deserialize_with = "decimal")]
+    pub(super) genesis_time: u64,
+    pub(super) genesis_validators_root: Root,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Syncing {
+    #[serde(deserialize_with = "decimal")]
+    pub(super) head_slot: u64,
+    #[serde(deserialize_with = "decimal")]
+    pub(super) sync_distance: u64,
+    pub(super) is_syncing: bool,
+    #[serde(default)]
+    pub(super) is_optimistic: bool,
+    #[serde(default)]
+    pub(super) el_offline: bool,
+}
+
+#[derive(Deserialize)]
+struct Checkpoints {
+    current_justified: Checkpoint,
+}
+
+#[derive(Deserialize)]
+struct Checkpoint {
+    #[serde(deserialize_with = "decimal")]
+    epoch: Epoch,
+}
+
+#[derive(Deserialize)]
+struct ValidatorEntry {
+    #[serde(deserialize_with = "decimal")]
+    index: u64,
+    validator: Validator,
+}
+
+#[derive(Deserialize)]
+struct Validator {
+    pubkey: PublicKey,
+}
+
+#[derive(Deserialize)]
+struct Liveness {
+    #[serde(deserialize_with = "decimal")]
+    index: u64,
+    is_live: bool,
+}
+
+fn decimal<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<u64, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    text.parse().map_err(D::Error::custom)
+}
+
+pub(super) struct BeaconNode {
+    url: String,
+    client: HttpsClient,
+}
+
+impl BeaconNode {
+    pub(super) fn new(url: &str) -> Result<Self> {
+        if url.contains('@') {
+            bail!("--beacon-url cannot hold a user name or password: use a local proxy for those");
+        }
+
+        let client = if url.starts_with("https://") {
+            HttpsClient::new(anonymous_client(None)?, 1)
+        } else if url.starts_with("http://") {
+            HttpsClient::plain(1)?
+        } else {
+            bail!("--beacon-url must begin with http:// or https://, as in http://localhost:5052");
+        };
+
+        Ok(Self {
+            url: url.trim_end_matches('/').to_owned(),
+            client: client.answer_bytes_max(ANSWER_BYTES_MAX),
+        })
+    }
+
+    pub(super) fn name(&self) -> String {
+        format!("the beacon node at {}", self.url)
+    }
+
+    pub(super) async fn genesis(&self) -> Result<Genesis> {
+        self.call("/eth/v1/beacon/genesis", None).await
+    }
+
+    pub(super) async fn syncing(&self) -> Result<Syncing> {
+        self.call("/eth/v1/node/syncing", None).await
+    }
+
+    pub(super) async fn justified(&self) -> Result<Epoch> {
+        let path = "/eth/v1/beacon/states/head/finality_checkpoints";
+        let checkpoints: Checkpoints = self.call(path, None).await?;
+        Ok(checkpoints.current_justified.epoch)
+    }
+
+    /// The keys by their validator index. Keys without a deposit are left out.
+    pub(super) async fn indices(&self, keys: &[PublicKey]) -> Result<BTreeMap<u64, PublicKey>> {
+        let mut entries: Vec<ValidatorEntry> = Vec::new();
+        for chunk in keys.chunks(POST_KEYS_MAX) {
+            let response = self.send(VALIDATORS, Some(json!({ "ids": chunk }))).await?;
+            if response.status == StatusCode::OK {
+                entries.extend(self.parse::<Vec<_>>(VALIDATORS, &response)?);
+                continue;
+            }
+
+            // Not every beacon node, nor every proxy, serves this call by POST.
+            for chunk in chunk.chunks(GET_KEYS_MAX) {
+                let ids = Vec::from_iter(chunk.iter().map(ToString::to_string)).join(",");
+                let path = format!("{VALIDATORS}?id={ids}");
+                let response = self.send(&path, None).await?;
+                entries.extend(self.parse::<Vec<_>>(VALIDATORS, &response)?);
+            }
+        }
+
+        let pairs = entries.into_iter();
+        Ok(pairs
+            .map(|entry| (entry.index, entry.validator.pubkey))
+            .collect())
+    }
+
+    /// Those of these validators that the node has seen at work in this epoch.
+    pub(super) async fn live(&self, indices: &[u64], epoch: Epoch) -> Result<Vec<u64>> {
+        let path = format!("/eth/v1/validator/liveness/{epoch}");
+        let mut live = Vec::new();
+        for chunk in indices.chunks(POST_KEYS_MAX) {
+            let body = Vec::from_iter(chunk.iter().map(ToString::to_string));
+            let answers: Vec<Liveness> = self.call(&path, Some(json!(body))).await?;
+            if answers.len() < chunk.len() {
+                bail!(
+                    "{} left validators out of its answer to {path}",
+                    self.name()
+                );
+            }
+
+            let answers = answers.into_iter().filter(|answer| answer.is_live);
+            live.extend(answers.map(|answer| answer.index));
+        }
+        Ok(live)
+    }
+
+    async fn call<T: DeserializeOwned>(&self, path: &str, body: Option<Value>) -> Result<T> {
+        self.parse(path, &self.send(path, body).await?)
+    }
+
+    /// A POST if there is a body, else a GET.
+    async fn send(&self, path: &str, body: Option<Value>) -> Result<Response> {
+        let json = HeaderValue::from_static("application/json");
+        let mut headers = vec![(ACCEPT, json.clone())];
+        let (method, body) = match body {
+            Some(body) => {
+                headers.push((CONTENT_TYPE, json));
+                (Method::POST, body.to_string().into())
+            }
+            None => (Method::GET, Bytes::new()),
+        };
+
+        let url = format!("{}{path}", self.url);
+        let response = self.client.request(method, &url, &headers, body, DEADLINE);
+        response
+            .await
+            .with_context(|| format!("{} is unreachable", self.name()))
+    }
+
+    fn parse<T: DeserializeOwned>(&self, path: &str, response: &Response) -> Result<T> {
+        if response.status != StatusCode::OK {
+            let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+            let message = body["message"].as_str().unwrap_or_default();
+            let message = String::from_iter(message.chars().take(200));
+            bail!(
+                "{} answers {path} with status {} {message:?}",
+                self.name(),
+                response.status.as_u16()
+            );
+        }
+
+        let envelope: Envelope<T> = serde_json::from_slice(&response.body).with_context(|| {
+            format!(
+                "{} does not answer {path} as a beacon node does",
+                self.name()
+            )
+        })?;
+        Ok(envelope.data)
+    }
+}

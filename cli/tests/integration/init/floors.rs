@@ -1,0 +1,252 @@
+//! Floors on a cluster of `init`, by mainnet's clock: what sets one, what the commands learn from a
+//! beacon node, and what the operator is told.
+
+use super::beacon::Beacon;
+use super::site::{Site, assert_says, history_until};
+use crate::common::{mainnet, patiently};
+use consigner_base::time::now_ms;
+use consigner_dev::signing::{Duty, Signed, Vote};
+use consigner_keys::development::interop_secret;
+use consigner_rules::{PublicKey, Root};
+use consigner_testkit::capacity::wait_for_room;
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_port;
+use consigner_testkit::wait::eventually;
+use serde_json::Value;
+use std::time::Duration;
+
+const IMPORT: &str = "keys import --dir cluster --web3signer-config keys";
+const RESUME: &str = "cluster resume --dir cluster";
+
+fn current_epoch() -> u64 {
+    mainnet().network().epoch_at_time(now_ms()).unwrap()
+}
+
+fn single_node() -> Site {
+    let mut site = Site::new();
+    let host = site.host(1);
+    site.ends(
+        0,
+        &format!("init --to cluster --network mainnet --host {host}"),
+    );
+
+    wait_for_room();
+    // For a node that has a host to itself, `init` names the system's directory.
+    let mut run = site.command("run --config cluster/node1/consigner.yaml");
+    run.env("CONSIGNER_NODE_DATA_DIR", site.path("data"));
+    site.spawn("node1", &mut run);
+    site.ends(0, "cluster init --dir cluster --wait 2min");
+    site.ends(0, "cluster status --dir cluster --wait 2min");
+    site
+}
+
+async fn vote(site: &Site, public_key: PublicKey, source: u64, target: u64) -> Signed {
+    let chain = mainnet();
+    let body = chain.attestation(&Vote {
+        slot: chain.first_slot(target),
+        source,
+        target,
+        head: 1,
+    });
+    let client = site.client("clients/validator", &site.host(1));
+    patiently(&client, &Duty { public_key, body }).await
+}
+
+/// The entry of each key in `history watermark show`.
+fn watermarks(site: &Site) -> Vec<Value> {
+    let shown = site.ends(0, "history watermark show --dir cluster --json");
+    let shown: Value = serde_json::from_str(&shown).unwrap();
+    shown["data"].as_array().unwrap().clone()
+}
+
+fn source_of(site: &Site, key: PublicKey) -> u64 {
+    let entries = watermarks(site);
+    let entry = entries.iter().find(|it| it["pubkey"] == key.to_string());
+    let source = entry.unwrap()["source_epoch"].as_str().unwrap();
+    source.parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_with_a_current_history_sets_a_floor_and_everybody_says_when_it_ends() {
+    let site = single_node();
+    let secret = interop_secret(0);
+    let (key, epoch) = (secret.public_key(), current_epoch());
+    site.write_keys(&[secret]);
+    site.write("history.json", &history_until(&[key], epoch - 1));
+
+    let imported = site.ends(0, &format!("{IMPORT} --slashing-protection history.json"));
+    let (_, rest) = imported.split_once("signs from epoch ").unwrap();
+    let (first_epoch, rest) = rest.split_once(" on, which begins at ").unwrap();
+    assert!(first_epoch.parse::<u64>().unwrap() > epoch, "{imported}");
+    let time = rest.lines().next().unwrap();
+    let advice = format!("Votes resume by themselves at {time} (epoch {first_epoch}). Do nothing.");
+
+    // The floor lasts for at least 20 s.
+    let Signed::Refused(refusal) = vote(&site, key, epoch - 1, epoch).await else {
+        panic!("the file may lack a vote of this epoch");
+    };
+    assert_says(&refusal, &["when the key was imported", &advice]);
+
+    let status = site.ends(0, "cluster status --dir cluster");
+    assert_says(
+        &status,
+        &["Waiting: a floor holds back 1 validator", &advice],
+    );
+    assert!(!status.contains("only one client"), "{status}");
+
+    let resumed = site.ends(1, &format!("{RESUME} --at-epoch now"));
+    assert_says(&resumed, &[&advice]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
+    let site = single_node();
+    let secret = interop_secret(0);
+    let key = secret.public_key();
+    site.write_keys(&[secret]);
+    site.write("history.json", &history_until(&[key], current_epoch()));
+
+    let beacon = |change: fn(&mut Beacon)| {
+        let mut beacon = Beacon {
+            validators: vec![(key, 0)],
+            ..Beacon::default()
+        };
+        change(&mut beacon);
+        beacon.serve()
+    };
+    let (healthy, syncing) = (beacon(|_| ()), beacon(|it| it.is_syncing = true));
+
+    for (url, expected) in [
+        (
+            format!("http://127.0.0.1:{}", reserve_port()),
+            "unreachable",
+        ),
+        ("localhost:5052".to_owned(), "must begin with http://"),
+        (format!("{healthy},{syncing}"), "is syncing"),
+        (
+            beacon(|it| it.other_root = Some(Root([7; 32]).to_string())),
+            "another network",
+        ),
+        (beacon(|it| it.genesis_later_s = 1), "correct genesis-time"),
+        (beacon(|it| it.slots_ahead = 5), "set the clocks"),
+        (beacon(|it| it.slots_ahead = -40), "set the clocks"),
+    ] {
+        for command in [IMPORT, RESUME] {
+            let said = site.ends(1, &format!("{command} --beacon-url {url}"));
+            assert_says(&said, &["nothing was", expected]);
+        }
+    }
+
+    let url = beacon(|it| it.lacks_liveness = true);
+    let line = format!("{IMPORT} --slashing-protection history.json --beacon-url {url}");
+    assert_says(&site.ends(1, &line), &["--allow-live-keys"]);
+    assert_eq!(watermarks(&site), [] as [Value; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_signs_elsewhere_is_neither_imported_nor_resumed_without_the_flag() {
+    let site = single_node();
+    let secrets = [0, 1, 2].map(interop_secret);
+    let [stopped, running, undeposited] = secrets.each_ref().map(|it| it.public_key());
+    let epoch = current_epoch();
+    site.write_keys(&secrets);
+    site.write(
+        "history.json",
+        &history_until(&[stopped, running], epoch - 1),
+    );
+    let beacon = Beacon {
+        validators: vec![(stopped, epoch - 1), (running, u64::MAX)],
+        lacks_post: true,
+        ..Beacon::default()
+    };
+    let url = beacon.serve();
+
+    let import = format!("{IMPORT} --slashing-protection history.json --beacon-url {url}");
+    let said = site.ends(3, &import);
+    assert_says(
+        &said,
+        &["signs elsewhere", "2 imported, 0 duplicate, 1 error"],
+    );
+    let held = site.ends(0, "keys list --dir cluster");
+    assert_says(&held, &[&stopped.to_string(), &undeposited.to_string()]);
+    assert!(!held.contains(&running.to_string()), "{held}");
+
+    let said = site.ends(0, &format!("{import} --allow-live-keys"));
+    assert_says(&said, &["1 imported, 2 duplicate"]);
+
+    // The floor of that import covers the epoch, but it is no record of a signature.
+    let said = site.ends(1, &format!("{RESUME} --beacon-url {url}"));
+    assert_says(&said, &[&running.to_string(), "1 of the cluster's keys"]);
+    site.ends(0, &format!("{RESUME} --beacon-url {url} --allow-live-keys"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_justified_epoch_comes_from_the_chain_and_not_below_a_signed_source() {
+    let site = single_node();
+    let secret = interop_secret(0);
+    let (key, epoch) = (secret.public_key(), current_epoch());
+    site.write_keys(&[secret]);
+    let stalled_at = |epoch| {
+        let beacon = Beacon {
+            stalled_at: Some(epoch),
+            ..Beacon::default()
+        };
+        beacon.serve()
+    };
+
+    let urls = [epoch - 50, epoch - 60].map(stalled_at).join(",");
+    site.ends(0, &format!("{IMPORT} --beacon-url {urls}"));
+    assert_eq!(source_of(&site, key), epoch - 50);
+
+    site.ends(
+        0,
+        &format!("{RESUME} --beacon-url {}", stalled_at(epoch - 70)),
+    );
+    assert_eq!(source_of(&site, key), epoch - 70);
+
+    let other = interop_secret(1);
+    site.take_over(&other, epoch).await;
+    let signed = vote(&site, other.public_key(), epoch - 1, epoch).await;
+    assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
+
+    let by_hand = format!("{RESUME} --justified-epoch 0");
+    let by_stale_node = format!("{RESUME} --beacon-url {}", stalled_at(epoch - 80));
+    for line in [&by_hand, &by_stale_node] {
+        assert_says(&site.ends(1, line), &["--allow-lower-source"]);
+    }
+    assert_eq!(source_of(&site, key), epoch - 70);
+
+    site.ends(0, &format!("{by_hand} --allow-lower-source"));
+    assert_eq!(source_of(&site, key), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn a_follower_with_a_wrong_clock_sets_no_floor_and_is_no_spare() {
+    let mut site = Site::new();
+    site.init_three("");
+    site.form_three();
+    let secret = interop_secret(0);
+    site.take_over(&secret, current_epoch()).await;
+    site.ends(0, "cluster transfer-leader --dir cluster --to 1");
+
+    site.kill("node3");
+    let epoch = current_epoch();
+    let signed = vote(&site, secret.public_key(), epoch - 1, epoch).await;
+    assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
+
+    let mut run = site.command("run --config cluster/node3/consigner.yaml");
+    site.spawn("node3", run.envs(need::wrong_clock(-7)));
+    eventually("node 3 to give up waiting for a leader", || {
+        let log = site.read("node3.log");
+        log.contains("this node follows no leader").then_some(())
+    });
+    // A floor that does not come is no event to wait for.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(watermarks(&site)[0]["floor"], Value::Null);
+
+    let status = site.ends(3, "cluster status --dir cluster");
+    assert_says(&status, &["One more failure stops all signing"]);
+    let removed = site.ends(1, "cluster remove --dir cluster --id 2");
+    assert_says(&removed, &["node 3 is down"]);
+}

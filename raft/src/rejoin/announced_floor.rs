@@ -1,0 +1,45 @@
+//! Serves members that run 0.2.0. Where nobody can vouch for such a member's disk, it announces a
+//! floor. It takes part once a quorum has accepted that floor, and is ready once the floor is set.
+
+use crate::local::LocalNode;
+use crate::proposals::propose::Proposer;
+use crate::types::Leadership;
+use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
+use consigner_rules::command::Floor;
+use consigner_rules::{Command, State};
+use std::time::Duration;
+
+/// Less than the member waits for an answer. It repeats its call until the floor is set.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Accepts the floor if the gap rule is on, which sets one of its own where records may be lost.
+///
+/// A leader sets the announced floor only once its slot has passed. So a member that is wrong about
+/// its disk costs no duty.
+pub async fn accept_announced_floor(
+    local: &LocalNode,
+    proposer: &Proposer,
+    floor: Option<Floor>,
+) -> bool {
+    let consensus = &proposer.consensus;
+    let current_slot = local.time.clock.map(|clock| clock.slot_at(now_ms()));
+    let is_ripe = |floor: &Floor| {
+        let is_missing = |state: &State| {
+            let current = state.timeline().floor();
+            state.has_timeline() && !current.is_some_and(|current| current.marks.reaches(floor))
+        };
+        current_slot > Some(floor.slot) && consensus.read(is_missing)
+    };
+
+    if let Some(floor) = floor.filter(is_ripe)
+        && proposer.liveness.leadership(consensus) == Leadership::This
+        && let Err(error) = proposer
+            .propose(vec![Command::RaiseFloor(floor)], RAISE_TIMEOUT)
+            .await
+    {
+        tracing::debug!(error = one_line(&error), "a member's floor is not set yet");
+    }
+
+    consensus.read(|state| local.time.needs_agreed_time(state))
+}

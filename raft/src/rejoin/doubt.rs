@@ -1,0 +1,77 @@
+//! The two cases in which this node may lack records although its log will show no gap. It then
+//! signs nothing, and exports no history.
+
+use crate::consensus::Consensus;
+use crate::local::LocalNode;
+use consigner_storage::Note;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The file that marks a disk which may lack records. 0.2.0 gave it this name, and kept a floor in
+/// it.
+pub const DOUBTED: &str = "floor-due";
+
+/// 0.2.0 must be able to read the file. It raises this floor itself.
+const BODY: &str = "slot 0\nsource 0\ntarget 0\n";
+
+const IS_COPY: &str = "this disk may lack records, so a floor is being set";
+
+const AWAITS_GAP_RULE: &str = "this disk was written without the gap rule, so it may lack records unnoticed. The node signs \
+     once the rule is on, for which every member must answer: start the missing members, or remove \
+     them (`consigner cluster remove`)";
+
+/// What this node knows against its own records.
+pub struct Doubt {
+    file: Note,
+    is_marked: AtomicBool,
+    trusts_old_rules: AtomicBool,
+}
+
+impl Doubt {
+    pub fn open(file: Note) -> io::Result<Self> {
+        Ok(Self {
+            is_marked: AtomicBool::new(file.read()?.is_some()),
+            file,
+            trusts_old_rules: AtomicBool::new(false),
+        })
+    }
+
+    pub fn is_marked(&self) -> bool {
+        self.is_marked.load(Ordering::Acquire)
+    }
+
+    /// Sets or removes the mark of this disk. Blocks for a disk write.
+    pub fn set_marked(&self, is_marked: bool) -> io::Result<()> {
+        if is_marked {
+            self.file.write(BODY)?;
+        } else {
+            self.file.remove()?;
+        }
+        self.is_marked.store(is_marked, Ordering::Release);
+        Ok(())
+    }
+
+    /// Lets this node sign under rules that have no gap rule, because an upgrade from them is under
+    /// way or the operator vouches for the disk.
+    pub fn trust_old_rules(&self) {
+        self.trusts_old_rules.store(true, Ordering::Release);
+    }
+
+    /// Whether this node waits for a rules version with the gap rule. Its disk may be a snapshot
+    /// from before an upgrade, and only the entry that turns the rule on covers what it has lost.
+    pub fn awaits_gap_rule(&self, local: &LocalNode, consensus: &Consensus) -> bool {
+        local.time.is_enabled
+            && local.time.clock.is_some()
+            && !self.trusts_old_rules.load(Ordering::Acquire)
+            && consensus.read(|state| !state.has_timeline() && state.validators().len() > 0)
+    }
+
+    /// Why this node must not rely on its records yet.
+    pub fn reason(&self, local: &LocalNode, consensus: &Consensus) -> Option<&'static str> {
+        if self.is_marked() {
+            return Some(IS_COPY);
+        }
+        self.awaits_gap_rule(local, consensus)
+            .then_some(AWAITS_GAP_RULE)
+    }
+}
