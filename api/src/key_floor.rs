@@ -106,9 +106,8 @@ impl KeyFloor {
             return BTreeMap::new();
         }
 
-        let uncertain_keys = new_keys.iter().filter(|new| !new.is_signer_stopped);
         let archived = self
-            .archived_histories(&Vec::from_iter(uncertain_keys.map(|new| new.public_key)))
+            .archived_histories(&Vec::from_iter(new_keys.iter().map(|new| new.public_key)))
             .await;
         let stores_floors_separately =
             self.slot_clock().is_some() && cluster.supports_rules(RULES_WITH_TIMELINE).await;
@@ -294,7 +293,7 @@ impl KeyFloor {
     /// The archived histories of these keys. Signing must not depend on the database, so if the
     /// archive does not respond, the result is empty and only the floor from the clock applies.
     async fn archived_histories(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
-        let Some(archive) = self.archive.as_ref().filter(|_| !keys.is_empty()) else {
+        let Some(archive) = &self.archive else {
             return Vec::new();
         };
 

@@ -383,7 +383,7 @@ paths:
       summary: Import secret keys.
       x-permission: [admin.keys-import]
       parameters:
-        - {name: signer_stopped, in: query, schema: {type: boolean}, description: "The caller has itself just stopped the signer that wrote the history. Keys that it used within the last hour get no floor."}
+        - {name: signer_stopped, in: query, schema: {type: boolean}, description: "The caller has itself just stopped the signer that wrote the history. Keys that it used in this epoch or the last get no floor."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/ImportKeys"}}}
       responses:

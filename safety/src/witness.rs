@@ -7,6 +7,7 @@
 
 use crate::clock::clocks_agree;
 use crate::quorum::is_quorum;
+use crate::timeline::GAP_MS;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time services slew the wall clock and the monotonic clock alike, so a larger difference is a
@@ -82,12 +83,15 @@ impl Witness {
         }
     }
 
-    /// Reports the current state. Starts over if the clocks have jumped, or if the last call was
-    /// more than [`PAUSE_MAX_MS`] ago.
+    /// Reports the current state. Starts over, as a new process would, if the clocks have jumped,
+    /// if the last call was more than [`PAUSE_MAX_MS`] ago, or if it has stored an entry from a
+    /// clock that was far ahead.
     pub const fn report(&mut self, wall_ms: u64, monotonic_ms: u64) -> Report {
         let fresh = Self::new(wall_ms, monotonic_ms);
         let has_paused = monotonic_ms.abs_diff(self.awake_at_ms) > PAUSE_MAX_MS;
-        if has_paused || fresh.clock_offset_ms.abs_diff(self.clock_offset_ms) >= STEP_MIN_MS {
+        let has_jumped = fresh.clock_offset_ms.abs_diff(self.clock_offset_ms) >= STEP_MIN_MS;
+        let is_in_future = self.quiet_since_ms.saturating_sub(wall_ms) > GAP_MS;
+        if has_paused || has_jumped || is_in_future {
             *self = fresh;
         }
 
@@ -168,6 +172,15 @@ mod tests {
                 quiet_since_ms: 124_001
             }
         );
+    }
+
+    #[test]
+    fn an_entry_from_a_fast_clock_does_not_put_off_the_quiet() {
+        for (entry_ms, since_ms) in [(113_000, 113_000), (113_001, 101_000)] {
+            let mut witness = Witness::new(100_000, 0);
+            witness.stored(entry_ms);
+            assert_eq!(witness.report(101_000, 1_000).quiet_since_ms, since_ms);
+        }
     }
 
     #[test]

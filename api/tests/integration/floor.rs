@@ -201,7 +201,7 @@ async fn only_a_take_over_from_a_signer_in_use_waives_the_floor() {
     let floor = floor(Some(clock(60)), None);
     let (node, router) = with(floor.clone()).await;
     let keys = [0, 1, 2].map(|number| [interop_secret(number)]);
-    let [imported, taken_over, long_idle] = &keys;
+    let [imported, taken_over, idle] = &keys;
     let until = |[key]: &[SecretKey; 1], epoch| {
         history(mainnet().1, &[key.public_key()], 7, epoch - 1, epoch)
     };
@@ -212,17 +212,17 @@ async fn only_a_take_over_from_a_signer_in_use_waives_the_floor() {
             imported,
         ),
         (
-            take_over(&router, long_idle, &until(long_idle, EPOCH - 11)).await,
-            long_idle,
+            take_over(&router, idle, &until(idle, EPOCH - 2)).await,
+            idle,
         ),
     ] {
         assert_eq!(line[0]["message"], signs_from(&floor, EPOCH + 1));
         signs_from_the_next_epoch_on(&node, &key[0]).await;
     }
 
-    let line = take_over(&router, taken_over, &until(taken_over, EPOCH - 2)).await;
+    let line = take_over(&router, taken_over, &until(taken_over, EPOCH - 1)).await;
     assert_eq!(line[0]["message"], "signs at once");
-    assert!(signs(&node, &taken_over[0], attestation(EPOCH - 2, EPOCH - 1, 9)).await);
+    assert!(signs(&node, &taken_over[0], block(EPOCH * 32, 9)).await);
 
     // A repeated import does not silence a key that is held.
     let line = import(&router, taken_over, None).await;

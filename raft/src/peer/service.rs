@@ -237,11 +237,7 @@ impl PeerService {
     fn check_clock(&self, headers: &HeaderMap) -> Result<(), ErrorResponse> {
         let clocks_differ = Stamp::read(headers)
             .is_some_and(|stamp| !clocks_agree(stamp.report.clock_ms, now_ms()));
-        if clocks_differ
-            && self
-                .cluster
-                .read(|state| self.cluster.local.time.needs_agreed_time(state))
-        {
+        if clocks_differ && self.cluster.parts.readiness.relies_on_clocks() {
             let reason = "the clocks of the two nodes differ, or the call was delayed";
             return Err(ErrorResponse(
                 StatusCode::PRECONDITION_FAILED,

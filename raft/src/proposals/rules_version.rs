@@ -55,7 +55,7 @@ pub async fn raise_rules(proposer: Proposer) {
 }
 
 /// Lets this node sign without the gap rule while a member keeps the cluster from turning it on. A
-/// member that signs under the old rules has seen such a member, which may be down by now.
+/// member that signs without the rule is such a member, or has seen one that may be down by now.
 async fn notice_upgrade(reporter: &StatusReporter) {
     let doubt = &reporter.rejoin.doubt;
     if !doubt.awaits_gap_rule(&reporter.local, &reporter.consensus) {
@@ -63,8 +63,8 @@ async fn notice_upgrade(reporter: &StatusReporter) {
     }
 
     let keeps_old_rules = |status: NodeStatus| {
-        status.rules_max < RULES_WITH_TIMELINE
-            || (status.ready && status.rules < RULES_WITH_TIMELINE)
+        let has_gap_rule = status.description.time.is_some_and(|time| time.is_in_force);
+        status.rules_max < RULES_WITH_TIMELINE || (status.ready && !has_gap_rule)
     };
     let statuses = reporter.cluster_status().await;
     if statuses.into_values().flatten().any(keeps_old_rules) {

@@ -16,7 +16,7 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Accepts the floor if the gap rule is on, which sets one of its own where records may be lost.
 ///
 /// A leader sets the announced floor only once its slot has passed. So a member that is wrong about
-/// its disk costs no duty.
+/// its disk costs no duty while the chain justifies.
 pub async fn accept_announced_floor(
     local: &LocalNode,
     proposer: &Proposer,

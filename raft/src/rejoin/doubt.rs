@@ -17,8 +17,8 @@ const BODY: &str = "slot 0\nsource 0\ntarget 0\n";
 const IS_COPY: &str = "this disk may lack records, so a floor is being set";
 
 const AWAITS_GAP_RULE: &str = "this disk was written without the gap rule, so it may lack records unnoticed. The node signs \
-     once the rule is on, for which every member must answer: start the missing members, or remove \
-     them (`consigner cluster remove`)";
+     once the rule is on, for which the clocks must agree and every member must answer: start the \
+     missing members, or remove them (`consigner cluster remove`)";
 
 /// What this node knows against its own records.
 pub struct Doubt {
@@ -51,19 +51,20 @@ impl Doubt {
         Ok(())
     }
 
-    /// Lets this node sign under rules that have no gap rule, because an upgrade from them is under
-    /// way or the operator vouches for the disk.
+    /// Lets this node sign without the gap rule, because a member keeps it off or the operator
+    /// vouches for the disk.
     pub fn trust_old_rules(&self) {
         self.trusts_old_rules.store(true, Ordering::Release);
     }
 
-    /// Whether this node waits for a rules version with the gap rule. Its disk may be a snapshot
-    /// from before an upgrade, and only the entry that turns the rule on covers what it has lost.
+    /// Whether this node waits for the gap rule to be turned on. Its disk may be a snapshot from
+    /// before an upgrade, and only the entry that turns the rule on covers what it has lost.
     pub fn awaits_gap_rule(&self, local: &LocalNode, consensus: &Consensus) -> bool {
         local.time.is_enabled
             && local.time.clock.is_some()
             && !self.trusts_old_rules.load(Ordering::Acquire)
-            && consensus.read(|state| !state.has_timeline() && state.validators().len() > 0)
+            && consensus
+                .read(|state| state.timeline().rules().is_none() && state.validators().len() > 0)
     }
 
     /// Why this node must not rely on its records yet.

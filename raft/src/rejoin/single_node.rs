@@ -7,7 +7,7 @@ use crate::types::Member;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_rules::Command;
-use consigner_rules::command::Floor;
+use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -48,9 +48,13 @@ impl Rejoiner {
             .guard
             .member(node)
             .filter(|member| member.peer_addr != *own_address);
-        let prerequisite = match self.local.time.clock {
-            Some(_) => "",
-            None => "set genesis-time and ",
+        // What keeps this node from setting a floor.
+        let prerequisite = if self.local.time.clock.is_none() {
+            "set genesis-time and "
+        } else if self.local.rules_max < RULES_WITH_TIMELINE {
+            "remove raft.rules-max and "
+        } else {
+            ""
         };
         let remedy = format!(
             "once that node is gone for good, {prerequisite}run `consigner cluster accept-restart \
@@ -68,9 +72,9 @@ impl Rejoiner {
 
             if is_copy {
                 let is_marked = self.set_doubted(true).await;
-                let has_clock = self.local.time.clock.is_some();
-                let is_held_back =
-                    !is_marked || !has_clock || matches!(original, Original::Serving(_));
+                let is_held_back = !is_marked
+                    || !prerequisite.is_empty()
+                    || matches!(original, Original::Serving(_));
                 let reason = match original {
                     Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::PossiblyRunning(address) => {

@@ -85,6 +85,14 @@ impl Readiness {
         doubt.or_else(|| possible_gap_reason(&self.local, &self.consensus))
     }
 
+    /// Whether the gap rule is on, or this node waits for it. A leader with a wrong clock could not
+    /// turn it on.
+    pub fn relies_on_clocks(&self) -> bool {
+        let time = self.local.time;
+        self.consensus.read(|state| time.needs_agreed_time(state))
+            || (self.rejoin.doubt).awaits_gap_rule(&self.local, &self.consensus)
+    }
+
     /// See [`crate::Cluster::is_in_contact`].
     pub fn is_in_contact(&self) -> bool {
         let is_member = self

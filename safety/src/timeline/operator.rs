@@ -3,7 +3,7 @@
 //! These floors cover another signer, which had no ceiling. They therefore last to the end of an
 //! epoch, for blocks too.
 
-use super::LONG_GAP_MS;
+use super::{GAP_MS, LONG_GAP_MS};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
 use crate::slashing::Floor;
@@ -27,10 +27,12 @@ impl NewKey {
     /// The floor with which the key is imported. A history shows what was signed before it was
     /// written, but never what was not signed afterwards.
     pub fn floor(self, clock: SlotClock, now_ms: u64) -> Option<Floor> {
-        // A signer that has long been idle may not be the one that ran the key.
+        // A validator votes in every epoch. A signer that lacks the last one was not running, so
+        // the key may have signed elsewhere since.
+        let current_epoch = clock.epoch_at(now_ms.saturating_sub(GAP_MS));
         let was_in_use = self
             .last_signed
-            .is_some_and(|epoch| !is_long_ago(clock, epoch, now_ms));
+            .is_some_and(|epoch| epoch.saturating_add(1) >= current_epoch);
         if self.is_signer_stopped && was_in_use {
             return None;
         }
@@ -113,15 +115,15 @@ mod tests {
             (None, false, Some(floor)),
             (Some(100), false, Some(floor)),
             (None, true, Some(floor)),
-            (Some(89), true, Some(floor)),
-            (Some(90), true, None),
+            (Some(98), true, Some(floor)),
+            (Some(99), true, None),
         ] {
             let key = NewKey {
                 last_signed,
                 is_signer_stopped,
                 justified: None,
             };
-            assert_eq!(key.floor(clock(), NOW_MS), expected, "{key:?}");
+            assert_eq!(key.floor(clock(), NOW_MS + GAP_MS), expected, "{key:?}");
         }
 
         let on_stalled_chain = NewKey {

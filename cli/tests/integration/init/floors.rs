@@ -5,13 +5,13 @@ use super::beacon::Beacon;
 use super::site::{Site, assert_says, history_until};
 use crate::common::{mainnet, patiently};
 use consigner_base::time::now_ms;
-use consigner_dev::signing::{Duty, Signed, Vote};
+use consigner_dev::signing::{Duty, Signed, Vote, public_keys};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_port;
-use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::{eventually, until};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -205,8 +205,9 @@ async fn the_justified_epoch_comes_from_the_chain_and_not_below_a_signed_source(
     assert_eq!(source_of(&site, key), epoch - 70);
 
     let other = interop_secret(1);
-    site.take_over(&other, epoch).await;
-    let signed = vote(&site, other.public_key(), epoch - 1, epoch).await;
+    let now = current_epoch();
+    site.take_over(&other, now).await;
+    let signed = vote(&site, other.public_key(), now - 1, now).await;
     assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
 
     let by_hand = format!("{RESUME} --justified-epoch 0");
@@ -249,4 +250,51 @@ async fn a_follower_with_a_wrong_clock_sets_no_floor_and_is_no_spare() {
     assert_says(&status, &["One more failure stops all signing"]);
     let removed = site.ends(1, "cluster remove --dir cluster --id 2");
     assert_says(&removed, &["node 3 is down"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn disks_from_before_the_gap_rule_get_their_floor_although_one_clock_is_wrong() {
+    let mut site = Site::new();
+    site.init_three("");
+    let start = |site: &mut Site, node: &str, variables: &[(&str, String)]| {
+        let mut run = site.command(&format!("run --config cluster/{node}/consigner.yaml"));
+        site.spawn(node, run.envs(variables.iter().cloned()));
+    };
+
+    wait_for_room();
+    for node in ["node1", "node2", "node3"] {
+        start(
+            &mut site,
+            node,
+            &[("CONSIGNER_RAFT_RULES_MAX", "4".to_owned())],
+        );
+    }
+    site.ends(0, "cluster init --dir cluster --wait 2min");
+    site.ends(0, "cluster status --dir cluster --wait 2min");
+    let secret = interop_secret(0);
+    site.take_over(&secret, current_epoch()).await;
+    site.ends(0, "cluster transfer-leader --dir cluster --to 3");
+    // Node 3 goes last, so that its log is the longest and it would be elected again.
+    for node in ["node1", "node2", "node3"] {
+        site.kill(node);
+    }
+
+    start(&mut site, "node3", &need::wrong_clock(7));
+    start(&mut site, "node1", &[]);
+    start(&mut site, "node2", &[]);
+
+    let client = site.client("clients/validator", &site.host(1));
+    until("a key", async || {
+        public_keys(&client)
+            .await
+            .is_ok_and(|keys| !keys.is_empty())
+    })
+    .await;
+    let epoch = current_epoch();
+    let verdict = vote(&site, secret.public_key(), epoch - 1, epoch).await;
+    let Signed::Refused(refusal) = verdict else {
+        panic!("these disks may lack a vote of this epoch: {verdict:?}");
+    };
+    assert_says(&refusal, &["refused by the floor"]);
 }
