@@ -123,6 +123,8 @@ pub struct Handshake {
     reports: BTreeMap<u64, (Duration, LogStatus)>,
     /// The members that did not answer in the last round.
     silent: BTreeSet<u64>,
+    /// Where each member's log ends, this node's included, and since when that has been seen.
+    log_ends: BTreeMap<u64, (Option<LogPosition>, Duration)>,
     stranded_since: Option<Duration>,
 }
 
@@ -201,7 +203,7 @@ impl Handshake {
     /// Lets the node continue although records may be lost, once the next entry of a quorum with
     /// this node is sure to follow a gap.
     fn terms_for_branch(
-        &self,
+        &mut self,
         local: &LocalView,
         responses: &Responses,
     ) -> Result<EntryTerms, Wait> {
@@ -211,7 +213,8 @@ impl Handshake {
 
         let mut skewed = BTreeSet::new();
         let mut quiet = BTreeSet::new();
-        let mut is_own_log_quiet = local.quiet_for_ms > GAP_MS;
+        let mut is_own_log_quiet =
+            self.is_quiet(self.me, local.last, local.quiet_for_ms, local.now);
         for (node, peer) in &responses.holdings {
             if !responses.welcomed.contains(node) {
                 continue;
@@ -219,7 +222,7 @@ impl Handshake {
 
             if peer.ahead_ms.unsigned_abs() > CLOCKS_APART_MAX_MS {
                 skewed.insert(*node);
-            } else if peer.quiet_for_ms > GAP_MS {
+            } else if self.is_quiet(*node, peer.last, peer.quiet_for_ms, local.now) {
                 quiet.insert(*node);
                 is_own_log_quiet |= local.last <= peer.last;
             }
@@ -236,6 +239,24 @@ impl Handshake {
             starts_branch: true,
             ..EntryTerms::default()
         })
+    }
+
+    /// Whether a member's newest entry is more than a gap old. A member whose clock keeps jumping
+    /// cannot tell, so this node also watches the end of its log.
+    fn is_quiet(
+        &mut self,
+        node: u64,
+        last: Option<LogPosition>,
+        quiet_for_ms: u64,
+        now: Duration,
+    ) -> bool {
+        let (end, seen_since) = self.log_ends.entry(node).or_insert((last, now));
+        if *end != last {
+            (*end, *seen_since) = (last, now);
+        }
+
+        let watched_min = Duration::from_millis(GAP_MS + CLOCKS_APART_MAX_MS);
+        quiet_for_ms > GAP_MS || now.saturating_sub(*seen_since) > watched_min
     }
 
     /// Stores the reports of this round, drops expired ones, and returns what is known of the other

@@ -133,6 +133,25 @@ fn a_node_that_nobody_vouches_for_waits_until_the_logs_of_a_quorum_have_a_gap() 
 }
 
 #[test]
+fn a_log_that_is_seen_not_to_grow_has_a_gap_whatever_its_node_says() {
+    let mut handshake = Handshake::new(1);
+    let grown = LogStatus {
+        last: AHEAD,
+        ..RESTARTED
+    };
+
+    for (second, peer, expected) in [
+        (0, RESTARTED, Err(Wait::Gap)),
+        (5, grown, Err(Wait::Gap)),
+        (21, grown, Err(Wait::Gap)),
+        (22, grown, Ok(branching())),
+    ] {
+        let terms = handshake.decide_terms(&at(second), &round(&[peer]));
+        assert_eq!(terms, expected, "second {second}");
+    }
+}
+
+#[test]
 fn without_the_gap_rule_only_the_operator_can_vouch_instead() {
     let local = LocalView {
         has_gap_rule: false,
