@@ -27,6 +27,8 @@ impl World {
                     *node = Node::new(group, self.true_ms, error_ms);
                     Arc::make_mut(&mut node.log).is_deleted = true;
                 }
+                // A disk from before the first entry is a wiped one, which its peers refuse.
+                self.commit(scenario, 0, group, Command::Pulse)?;
                 self.take_snapshot();
             }
             Fault::Crash => members(group).for_each(|node| self.restart(node)),

@@ -37,6 +37,14 @@ impl World {
                 // model does not have.
                 return self.rollbacks > 1;
             };
+
+            // Disks from before the gap rule wait for every voter. If rollbacks have cost one, the
+            // nodes ask for a restore too.
+            let log = &self.nodes[leader].log;
+            if self.rollbacks > 1 && log.timeline.rules().is_none() && group != log.voters {
+                return true;
+            }
+
             if self.elsewhere.is_some()
                 || self.commit(scenario, leader, group, Command::Sign) == Some(true)
             {
