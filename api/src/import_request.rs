@@ -22,8 +22,9 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that the chain is not justifying, so that floor \
-     would stop the key's attestations. Pass --beacon-url, or set \"justified_epoch\" \
-     (--justified-epoch) to the highest epoch that any of the validator's beacon nodes has justified";
+     would stop the key's attestations. Set \"justified_epoch\" (--justified-epoch) to the \
+     highest epoch that any of the validator's beacon nodes has justified. `keys import` reads it \
+     there if you pass --beacon-url";
 
 /// One key of a request.
 pub(crate) enum Item {

@@ -72,7 +72,8 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
-    let is_signer_stopped = request.uri().query() == Some(SIGNER_STOPPED);
+    let query = request.uri().query().unwrap_or_default();
+    let is_signer_stopped = query.split('&').any(|part| part == SIGNER_STOPPED);
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
 
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;

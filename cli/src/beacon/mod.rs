@@ -3,6 +3,7 @@
 
 mod node;
 
+use crate::access::answered_at;
 use clap::Args;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{ClusterClient, QUICK_TIMEOUT};
@@ -14,7 +15,6 @@ use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use consigner_rules::command::Floor;
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
-use http::header::DATE;
 use node::BeaconNode;
 use std::collections::BTreeMap;
 
@@ -74,10 +74,8 @@ impl BeaconArgs {
 /// of this machine's clock.
 async fn read_cluster(client: &ClusterClient) -> Result<(Root, SlotClock, i64)> {
     let answer = client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
-    let date = answer.response.headers.get(DATE);
-    let date = date.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
     // The header has whole seconds, so a smaller difference means nothing.
-    let ahead_ms = date
+    let ahead_ms = answered_at(&answer)
         .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())
         .filter(|ahead_ms| ahead_ms.abs() > 1_000);
 

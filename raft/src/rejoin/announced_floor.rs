@@ -7,7 +7,7 @@ use crate::types::Leadership;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_rules::command::Floor;
-use consigner_rules::{Command, State};
+use consigner_rules::{Command, Slot};
 use std::time::Duration;
 
 /// Less than the member waits for an answer. It repeats its call until the floor is set.
@@ -25,11 +25,10 @@ pub async fn accept_announced_floor(
     let consensus = &proposer.consensus;
     let current_slot = local.time.clock.map(|clock| clock.slot_at(now_ms()));
     let is_ripe = |floor: &Floor| {
-        let is_missing = |state: &State| {
-            let current = state.timeline().floor();
-            state.has_timeline() && !current.is_some_and(|current| current.marks.reaches(floor))
-        };
-        current_slot > Some(floor.slot) && consensus.read(is_missing)
+        consensus.read(|state| {
+            let in_force = state.timeline().floor().map(|current| current.marks);
+            state.has_timeline() && is_to_be_set(floor, in_force, current_slot)
+        })
     };
 
     if let Some(floor) = floor.filter(is_ripe)
@@ -42,4 +41,37 @@ pub async fn accept_announced_floor(
     }
 
     consensus.read(|state| local.time.needs_agreed_time(state))
+}
+
+fn is_to_be_set(announced: &Floor, in_force: Option<Floor>, current_slot: Option<Slot>) -> bool {
+    current_slot > Some(announced.slot) && !in_force.is_some_and(|floor| floor.reaches(announced))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announced_floor_is_set_once_its_slot_has_passed_and_only_once() {
+        let floor = |slot| Floor {
+            slot,
+            source: slot / 32 - 1,
+            target: slot / 32,
+        };
+        let announced = floor(100);
+
+        for (in_force, current_slot, expected) in [
+            (None, Some(100), false),
+            (None, Some(101), true),
+            (None, None, false),
+            (Some(floor(99)), Some(101), true),
+            (Some(floor(100)), Some(101), false),
+        ] {
+            assert_eq!(
+                is_to_be_set(&announced, in_force, current_slot),
+                expected,
+                "{in_force:?} at {current_slot:?}"
+            );
+        }
+    }
 }

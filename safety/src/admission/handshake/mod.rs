@@ -252,7 +252,8 @@ impl Handshake {
     ) -> bool {
         let (end, seen_since) = self.log_ends.entry(node).or_insert((last, now));
         if *end != last {
-            (*end, *seen_since) = (last, now);
+            *end = last;
+            *seen_since = now;
         }
 
         let watched_min = Duration::from_millis(GAP_MS + CLOCKS_APART_MAX_MS);
