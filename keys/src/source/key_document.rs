@@ -4,7 +4,10 @@
 
 use super::error::SourceError;
 use crate::remote::SecretText;
-use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{
+    Deserialize, DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor,
+};
+use serde_saphyr::options::DuplicateKeyPolicy;
 use std::collections::BTreeMap;
 use std::fmt;
 use zeroize::Zeroizing;
@@ -15,6 +18,8 @@ pub(super) const FILE_BYTES_MAX: u64 = 100 << 20;
 const DOCUMENTS_MAX: usize = 50_000;
 /// The most YAML nodes in one file: the longest kind of document has about 35.
 const NODES_MAX: usize = 50 * DOCUMENTS_MAX;
+
+const REPEATED: &str = "given twice, with different values";
 
 /// Fields that are read; others are ignored, as Web3Signer does.
 const FIELDS: &[&str] = &[
@@ -82,6 +87,8 @@ pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceErro
             max_buffered_comment_events: NODES_MAX,
         },
         with_snippet: false,
+        // Web3Signer's key manager writes `type` twice. `KeyDocument` compares the values.
+        duplicate_keys: DuplicateKeyPolicy::PassThrough,
     };
     let too_large = || {
         let limits = format!("more than {DOCUMENTS_MAX} documents, or too many values or aliases");
@@ -92,6 +99,11 @@ pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceErro
         serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
             if matches!(error, serde_saphyr::Error::Budget { .. }) {
                 return too_large();
+            }
+            if let serde_saphyr::Error::Message { msg, .. } = &error
+                && msg.ends_with(REPEATED)
+            {
+                return SourceError::Invalid(msg.clone());
             }
             let (line, column) = error
                 .location()
@@ -181,7 +193,10 @@ impl<'de> Deserialize<'de> for KeyDocument {
                         Some(field) => {
                             // `None` is a YAML null, which counts as absent.
                             let value = access.next_value::<Option<String>>()?.unwrap_or_default();
-                            fields.insert(*field, Zeroizing::new(value));
+                            let earlier = fields.insert(*field, Zeroizing::new(value));
+                            if earlier.is_some_and(|earlier| earlier != fields[field]) {
+                                return Err(A::Error::custom(format!("{field}: {REPEATED}")));
+                            }
                         }
                         None => {
                             access.next_value::<IgnoredAny>()?;

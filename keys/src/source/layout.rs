@@ -5,6 +5,7 @@
 //! | Lighthouse, Lodestar | `<public key>/voting-keystore.json` or an imported file's name | `secrets/<public key>` |
 //! | Nimbus | `<public key>/keystore.json` | `secrets/<public key>` |
 //! | Teku, Web3Signer | `<name>.json` | `<name>.txt` in a directory of passwords |
+//! | Web3Signer's key manager | `<name>.json` | `<name>.password` beside it |
 //! | deposit CLI | `keystore-m_....json` beside `deposit_data-....json` | none |
 //! | Prysm | `direct/accounts/all-accounts.keystore.json`, all keys in one file | one file |
 

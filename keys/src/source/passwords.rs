@@ -119,7 +119,12 @@ impl PasswordFinder {
 }
 
 fn password_file_names(file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<String> {
-    let mut names = vec![format!("{}.txt", file.name), file.name.clone()];
+    let mut names = vec![
+        format!("{}.txt", file.name),
+        file.name.clone(),
+        // As Web3Signer's key manager writes it.
+        format!("{}.password", file.name),
+    ];
     if let Some(public_key) = public_key
         .map(ToString::to_string)
         .filter(|public_key| *public_key != file.name)

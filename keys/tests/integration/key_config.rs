@@ -276,6 +276,39 @@ fn keystores_lie_relative_to_the_directory() {
 }
 
 #[test]
+fn a_field_may_be_repeated_only_with_the_same_value() {
+    let folder = tempfile::tempdir().unwrap();
+    let key = name(1);
+    let file = |extension: &str| folder.path().join(format!("{key}.{extension}"));
+    write(&file("json"), keystore(1, "secret").to_json());
+    write(&file("password"), "secret");
+
+    // As Web3Signer's key manager writes it.
+    let text = format!(
+        "---\ntype: \"file-keystore\"\nkeystoreFile: \"{key}.json\"\n\
+         keystorePasswordFile: \"{key}.password\"\nkeyType: \"BLS\"\ntype: \"file-keystore\"\n"
+    );
+    write(&file("yaml"), &text);
+    let candidates = read(folder.path());
+    let Material::Keystore { keystore, password } = &candidates[0].material else {
+        panic!("{candidates:?}")
+    };
+    assert_eq!(
+        keystore.decrypt(password).unwrap().public_key().to_string(),
+        key
+    );
+
+    let two_keys = format!(
+        "type: file-raw\nprivateKey: {SECRET}\nprivateKey: {}\n",
+        "11".repeat(32)
+    );
+    assert_eq!(
+        error(&two_keys),
+        "privateKey: given twice, with different values"
+    );
+}
+
+#[test]
 fn vault_secrets_have_web3signers_defaults() {
     let base = "type: hashicorp\nserverHost: vault.example\nkeyPath: /v1/secret/data/key\n";
     let spec = vault(&format!("{base}token: s.abc\n"));
@@ -476,7 +509,6 @@ fn a_file_that_is_no_yaml_is_one_failure_without_its_content() {
     for text in [
         format!("type: file-raw\n  privateKey: [{SECRET}\n"),
         format!("type: file-raw\nprivateKey: {{nested: {SECRET}}}\n"),
-        format!("privateKey: {SECRET}\nprivateKey: {SECRET}\n"),
         format!("- {SECRET}\n"),
         format!("{SECRET}\n"),
     ] {

@@ -200,6 +200,7 @@ async fn the_nearest_password_is_taken() {
     write(&root.join("a.json"), keystore(1, "p").to_json());
     let places = [
         "keys/a.txt",
+        "keys/a.password",
         "keys/secrets/a.txt",
         "keys/passwords/a.txt",
         "secrets/a.txt",
@@ -294,7 +295,8 @@ fn one_bad_file_does_not_stop_the_others() {
             "d-no-password.json",
             Some(format!(
                 "no password; looked for {root_shown}/d-no-password.txt, \
-                 {root_shown}/d-no-password, {root_shown}/{public_key}, \
+                 {root_shown}/d-no-password, {root_shown}/d-no-password.password, \
+                 {root_shown}/{public_key}, \
                  {root_shown}/{public_key}.txt; specify one password file for all keystores with \
                  --password-file (keys.source.keystores-password-file)"
             )),
