@@ -10,7 +10,7 @@ use consigner_base::time::now_ms;
 use consigner_raft::restore::{FarAhead, ahead, check_ahead};
 use consigner_raft::{Cluster, ProposeError};
 use consigner_rules::command::proposal;
-use consigner_rules::interchange::{Interchange, adjust_for_other_signers};
+use consigner_rules::interchange::Interchange;
 use consigner_rules::timeline::operator::RESUME_MARGIN;
 use consigner_rules::{HistoryImport, PublicKey, Root, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +67,7 @@ pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> 
 
 /// The minimal interchange, in the form that other signers accept.
 pub(crate) fn minimal_interchange_json(root: Root, histories: Vec<HistoryImport>) -> String {
-    Interchange::minimal(root, histories.into_iter().map(adjust_for_other_signers)).to_json()
+    Interchange::for_other_signers(root, histories).to_json()
 }
 
 /// The validators for which a file contradicts what this cluster signed last. Call it before the

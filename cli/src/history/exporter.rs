@@ -133,13 +133,10 @@ impl Exporter {
         self.flush_if_full()
     }
 
-    /// Like [`Self::cover`], for a node's minimal export. The node has already applied
-    /// [`adjust_for_other_signers`], and applying it again would raise the records a second time.
+    /// Like [`Self::cover`], for a node's minimal export.
     pub(super) fn cover_with_minimal(&mut self, minimal: &Interchange) -> Result<()> {
         let histories = minimal.reduce();
-        let uncovered = histories.iter().map(|history| self.uncovered(history));
-        let file = Interchange::minimal(*minimal.genesis_validators_root(), uncovered);
-        self.add_file(file)
+        histories.iter().try_for_each(|history| self.cover(history))
     }
 
     /// Covers the floors in force, and returns the number of validators that this raised. Call it
@@ -198,6 +195,7 @@ impl Exporter {
     }
 
     fn flush(&mut self) -> Result<()> {
+        self.buffer.fill_unknown_roots();
         for entry in self.buffer.entries() {
             self.sink.add(&entry).context(CANNOT_WRITE)?;
         }

@@ -22,6 +22,7 @@ use consigner_dev::deployment::{Deployment, NodeEntry};
 use consigner_dev::signing::{Duty, Signed, public_keys};
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
+use consigner_rules::interchange::Interchange;
 use consigner_rules::PublicKey;
 use consigner_testkit::need;
 use consigner_testkit::ports::Reservation;
@@ -157,7 +158,7 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
     );
 
     let exported: Value = serde_json::from_slice(&admin::export(&admin).await.unwrap()).unwrap();
-    assert_eq!(by_key(&exported), by_key(&expected["history"]));
+    assert_eq!(by_key(&exported), by_key(&with_roots(&expected["history"])));
 
     let signed = ["votes", "blocks"]
         .iter()
@@ -235,6 +236,13 @@ fn signer_at(cluster: &Deployment, node: &NodeEntry) -> ClusterClient {
         ..cluster.clone()
     };
     one_node.signer(1).unwrap()
+}
+
+/// Up to 0.2.0, an export left out the roots that it did not know.
+fn with_roots(interchange: &Value) -> Value {
+    let mut file = Interchange::parse(interchange.to_string()).unwrap();
+    file.fill_unknown_roots();
+    serde_json::from_str(&file.to_json()).unwrap()
 }
 
 fn by_key(interchange: &Value) -> BTreeMap<String, Value> {

@@ -34,6 +34,36 @@ impl Interchange {
         interchange
     }
 
+    /// Writes zeros for every root that is not known, as a file for another signer must.
+    ///
+    /// If Web3Signer holds a signed message and imports a record without a root for the same slot or
+    /// target, it drops the validator's whole import and reports success. With any root, it skips
+    /// only that record. No message has a root of zeros, so none can be signed as a repetition.
+    pub fn fill_unknown_roots(&mut self) {
+        for records in self.validators.values_mut() {
+            let blocks = records.blocks.iter_mut();
+            let attestations = records.attestations.iter_mut();
+            let roots = blocks
+                .map(|block| &mut block.signing_root)
+                .chain(attestations.map(|vote| &mut vote.signing_root));
+            for root in roots {
+                root.get_or_insert(Root([0; 32]));
+            }
+        }
+    }
+
+    /// The minimal interchange in the form that every other signer imports.
+    #[must_use]
+    pub fn for_other_signers(
+        genesis_validators_root: Root,
+        histories: impl IntoIterator<Item = HistoryImport>,
+    ) -> Self {
+        let histories = histories.into_iter().map(adjust_for_other_signers);
+        let mut interchange = Self::minimal(genesis_validators_root, histories);
+        interchange.fill_unknown_roots();
+        interchange
+    }
+
     /// Serializes the file: indented JSON, validators by public key, records in stored order,
     /// numbers as decimal strings, absent roots omitted. Equal interchanges give equal bytes.
     #[must_use]
@@ -63,41 +93,16 @@ impl Interchange {
     }
 }
 
-/// Adjusts a validator's history so that other signers can import it.
-///
-/// The signer that the validator originally came from still holds the imported records, with their
-/// roots. Web3Signer cannot store a second record for the same slot or target, and then imports
-/// nothing for that validator. Nimbus rejects a file whose greatest source equals its greatest
-/// target.
-///
-/// To avoid both problems, a newest block or attestation whose root is unknown is moved one slot or
-/// epoch later. This applies only if this cluster has signed something for the validator or raised
-/// its watermarks; otherwise the history is returned unchanged.
+/// Raises the target of a history above its source, unless they are those of a signed attestation.
+/// Nimbus skips a validator's attestations if the greatest source equals the greatest target, as it
+/// does after a floor.
 #[must_use]
 pub fn adjust_for_other_signers(mut history: HistoryImport) -> HistoryImport {
-    let has_block_root = history
-        .block
-        .is_some_and(|block| block.signing_root.is_some());
-    // A known root indicates a signature made here; a source that has reached the target indicates
-    // watermarks that were raised here.
-    let has_attested_or_raised_here = history.attestation.is_some_and(|maxima| {
-        maxima.at_max_target.is_some() || maxima.max_source_epoch >= maxima.max_target_epoch
-    });
-    if !has_block_root && !has_attested_or_raised_here {
-        return history;
-    }
-
-    if !has_block_root && let Some(block) = history.block.as_mut() {
-        block.slot = block.slot.saturating_add(1);
-    }
-
     if let Some(maxima) = history.attestation.as_mut()
+        && maxima.max_source_epoch >= maxima.max_target_epoch
         && covering_attestation(maxima).signing_root.is_none()
     {
-        maxima.max_target_epoch = maxima
-            .max_target_epoch
-            .max(maxima.max_source_epoch)
-            .saturating_add(1);
+        maxima.max_target_epoch = maxima.max_source_epoch.saturating_add(1);
         maxima.at_max_target = None;
     }
 

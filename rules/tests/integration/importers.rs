@@ -2,7 +2,6 @@
 //! conflicts with one signed before.
 
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::adjust_for_other_signers;
 use consigner_rules::interchange::{Interchange, Records, SignedAttestation};
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
@@ -10,6 +9,7 @@ use std::collections::BTreeMap;
 const CHAIN: Root = Root([9; 32]);
 const KEY: PublicKey = PublicKey([1; 48]);
 const ROOT: Root = Root([5; 32]);
+const THEIRS: Root = Root([6; 32]);
 
 /// A signer's stored history for one validator.
 #[derive(Debug, Clone, Default)]
@@ -91,39 +91,45 @@ fn ordered(known: &mut Known, records: &Records) {
     );
 }
 
-/// Web3Signer inserts each record, with its root if any. One failed insert discards the validator's
-/// whole import.
+/// Web3Signer inserts each record, and raises its watermarks only to those that it has inserted.
+/// One failed insert discards the validator's whole import.
 fn web3signer(known: &mut Known, records: &Records) {
     let mut after = known.clone();
-    let blocks = records
-        .blocks
-        .iter()
-        .map(|block| (block.slot, block.signing_root));
-    let votes = records
-        .attestations
-        .iter()
-        .map(|vote| (vote.target_epoch, vote.signing_root));
-
-    if !blocks.into_iter().all(|row| insert(&mut after.blocks, row)) {
-        return;
+    let mut inserted = Records::default();
+    for block in &records.blocks {
+        match insert(&mut after.blocks, block.slot, block.signing_root) {
+            Insert::Done => inserted.blocks.push(*block),
+            Insert::Skipped => {}
+            Insert::Failed => return,
+        }
     }
-    if !votes.into_iter().all(|row| insert(&mut after.votes, row)) {
-        return;
+    for vote in &records.attestations {
+        match insert(&mut after.votes, vote.target_epoch, vote.signing_root) {
+            Insert::Done => inserted.attestations.push(*vote),
+            Insert::Skipped => {}
+            Insert::Failed => return,
+        }
     }
 
-    maxima(&mut after, records);
+    maxima(&mut after, &inserted);
     *known = after;
 }
 
-fn insert(rows: &mut BTreeMap<u64, Option<Root>>, (at, root): (u64, Option<Root>)) -> bool {
+enum Insert {
+    Done,
+    Skipped,
+    Failed,
+}
+
+fn insert(rows: &mut BTreeMap<u64, Option<Root>>, at: u64, root: Option<Root>) -> Insert {
     match (rows.get(&at), root) {
         // A record without a root matches only rows without one; otherwise it violates the unique
         // index.
-        (Some(Some(_)), None) => false,
-        (Some(_), _) => true,
+        (Some(Some(_)), None) => Insert::Failed,
+        (Some(_), _) => Insert::Skipped,
         (None, root) => {
             rows.insert(at, root);
-            true
+            Insert::Done
         }
     }
 }
@@ -142,6 +148,8 @@ fn histories() -> Vec<HistoryImport> {
         (3, 4, Some((3, ROOT))),
         (3, 4, None),
         (4, 4, None),
+        (6, 4, None),
+        (6, 4, Some((3, ROOT))),
         (3, 9, Some((2, ROOT))),
         (0, 0, None),
     ];
@@ -173,58 +181,54 @@ fn histories() -> Vec<HistoryImport> {
     all
 }
 
-/// The history of the validator's previous signer: everything that was not signed or raised here.
-fn before(history: &HistoryImport) -> Known {
-    let mut known = Known::default();
-    if let Some(block) = history.block {
-        let slot = if block.signing_root.is_none() {
-            block.slot
-        } else {
-            block.slot - 9
-        };
-        known.slot = Some(slot);
-        known.blocks.insert(slot, Some(ROOT));
-    }
+/// The signers that an export may come to: a new one, and every one that holds a block or a vote
+/// near the history's newest. It has signed that message itself, or imported it without a root.
+fn previous_signers(history: &HistoryImport) -> Vec<Known> {
+    let near = |newest: Option<u64>| {
+        let places = newest
+            .into_iter()
+            .flat_map(|newest| newest.saturating_sub(2)..=newest + 2);
+        let rows = places.flat_map(|place| [Some((place, Some(THEIRS))), Some((place, None))]);
+        rows.chain([None]).collect::<Vec<_>>()
+    };
+    let votes = history.attestation;
 
-    if let Some(votes) = history.attestation {
-        let ImportedAttestation {
-            max_source_epoch: source,
-            max_target_epoch: target,
-            at_max_target,
-        } = votes;
-        let is_theirs = at_max_target.is_none() && source < target;
-        let target = if is_theirs {
-            target
-        } else {
-            target.saturating_sub(2)
-        };
-        known.source = Some(source.min(target));
-        known.target = Some(target);
-        known.votes.insert(target, Some(ROOT));
+    let mut signers = Vec::new();
+    for block in near(history.block.map(|block| block.slot)) {
+        for vote in near(votes.map(|votes| votes.max_target_epoch)) {
+            signers.push(Known {
+                slot: block.map(|(slot, _)| slot),
+                source: vote.map(|(target, _)| target.saturating_sub(1)),
+                target: vote.map(|(target, _)| target),
+                blocks: block.into_iter().collect(),
+                votes: vote.into_iter().collect(),
+            });
+        }
     }
-    known
+    signers
+}
+
+/// The validator's records in the file that a deletion or an export writes.
+fn exported(history: &HistoryImport) -> Records {
+    let file = Interchange::for_other_signers(CHAIN, [history.clone()]);
+    let read = Interchange::parse(file.to_json()).unwrap();
+    read.validators().get(&KEY).cloned().unwrap_or_default()
 }
 
 #[test]
 fn every_importer_knows_afterwards_what_was_signed() {
     for history in histories() {
-        let file = Interchange::minimal(CHAIN, [adjust_for_other_signers(history.clone())]);
-        let read = Interchange::parse(file.to_json()).unwrap();
-        let Some(records) = read.validators().get(&KEY) else {
-            assert_eq!((history.block, history.attestation), (None, None));
-            continue;
-        };
+        let records = exported(&history);
+        let votes = history.attestation;
 
         for (name, import) in IMPORTERS {
-            // The validator may return to its previous signer.
-            for mut known in [Known::default(), before(&history)] {
-                import(&mut known, records);
+            for mut known in previous_signers(&history) {
+                import(&mut known, &records);
                 let what = format!("{name}: {history:?} as {records:?}: {known:?}");
                 assert!(
                     known.slot >= history.block.map(|block| block.slot),
                     "{what}"
                 );
-                let votes = history.attestation;
                 assert!(
                     known.source >= votes.map(|votes| votes.max_source_epoch),
                     "{what}"
@@ -239,17 +243,9 @@ fn every_importer_knows_afterwards_what_was_signed() {
 }
 
 #[test]
-fn what_only_passed_through_leaves_as_it_came() {
+fn an_export_of_an_export_is_the_same() {
     for history in histories() {
-        let is_known = history
-            .block
-            .is_some_and(|block| block.signing_root.is_some())
-            || history.attestation.is_some_and(|votes| {
-                votes.at_max_target.is_some() || votes.max_source_epoch >= votes.max_target_epoch
-            });
-        assert!(
-            is_known || adjust_for_other_signers(history.clone()) == history,
-            "{history:?}"
-        );
+        let file = Interchange::for_other_signers(CHAIN, [history]);
+        assert_eq!(Interchange::for_other_signers(CHAIN, file.reduce()), file);
     }
 }

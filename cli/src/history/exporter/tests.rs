@@ -7,6 +7,7 @@ use serde_json::Value;
 
 const GENESIS: Root = Root([0x11; 32]);
 const ROOT: Root = Root([0x22; 32]);
+const UNKNOWN: Root = Root([0; 32]);
 const KEY: PublicKey = PublicKey([1; 48]);
 const OTHER: PublicKey = PublicKey([2; 48]);
 const IDLE: PublicKey = PublicKey([3; 48]);
@@ -159,7 +160,7 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
 
 #[test]
 fn rows_and_pages_give_the_same_bytes() {
-    // The attestation has no root, so it is moved one epoch later: by the exporter for a history,
+    // The source has reached the target, so that is moved on by one: by the exporter for a history,
     // and by the node for its minimal export.
     let history = HistoryImport {
         block: Some(ImportedBlock {
@@ -189,7 +190,7 @@ fn rows_and_pages_give_the_same_bytes() {
   "metadata": {metadata},
   "data": [
     {{"pubkey":"{KEY}","signed_blocks":[{{"slot":"5","signing_root":"{ROOT}"}}],"signed_attestations":[]}},
-    {{"pubkey":"{OTHER}","signed_blocks":[{{"slot":"5","signing_root":"{ROOT}"}}],"signed_attestations":[{{"source_epoch":"4","target_epoch":"5"}}]}}
+    {{"pubkey":"{OTHER}","signed_blocks":[{{"slot":"5","signing_root":"{ROOT}"}}],"signed_attestations":[{{"source_epoch":"4","target_epoch":"5","signing_root":"{UNKNOWN}"}}]}}
   ]
 }}
 "#
@@ -228,11 +229,11 @@ fn a_floor_speaks_for_whoever_was_named_before_it_or_after_it() {
 
     let file = from_changes(&KeySelection::All, &changes);
 
-    assert_eq!(blocks(&file, KEY), [(5, Some(ROOT)), (50, None)]);
+    assert_eq!(blocks(&file, KEY), [(5, Some(ROOT)), (50, Some(UNKNOWN))]);
     assert_eq!(blocks(&file, OTHER), [(60, Some(ROOT))]);
-    assert_eq!(blocks(&file, IDLE), [(50, None)]);
+    assert_eq!(blocks(&file, IDLE), [(50, Some(UNKNOWN))]);
     for key in [KEY, OTHER, IDLE] {
-        assert_eq!(votes(&file, key), [(6, 7, None)]);
+        assert_eq!(votes(&file, key), [(6, 7, Some(UNKNOWN))]);
     }
 }
 
@@ -252,8 +253,8 @@ fn of_several_floors_the_maxima_hold() {
 
     let file = from_changes(&KeySelection::All, &changes);
 
-    assert_eq!(blocks(&file, KEY), [(5, Some(ROOT)), (50, None)]);
-    assert_eq!(votes(&file, KEY), [(8, 9, None)]);
+    assert_eq!(blocks(&file, KEY), [(5, Some(ROOT)), (50, Some(UNKNOWN))]);
+    assert_eq!(votes(&file, KEY), [(8, 9, Some(UNKNOWN))]);
 }
 
 #[test]
