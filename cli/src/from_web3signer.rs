@@ -11,7 +11,7 @@ use consigner_base::error::{Context as _, Error};
 use consigner_net::HostAllowlist;
 use consigner_node::batch::{Batch, write_error_context};
 use consigner_node::certs::{CertificateDir, Names};
-use consigner_node::config::keys::{self, KEYS};
+use consigner_node::config::keys::{self, KEYS, TABLE};
 use consigner_node::config::tree::Tree;
 use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{self, Origin, Settings, values};
@@ -20,6 +20,11 @@ use consigner_node::user::User;
 use source_flags::source_flags;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+
+/// The last step of every move from Web3Signer.
+pub(crate) const RETIRE_WEB3SIGNER: &str = "retire Web3Signer: stop and disable every instance, and \
+     every tool that imports keys into it, and remove its copies of the keys. Until then it signs \
+     exits, and an import through its key manager makes it sign against the cluster";
 
 const CONFIG: &str = "consigner.yaml";
 const PROFILE: &str = "profile.yaml";
@@ -191,24 +196,41 @@ impl Node {
         }
 
         let listen_address = |key| settings.text(key).as_deref().and_then(values::listen);
-        let listen = listen_address("api.listen").unwrap_or(loopback(0));
-        let api = if listen.ip().is_unspecified() {
-            loopback(listen.port())
-        } else {
-            listen
-        };
+        let mut listen = listen_address("api.listen").unwrap_or(loopback(0));
+        let metrics = listen_address("metrics.listen");
 
-        let metrics_port = listen_address("metrics.listen").map(|address| address.port());
         // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
         let first_spare_port = listen
             .port()
             .checked_add(3)
             .filter(|port| (1024..65_000).contains(port))
             .unwrap_or(9003);
-        let mut spare_addresses = (first_spare_port..)
-            .filter(|port| Some(*port) != metrics_port)
-            .map(loopback);
-        let peer = spare_addresses.next().unwrap_or(api);
+        let spare_ports: Vec<u16> = (first_spare_port..)
+            .filter(|port| Some(*port) != metrics.map(|address| address.port()))
+            .take(4)
+            .collect();
+        let [peer, admin] = [spare_ports[0], spare_ports[1]].map(loopback);
+
+        // During a take-over, Web3Signer still listens on its own addresses.
+        if take_over.is_some() {
+            listen.set_port(spare_ports[2]);
+            settings.set(&TABLE.api.listen, &listen.to_string(), Origin::COMMAND_LINE);
+
+            if let Some(mut metrics) = metrics.filter(|_| settings.is_set("metrics.listen")) {
+                metrics.set_port(spare_ports[3]);
+                settings.set(
+                    &TABLE.metrics.listen,
+                    &metrics.to_string(),
+                    Origin::COMMAND_LINE,
+                );
+            }
+        }
+
+        let api = if listen.ip().is_unspecified() {
+            loopback(listen.port())
+        } else {
+            listen
+        };
 
         let mut node = Self {
             settings,
@@ -244,8 +266,9 @@ impl Node {
 
         let allows_api_host = HostAllowlist::parse(&node.settings.texts("api.host-allowlist"))
             .is_ok_and(|hosts| hosts.allows(&api.to_string()));
-        if node.has_keystore() || !allows_api_host {
-            node.admin = spare_addresses.next().unwrap_or(api);
+        // After a take-over, the API may move to Web3Signer's address. The profile stays valid.
+        if node.has_keystore() || !allows_api_host || node.take_over.is_some() {
+            node.admin = admin;
             node.set_default("admin.listen", &node.admin.to_string());
             node.set_default_certificate("admin");
         }
@@ -325,6 +348,17 @@ impl Node {
             notes.push(note.to_owned());
         }
 
+        if self.take_over.is_some() {
+            let note = "api.listen and metrics.listen are not Web3Signer's addresses, so that both \
+                 signers can run during the move: tell Prometheus and the firewall";
+            notes.push(note.to_owned());
+        }
+
+        notes.push(
+            "this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three"
+                .to_owned(),
+        );
+
         let steps = self.next_steps(target_dir).into_iter().enumerate();
         notes.extend(steps.map(|(index, step)| format!("step {}: {step}", index + 1)));
         notes
@@ -399,10 +433,7 @@ impl Node {
         };
 
         steps.push(clients_step);
-        steps.push(
-            "this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three"
-                .to_owned(),
-        );
+        steps.push(RETIRE_WEB3SIGNER.to_owned());
         steps
     }
 

@@ -1,7 +1,7 @@
 //! `consigner keys take-over`: validators leave Web3Signer and sign in the cluster.
 
 use super::preflight::{self, Preflight};
-use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, UNCHANGED, move_all};
+use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, MoveReport, UNCHANGED, move_all};
 use super::sides::{Sides, SidesArgs};
 use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
@@ -9,6 +9,7 @@ use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::confirm::require_confirmation;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
+use crate::from_web3signer::RETIRE_WEB3SIGNER;
 use crate::history::{database_warnings, describe_validators};
 use crate::keys::harden_or_warn;
 use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, decrypt_next};
@@ -190,7 +191,12 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             args.source.searched_locations().join(", ")
         ));
     }
-    Ok(report.finish())
+
+    let exit = report.finish();
+    if report.count(MOVED) + report.count(UNCHANGED) > 0 && !*dry_run {
+        output::stderr_line(&format!("Once all keys have moved, {RETIRE_WEB3SIGNER}."));
+    }
+    Ok(exit)
 }
 
 /// Runs the preflight, and adds the keys and histories that the cluster would refuse.

@@ -5,6 +5,7 @@ use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::eventually;
 use std::io::Write as _;
+use std::net::TcpListener;
 use std::path::Path;
 
 const PASSWORD: &str = "hunter2";
@@ -53,7 +54,8 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
             .tempfile_in(&keys)
             .unwrap();
         write!(key, "type: file-raw\nprivateKey: \"0x{}\"", "11".repeat(32)).unwrap();
-        let mut line = command_line(reserve_nodes(1), hosts);
+        let port = reserve_nodes(1);
+        let mut line = command_line(port, hosts);
         line.insert(0, format!("--key-store-path={}", keys.path().display()));
 
         let (code, yaml, notes) = convert(&["--to", dir.path().to_str().unwrap()], &line);
@@ -68,8 +70,12 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         let mut run = consigner();
         run.args(step(&notes, "consigner run"))
             .env("CONSIGNER_DISK_STOP_PERCENT", "99");
+        let mut web3signer = Vec::new();
         if hosts == "*" {
             run.args(&line);
+        } else {
+            let listen = |port| TcpListener::bind(("127.0.0.1", port)).unwrap();
+            web3signer.extend([port, port + 1].map(listen));
         }
         let _node = Process(
             run.stderr(std::fs::File::create(&log).unwrap())
@@ -86,6 +92,9 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         eventually("the warning", || {
             (hosts != "*" || read().contains(warning)).then_some(())
         });
+
+        let last_step = notes.lines().rfind(|line| line.contains(": step "));
+        assert!(last_step.unwrap().contains("retire Web3Signer"), "{notes}");
 
         // Neither start enables the key.
         assert!(
@@ -114,7 +123,7 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
 
     let (code, yaml, notes) = convert(&[], &line);
     assert!(
-        code == 0 && notes.contains("--to DIR") && yaml.contains("127.0.0.1:9001"),
+        code == 0 && notes.contains("--to DIR") && yaml.contains("127.0.0.1:9006"),
         "{yaml}{notes}"
     );
 
