@@ -5,8 +5,8 @@
 //! Grandine sends `*/*` and parses JSON. Weights do not matter, except that `q=0` means "not
 //! acceptable" (RFC 9110, 12.4.2).
 
-use http::HeaderMap;
 use http::header::ACCEPT;
+use http::{HeaderMap, HeaderValue};
 
 /// How a signature is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,23 +17,31 @@ pub(crate) enum Format {
     Text,
 }
 
+/// The media ranges that cover `application/json`, the least specific first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Range {
+    Any,
+    Application,
+    Json,
+}
+
 pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
-    if json_preference(headers) == Some(true) {
-        Format::Json
-    } else {
-        Format::Text
+    match json_preference(headers) {
+        Some((Range::Any | Range::Json, true)) => Format::Json,
+        Some(_) | None => Format::Text,
     }
 }
 
-/// Whether the client accepts JSON from an endpoint that offers nothing else. Without the header,
+/// Whether the client accepts JSON from an endpoint that offers nothing else. If it names no type,
 /// it does.
 pub(crate) fn accepts_json(headers: &HeaderMap) -> bool {
-    !headers.contains_key(ACCEPT) || json_preference(headers) == Some(true)
+    let mut values = headers.get_all(ACCEPT).iter();
+    values.all(HeaderValue::is_empty)
+        || json_preference(headers).is_some_and(|(_, is_accepted)| is_accepted)
 }
 
-/// Whether the most specific range that covers `application/json` accepts it; `None` if no range
-/// covers it.
-fn json_preference(headers: &HeaderMap) -> Option<bool> {
+/// The most specific range that covers `application/json`, and whether it accepts it.
+fn json_preference(headers: &HeaderMap) -> Option<(Range, bool)> {
     let ranges = headers
         .get_all(ACCEPT)
         .iter()
@@ -42,20 +50,18 @@ fn json_preference(headers: &HeaderMap) -> Option<bool> {
 
     ranges
         .filter_map(covers_json)
-        .max_by_key(|(specificity, _)| *specificity)
-        .map(|(_, is_accepted)| is_accepted)
+        .max_by_key(|(range, _)| *range)
 }
 
-/// How specifically a media range covers `application/json` (a greater number is more specific),
-/// and whether the range accepts it, that is, has no `q=0`.
-fn covers_json(range: &str) -> Option<(u8, bool)> {
+/// The range if it covers `application/json`, and whether it accepts it, that is, has no `q=0`.
+fn covers_json(range: &str) -> Option<(Range, bool)> {
     let mut parts = range.split(';').map(str::trim);
     let media = parts.next().unwrap_or_default();
-    let specificity = match () {
-        () if media.eq_ignore_ascii_case("application/json") => 2,
-        () if media.eq_ignore_ascii_case("application/*") => 1,
-        () if media == "*/*" => 0,
-        () => return None,
+    let range = match media.to_ascii_lowercase().as_str() {
+        "application/json" => Range::Json,
+        "application/*" => Range::Application,
+        "*/*" => Range::Any,
+        _ => return None,
     };
 
     let has_zero_weight = parts
@@ -68,7 +74,7 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
                     .is_ok_and(|weight| weight <= 0.0)
         });
 
-    Some((specificity, !has_zero_weight))
+    Some((range, !has_zero_weight))
 }
 
 #[cfg(test)]
@@ -91,7 +97,7 @@ mod tests {
             (&["Application/JSON"], Format::Json),
             (&["application/json; charset=utf-8"], Format::Json),
             (&["*/*"], Format::Json),
-            (&["application/*"], Format::Json),
+            (&["application/*"], Format::Text),
             (&["text/plain"], Format::Text),
             (&["text/plain, application/json;q=0.1"], Format::Json),
             (&["text/html", "application/json"], Format::Json),
@@ -113,7 +119,9 @@ mod tests {
     #[test]
     fn json_only_endpoints_serve_clients_without_an_accept_header() {
         assert!(accepts_json(&accept(&[])));
+        assert!(accepts_json(&accept(&[""])));
         assert!(accepts_json(&accept(&["*/*"])));
+        assert!(accepts_json(&accept(&["application/*"])));
         assert!(accepts_json(&accept(&["text/plain, application/json"])));
         assert!(!accepts_json(&accept(&["text/plain"])));
         assert!(!accepts_json(&accept(&["application/json;q=0"])));

@@ -49,12 +49,22 @@ type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 /// even if the client disconnects.
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
-    let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
+    let items = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
+    let keys: Vec<PublicKey> = items.iter().flatten().copied().collect();
 
     admin.recheck_authorization().await?;
     admin.key_access()?.require_keys(&keys)?;
 
-    run_to_completion(async move { delete_all(&admin, keys).await.map(Json) }).await
+    let mut deletion = run_to_completion(async move { delete_all(&admin, keys).await }).await?;
+    let mut statuses = deletion.data.into_iter();
+    deletion.data = items
+        .into_iter()
+        .filter_map(|item| match item {
+            Ok(_) => statuses.next(),
+            Err(message) => Some(Status::Error { message }),
+        })
+        .collect();
+    Ok(Json(deletion))
 }
 
 async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, ApiError> {
