@@ -81,6 +81,7 @@ checks! {
     HOSTS: "access.hosts", Access, "Host allowlist";
     CLIENTS: "access.clients", Access, "Clients are named";
     POLICY: "access.policy", Access, "A policy with default deny";
+    FEE_RECIPIENTS: "access.fee-recipients", Access, "Fee recipients are pinned";
     TOKENS: "access.tokens", Access, "Tokens expire";
     ADMIN_CA: "access.admin-ca", Access, "Administrators have a CA of their own";
     KEY_MANAGER: "access.keymanager", Access, "Key manager off or protected";

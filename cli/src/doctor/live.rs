@@ -7,6 +7,7 @@ use super::checks::cluster::{self, ClockOffset};
 use super::checks::{archive, certificates, keyholder, keys};
 use super::probe::{self, judge};
 use super::report::{CheckResult, Finding};
+use crate::access::answered_at;
 use crate::enclave::Trust;
 use consigner_api::client::keyholder::{Visit, show, visit_all};
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
@@ -15,7 +16,6 @@ use consigner_api::wire::{
     ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path,
 };
 use consigner_base::error::one_line;
-use http::header::DATE;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -66,11 +66,19 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
             .into_finding(&catalog::ONE_CLUSTER, CLUSTER),
     );
 
-    let policy = fetch_policy_version(client).await;
-    findings.push(match &policy {
-        Ok(version) => access::check_policy(*version).into_finding(&catalog::POLICY, CLUSTER),
-        Err(reason) => CheckResult::skip(reason.clone()).into_finding(&catalog::POLICY, CLUSTER),
-    });
+    let policy = fetch::<CurrentPolicy>(client, path::POLICY, "policy").await;
+    let (applied, fees) = match &policy {
+        Ok(current) => (
+            access::check_policy(applied_version(current)),
+            access::check_fee_recipients(current.policy.as_deref()),
+        ),
+        Err(reason) => (
+            CheckResult::skip(reason.clone()),
+            CheckResult::skip(reason.clone()),
+        ),
+    };
+    findings.push(applied.into_finding(&catalog::POLICY, CLUSTER));
+    findings.push(fees.into_finding(&catalog::FEE_RECIPIENTS, CLUSTER));
     findings.push(
         check_tokens(client)
             .await
@@ -93,7 +101,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     }
 
     ClusterFindings {
-        policy: policy.ok(),
+        policy: policy.as_ref().ok().map(applied_version),
         findings,
     }
 }
@@ -181,14 +189,9 @@ async fn fetch<T: DeserializeOwned>(
     }
 }
 
-async fn fetch_policy_version(client: &ClusterClient) -> Result<u64, String> {
-    let current: CurrentPolicy = fetch(client, path::POLICY, "policy").await?;
-    // A cluster without a policy can still report a version, so return 0 for it.
-    Ok(if current.policy.is_some() {
-        current.version
-    } else {
-        0
-    })
+/// A cluster without a policy can still report a version, so this is 0 for it.
+fn applied_version(current: &CurrentPolicy) -> u64 {
+    current.policy.as_ref().map_or(0, |_| current.version)
 }
 
 async fn check_tokens(client: &ClusterClient) -> CheckResult {
@@ -273,12 +276,7 @@ async fn check_clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckRe
                 continue;
             };
 
-            let date = response
-                .response
-                .headers
-                .get(DATE)
-                .and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-            if let Some(date) = date {
+            if let Some(date) = answered_at(&response) {
                 offsets.insert(
                     node.clone(),
                     ClockOffset::from_date_header(

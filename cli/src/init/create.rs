@@ -17,6 +17,7 @@ use consigner_net::IpAllowlist;
 use consigner_node::batch::{self, Batch};
 use consigner_node::config::{NetworkConfig, values};
 use consigner_node::serve::network;
+use consigner_rules::primitives::Address;
 use consigner_rules::{Network, Root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -64,6 +65,15 @@ pub(super) struct CreateArgs {
     /// Start without a policy: the clients may then sign everything, exits and deposits included
     #[arg(long)]
     no_policy: bool,
+    /// The only addresses to which validator clients may direct builders' payments,
+    /// comma-separated [default: any]
+    #[arg(
+        long = "fee-recipient",
+        alias = "fee-recipients",
+        value_name = "ADDRESS"
+    )]
+    #[arg(value_delimiter = ',', conflicts_with = "no_policy")]
+    fee_recipients: Vec<Address>,
     /// Address at which validator clients reach HAProxy; by default it runs on each client's
     /// machine
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
@@ -148,6 +158,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         limited_roles: BTreeMap::new(),
         retired: BTreeSet::new(),
         has_policy: !args.no_policy,
+        fee_recipients: args.fee_recipients.iter().copied().collect(),
         balancer: args.balancer.clone(),
         proxy_from: args.proxy_from,
         allow: build_ip_allowlist(args)?,

@@ -4,6 +4,7 @@
 use super::host::{Host, NODE_PORTS};
 use crate::exit::{CommandError, CommandResult, failed, usage};
 use consigner_node::config::{FILE_BYTES_MAX, values};
+use consigner_rules::primitives::Address;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -49,6 +50,9 @@ pub(super) struct Plan {
     /// Whether the cluster starts with a policy, which then alone admits clients.
     #[serde(default)]
     pub has_policy: bool,
+    /// The only addresses that the initial policy lets validator clients register. Empty: any.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fee_recipients: BTreeSet<Address>,
     pub balancer: Host,
     /// The address from which the balancer sends PROXY headers.
     pub proxy_from: Option<IpAddr>,

@@ -47,6 +47,11 @@ impl Steps<'_> {
             output::line(
                 "Validator clients may sign duties, but no exits or deposits. To change that, edit admin/policy.yaml.",
             );
+            if plan.fee_recipients.is_empty() {
+                output::line(
+                    "They may direct builders' payments to any address. To prevent that, give --fee-recipient.",
+                );
+            }
         }
 
         output::line(&format!(

@@ -254,11 +254,18 @@ pub(super) fn policy(plan: &Plan) -> String {
         )
     });
 
-    format!(
-        "{}{}",
-        include_str!("policy.yaml"),
-        String::from_iter(entries)
-    )
+    let mut roles = include_str!("policy.yaml").to_owned();
+    if !plan.fee_recipients.is_empty() {
+        let addresses: Vec<String> = plan
+            .fee_recipients
+            .iter()
+            .map(|address| format!("\"{address}\""))
+            .collect();
+        let pinned = format!("REGISTRATION], fee-recipients: [{}]", addresses.join(", "));
+        roles = roles.replace("REGISTRATION]", &pinned);
+    }
+
+    roles + &String::from_iter(entries)
 }
 
 /// The example HAProxy configuration, adapted to this cluster's addresses.

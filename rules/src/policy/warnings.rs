@@ -56,10 +56,7 @@ impl Policy {
             ));
         }
 
-        let names_fee_recipient = SigningType::ALL
-            .iter()
-            .any(|kind| kind.names_fee_recipient() && grants(Operation::Sign(*kind)));
-        if role.fee_recipients.is_some() && !names_fee_recipient {
+        if role.fee_recipients.is_some() && !role.names_fee_recipients() {
             warnings.push(format!(
                 "role {name} has fee-recipients, but none of its operations has a fee recipient"
             ));
@@ -90,6 +87,26 @@ impl Policy {
             .filter_map(|name| self.roles.get(name))
             .flat_map(|role| &role.operations)
             .any(|grant| grant.includes(Operation::Admin(AdminVerb::PolicyWrite)))
+    }
+}
+
+impl Role {
+    /// Whether it grants a message that names a fee recipient, and restricts that to no addresses.
+    #[must_use]
+    pub fn may_name_any_fee_recipient(&self) -> bool {
+        self.fee_recipients.is_none() && self.names_fee_recipients()
+    }
+
+    fn names_fee_recipients(&self) -> bool {
+        let mut kinds = SigningType::ALL
+            .iter()
+            .filter(|kind| kind.names_fee_recipient());
+        kinds.any(|kind| {
+            let operation = Operation::Sign(*kind);
+            self.operations
+                .iter()
+                .any(|grant| grant.includes(operation))
+        })
     }
 }
 

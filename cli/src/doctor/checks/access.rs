@@ -6,6 +6,7 @@ use consigner_api::wire::TokenEntry;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config};
 use consigner_rules::command::AuditAnchor;
+use consigner_rules::policy::Policy;
 use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -46,6 +47,32 @@ pub fn check_policy(version: u64) -> CheckResult {
          api.clients is @policy, no client may sign)",
         "write an access policy and run `consigner policy apply policy.yaml`",
     )
+}
+
+/// Checks that no role may name just any fee recipient. `policy` is the applied document.
+pub fn check_fee_recipients(policy: Option<&str>) -> CheckResult {
+    let fix = "add `fee-recipients: [ADDRESS]` to the role in the output of `consigner policy \
+         show`, and apply it with `consigner policy apply`";
+    let policy = match policy.map(Policy::parse) {
+        Some(Ok(policy)) => policy,
+        Some(Err(error)) => return CheckResult::skip(format!("policy: {error}")),
+        None => {
+            return CheckResult::warn(
+                "without a policy, a client may direct builders' payments to any address",
+                "apply a policy whose roles have `fee-recipients`",
+            );
+        }
+    };
+
+    let unpinned = policy
+        .roles
+        .iter()
+        .filter(|(_, role)| role.may_name_any_fee_recipient());
+    let warnings = unpinned.map(|(name, _)| {
+        let problem = format!("role {name} may direct builders' payments to any address");
+        CheckResult::warn(problem, fix)
+    });
+    CheckResult::worst_of(warnings, "no role may name any address that it likes")
 }
 
 /// Reports tokens that never expire, and expired ones that were not removed.

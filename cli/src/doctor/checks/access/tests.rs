@@ -11,6 +11,23 @@ fn a_missing_policy_is_a_warning() {
 }
 
 #[test]
+fn one_role_that_may_name_any_fee_recipient_is_a_warning() {
+    let status = |role: &str| {
+        let pinned = format!("fee-recipients: [\"0x{}\"]", "ab".repeat(20));
+        let policy = format!(
+            "version: 1\nroles:\n  a: {{keys: all, operations: [VALIDATOR_REGISTRATION], {pinned}}}\n  \
+             b: {{keys: all, operations: [{role}]}}\nclients: []\n"
+        );
+        check_fee_recipients(Some(&policy)).status
+    };
+
+    assert_eq!(status("ATTESTATION"), Pass);
+    assert_eq!(status("VALIDATOR_REGISTRATION"), Warn);
+    assert_eq!(status("PROPOSER_PREFERENCES"), Warn);
+    assert_eq!(check_fee_recipients(None).status, Warn);
+}
+
+#[test]
 fn ends_of_tokens() {
     let now = UNIX_EPOCH + Duration::from_secs(1000);
     let token = |expires_ms| TokenEntry {
