@@ -31,6 +31,8 @@ const SUMMARY_MAX: usize = 20;
 struct IdleWindow {
     present: Epoch,
     epochs: u64,
+    /// Whether the clock says that the chain is younger than that many epochs, or has not begun.
+    is_chain_new: bool,
 }
 
 impl IdleWindow {
@@ -51,13 +53,14 @@ impl IdleWindow {
         Self {
             present: present.unwrap_or(0),
             epochs,
+            is_chain_new: by_clock.is_some_and(|epoch| epoch <= epochs),
         }
     }
 
     /// Why a validator with this attestation record is idle; `None` if it is not.
     fn idle_reason(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
         let Some(mark) = mark else {
-            return Some(IdleReason::Never);
+            return (!self.is_chain_new).then_some(IdleReason::Never);
         };
         if mark.max_target > self.present.saturating_add(EPOCHS_EARLY_MAX) {
             return Some(IdleReason::Ahead);
@@ -200,6 +203,7 @@ pub(crate) fn report(
         let entry_with = |reason| idle_entry(clock, *pubkey, mark, reason);
         match window.idle_reason(mark) {
             Some(reason) => data.push(entry_with(reason)),
+            None if mark.is_none() => waiting.push(entry_with(IdleReason::Never)),
             None if mark.is_some_and(|mark| mark.newest.is_none()) => {
                 waiting.push(entry_with(IdleReason::Imported))
             }
@@ -296,7 +300,23 @@ mod tests {
     const WINDOW: IdleWindow = IdleWindow {
         present: 100,
         epochs: IDLE_EPOCHS,
+        is_chain_new: false,
     };
+
+    #[test]
+    fn a_key_that_came_before_genesis_is_idle_only_after_the_chains_first_epochs() {
+        let now = now_ms() / 1000;
+        let reason_at = |genesis| {
+            let network = Network::by_name("mainnet")
+                .unwrap()
+                .with_genesis_time(genesis);
+            IdleWindow::new(&State::default(), Some(&network), IDLE_EPOCHS).idle_reason(None)
+        };
+
+        assert_eq!(reason_at(now + 86_400), None);
+        assert_eq!(reason_at(now - 3 * 384), None);
+        assert_eq!(reason_at(now - 4 * 384), Some(IdleReason::Never));
+    }
 
     fn imported(target: Epoch) -> Option<AttestationMark> {
         Some(AttestationMark {

@@ -75,8 +75,8 @@ fn print_report(report: &IdleReport) {
 
     if !waiting.is_empty() {
         output::line(&format!(
-            "{} more validators have not attested through this cluster since their history was \
-             imported or raised, but it is too early to count them as idle; --json lists them",
+            "{} more validators have not attested through this cluster since genesis, or since \
+             their history was imported or raised, but it is too early to count them as idle; --json lists them",
             waiting.len()
         ));
     }
