@@ -5,6 +5,8 @@ use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
 use crate::cluster::BARRIER_DEADLINE;
+use crate::eth2::preference::PreferredClient;
+use crate::eth2::unsigned::UnsignedDuties;
 use crate::key_floor::KeyFloor;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
 use crate::limits::concurrency::ConcurrencyLimit;
@@ -41,6 +43,12 @@ pub struct App {
     pub balancers: Option<Balancers>,
     /// Recent callers; starts empty.
     pub recent_callers: RecentCallers,
+    /// The duties of requests that got no signature.
+    pub unsigned_duties: Arc<UnsignedDuties>,
+    /// The client whose blocks and votes go first.
+    pub preferred_client: Option<Arc<PreferredClient>>,
+    /// Whether requests that are dated ahead of the clock are refused.
+    pub has_clock_protection: bool,
     /// What a follower does with a request that only the leader can order.
     pub follower_requests: FollowerRequests,
     /// Common names of the client certificates that may do everything, `/admin` included, while no

@@ -10,7 +10,7 @@ use consigner_base::error::one_line;
 use consigner_base::trace::{self, Record};
 use consigner_keys::SignError;
 use consigner_keys::keyholder::{KeyholderError, Refusal};
-use consigner_net::wire::error_body;
+use consigner_net::wire::{WAIT_MS_HEADER, error_body};
 use consigner_net::{BodyError, HostProblem};
 use consigner_raft::{
     AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable,
@@ -84,6 +84,9 @@ pub(crate) enum ApiError {
         api_url: String,
         target: Option<OriginalTarget>,
     },
+    /// Only for a sidecar that has offered to wait.
+    #[error("it is the preferred client's turn; ask again in {wait_ms} ms")]
+    TooEarly { wait_ms: u64 },
     /// The state of the cluster does not allow it.
     #[error("{0}")]
     Conflict(String),
@@ -134,10 +137,15 @@ impl ApiError {
             Self::NoSuchPath | Self::NotOffered(_) | Self::MethodNotAllowed => "no_such_endpoint",
             Self::UnknownKey(_) => "unknown_key",
             Self::Refused { .. } | Self::OtherChain { .. } => "refused",
-            Self::NotLeader { .. } => "redirected",
+            Self::NotLeader { .. } | Self::TooEarly { .. } => "redirected",
             Self::Conflict(_) | Self::OtherKeyholder(_) => "conflict",
             Self::Internal => "internal",
         }
+    }
+
+    /// Whether the caller is told to ask elsewhere or later. The request counts when it does.
+    pub(crate) const fn is_referral(&self) -> bool {
+        matches!(self, Self::NotLeader { .. } | Self::TooEarly { .. })
     }
 
     /// Whether the node is at fault, rather than the request.
@@ -168,6 +176,7 @@ impl ApiError {
             Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
+            Self::TooEarly { .. } => StatusCode::TOO_EARLY,
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -231,6 +240,9 @@ impl IntoResponse for ApiError {
         let headers = response.headers_mut();
         if let Some(location) = location {
             headers.insert(LOCATION, location);
+        }
+        if let Self::TooEarly { wait_ms } = self {
+            headers.insert(WAIT_MS_HEADER, wait_ms.into());
         }
         if has_unread_body {
             // The rest of the body is drained only for a while, so no request can follow on this

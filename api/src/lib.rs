@@ -58,6 +58,8 @@ pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
 pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 pub use data_key::describe_keys;
 pub use duty::{answer_audit_searches, record_availability};
+pub use eth2::preference::PreferredClient;
+pub use eth2::unsigned::UnsignedDuties;
 pub use health::{check_ready, record_gauges, record_ready};
 pub use idle::IdleGauges;
 pub use key_floor::{ImportCandidate, ImportSecret, KeyFloor};

@@ -20,6 +20,7 @@ const PREVENTED: &str = "eth2_slashingprotection_prevented_signings_total";
 const SIGN_REQUESTS: &str = "consigner_sign_requests_total";
 const SIGN_DURATION: &str = "consigner_sign_duration_seconds";
 const REFUSALS: &str = "consigner_refusals_total";
+const DUTIES_LOST: &str = "consigner_duties_lost_total";
 const UNKNOWN_FORK: &str = "consigner_unknown_fork_requests_total";
 const SHED: &str = "consigner_requests_shed_total";
 const LIMITED: &str = "consigner_requests_limited_total";
@@ -59,6 +60,10 @@ const REASONS: [&str; 12] = [
     "ceiling",
 ];
 
+/// The outcomes for which the node is at fault. They are the `reason` of a lost duty that was not
+/// refused.
+const FAILURES: [&str; 3] = ["unavailable", "internal", "abandoned"];
+
 /// Registers the help texts and starts counters at 0; call once, after the recorder is installed.
 pub fn describe() {
     start_at_zero();
@@ -92,6 +97,11 @@ pub fn describe() {
         "Time from receiving the request headers to the response, by type"
     );
     describe_counter!(REFUSALS, "Sign requests refused permanently, by reason");
+    describe_counter!(
+        DUTIES_LOST,
+        "Blocks and attestations that this node did not sign and no node signed afterwards, by \
+         reason"
+    );
     describe_counter!(
         UNKNOWN_FORK,
         "Sign requests answered 400 for a fork version that the network does not have"
@@ -130,6 +140,10 @@ fn start_at_zero() {
 
     for reason in REASONS {
         counter!(REFUSALS, "reason" => reason).increment(0);
+    }
+
+    for reason in REASONS.into_iter().chain(FAILURES) {
+        counter!(DUTIES_LOST, "reason" => reason).increment(0);
     }
 
     for name in [
@@ -184,6 +198,11 @@ pub(crate) fn count_parse_error(error: &ParseError) {
     }
 }
 
+/// `reason` is one of [`REASONS`] or [`FAILURES`].
+pub(crate) fn count_lost_duty(reason: &'static str) {
+    counter!(DUTIES_LOST, "reason" => reason).increment(1);
+}
+
 /// A limit was reached.
 pub(crate) fn count_shed(limit: &'static str) {
     counter!(SHED, "limit" => limit).increment(1);
@@ -230,29 +249,34 @@ pub(crate) fn record_sign_answer(
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(1);
     histogram!(SIGN_DURATION, "type" => name).record(elapsed.as_secs_f64());
 
-    // A redirected request is timed by the leader; here it would count a second time.
-    if !matches!(error, Some(ApiError::NotLeader { .. })) {
+    if !error.is_some_and(ApiError::is_referral) {
         histogram!(SIGNING_DURATION).record(elapsed);
+    }
+
+    if let Some(reason) = error.and_then(refusal_reason) {
+        counter!(PREVENTED).increment(1);
+        counter!(REFUSALS, "reason" => reason).increment(1);
     }
 
     match error {
         None => counter!(PERMITTED).increment(1),
-        Some(ApiError::Refused { violation, .. }) => {
-            counter!(PREVENTED).increment(1);
-            counter!(REFUSALS, "reason" => violation_label(violation)).increment(1);
-        }
-        Some(ApiError::OtherChain { .. }) => {
-            // Web3Signer counts a foreign genesis validators root as prevented too.
-            counter!(PREVENTED).increment(1);
-            counter!(REFUSALS, "reason" => "other_chain").increment(1);
-        }
         Some(ApiError::UnknownKey(_)) => counter!(MISSING_IDENTIFIER).increment(1),
         Some(ApiError::BadRequest(_) | ApiError::Body(_)) => counter!(MALFORMED).increment(1),
         Some(_) => {}
     }
 }
 
-/// One of [`REASONS`].
+/// One of [`REASONS`], if the error is a refusal. As in Web3Signer, a request for another chain is.
+pub(crate) const fn refusal_reason(error: &ApiError) -> Option<&'static str> {
+    if let ApiError::Refused { violation, .. } = error {
+        Some(violation_label(violation))
+    } else if matches!(error, ApiError::OtherChain { .. }) {
+        Some("other_chain")
+    } else {
+        None
+    }
+}
+
 const fn violation_label(violation: &Violation) -> &'static str {
     match violation {
         Violation::BlockBelow { .. } => "block_below",

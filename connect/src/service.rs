@@ -13,7 +13,7 @@ use super::keymanager::{self, KeyManager, KeyManagerError};
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
-use consigner_net::wire::{error_body, error_response};
+use consigner_net::wire::{CAN_WAIT_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body, error_response};
 use consigner_net::{
     BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response,
 };
@@ -158,11 +158,28 @@ impl Shared {
             .body_reader(BODY_BYTES_MAX, deadline, false)
             .read(body)
             .await?;
-        let request = Request {
+        let mut request = Request {
             headers: forwarded_headers(&head.headers),
             allowed,
             body: body.bytes(),
         };
+
+        let can_wait = (CAN_WAIT_HEADER, HeaderValue::from_static("1"));
+        request.headers.push(can_wait);
+        let response = self.ask(&request, started).await?;
+        let Some(wait) = wait_for_preferred_client(&response) else {
+            return Ok(response);
+        };
+
+        // Without the header, no node can ask for a second wait.
+        request.headers.pop();
+        tokio::time::sleep(wait).await;
+        self.ask(&request, Instant::now()).await
+    }
+
+    /// Asks the nodes until the deadline, which runs from `started`.
+    async fn ask(&self, request: &Request, started: Instant) -> Result<Response, Denied> {
+        let deadline = started + self.deadline;
 
         // Health checks skip the queue, so that they do not fail just because the client is signing
         // a lot.
@@ -174,7 +191,7 @@ impl Shared {
             }
         };
 
-        let result = self.dispatcher.ask(&request, deadline).await;
+        let result = self.dispatcher.ask(request, deadline).await;
         telemetry::record_duration(started.elapsed());
         result.map_err(|reasons| Denied::NoAnswer {
             deadline: self.deadline,
@@ -278,6 +295,17 @@ impl Denied {
         }
         response
     }
+}
+
+/// How long the request has to wait, if the node has not decided it yet.
+fn wait_for_preferred_client(response: &Response) -> Option<Duration> {
+    if response.status != StatusCode::TOO_EARLY {
+        return None;
+    }
+
+    let header = response.headers.get(WAIT_MS_HEADER);
+    let millis = header.and_then(|value| value.to_str().ok()?.parse().ok());
+    Some(Duration::from_millis(millis.unwrap_or(0)).min(WAIT_MAX))
 }
 
 fn forwarded_headers(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {

@@ -728,6 +728,7 @@ components:
       properties:
         signed: {type: integer, description: With a signature.}
         refused: {type: integer, description: "With 4xx: slashable, forbidden, malformed, or for an unknown key."}
+        rivals: {type: integer, description: Those of the refused whose duty was signed for another request.}
         failed: {type: integer, description: "With 5xx, or not before the client gave up."}
 
     CreateDataKey:

@@ -5,6 +5,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Names the cluster instance. Sent in every response once the instance exists, and in requests
 /// that are meant only for that instance.
@@ -14,6 +15,16 @@ pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-ins
 /// when its certificate comes from the environment, which may have been set up for the
 /// administrator's commands.
 pub const NOT_AS_ADMIN_HEADER: HeaderName = HeaderName::from_static("x-consigner-not-as-admin");
+
+/// Asks a node not to hold a request back for the preferred client, but to answer 425 with
+/// [`WAIT_MS_HEADER`]. A sidecar could not tell a node that holds a request from a frozen one.
+pub const CAN_WAIT_HEADER: HeaderName = HeaderName::from_static("x-consigner-can-wait");
+
+/// The milliseconds after which a request that got 425 is to be sent again.
+pub const WAIT_MS_HEADER: HeaderName = HeaderName::from_static("x-consigner-wait-ms");
+
+/// The longest wait for the preferred client. Teku and Vero give up after this time.
+pub const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Builds an error body from a message, or from an object that holds one. Web3Signer's tools read
 /// `code` and `message`, Nimbus and our commands read `error`. Existing fields are kept.

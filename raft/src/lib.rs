@@ -82,6 +82,6 @@ pub use status::description::{
 };
 pub use status::floor::FloorStatus;
 pub use types::{
-    Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role, TimeSettings,
-    Timing, Unavailable,
+    Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnIntent, OnPolicy, Role,
+    TimeSettings, Timing, Unavailable,
 };

@@ -234,6 +234,9 @@ pub struct Logged<T> {
 /// See [`crate::ClusterOptions::on_fatal`].
 pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 
+/// See [`crate::Cluster::watch_intents`].
+pub type OnIntent = Box<dyn Fn(&consigner_rules::SignIntent) + Send + Sync>;
+
 /// See [`crate::ClusterOptions::on_policy`].
 pub type OnPolicy = Arc<dyn Fn(&State) + Send + Sync>;
 

@@ -59,6 +59,11 @@ impl SlotClock {
     }
 
     /// Never 0.
+    pub const fn slot_duration_ms(self) -> u64 {
+        self.slot_duration_ms
+    }
+
+    /// Never 0.
     pub const fn slots_per_epoch(self) -> u64 {
         self.slots_per_epoch
     }
@@ -79,10 +84,14 @@ impl SlotClock {
     }
 
     /// Saturates at `u64::MAX`.
-    pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
-        let first_slot = epoch.saturating_mul(self.slots_per_epoch);
+    pub const fn slot_start_ms(self, slot: Slot) -> u64 {
         self.genesis_ms
-            .saturating_add(first_slot.saturating_mul(self.slot_duration_ms))
+            .saturating_add(slot.saturating_mul(self.slot_duration_ms))
+    }
+
+    /// Saturates at `u64::MAX`.
+    pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
+        self.slot_start_ms(epoch.saturating_mul(self.slots_per_epoch))
     }
 }
 

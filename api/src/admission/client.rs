@@ -10,7 +10,7 @@ use crate::error::ApiError;
 use crate::limits::RateLimit;
 use axum::extract::FromRequestParts;
 use consigner_base::time::now_ms;
-use consigner_net::wire::NOT_AS_ADMIN_HEADER;
+use consigner_net::wire::{CAN_WAIT_HEADER, NOT_AS_ADMIN_HEADER};
 use consigner_rules::policy::{Operation, Rate};
 use consigner_rules::{SignRequest, Slot, State};
 use http::request::Parts;
@@ -26,6 +26,9 @@ pub(crate) struct Client {
     /// The caller's name, for records and logs.
     pub(crate) name: String,
     pub(crate) caller: Caller,
+    /// Whether the caller has sent [`CAN_WAIT_HEADER`].
+    pub(crate) can_wait: bool,
+    admitted_at_ms: u64,
     /// The wall-clock slot at admission. Safety does not depend on it.
     slot: Option<Slot>,
 }
@@ -41,9 +44,12 @@ impl Client {
     /// Checks that the policy in `state` allows the caller this signature. Called when the request
     /// arrives, each time its intent is proposed again, and before the signature is released.
     pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
-        self.authorizer()
-            .may_sign(state, request, self.slot)
-            .map(drop)
+        self.authorizer().may_sign(state, request, self.slot)?;
+
+        if self.shared.app.has_clock_protection {
+            request.particulars.check_timestamp(self.admitted_at_ms)?;
+        }
+        Ok(())
     }
 
     /// Charges `calls` further calls to the caller's rate limits, in addition to the one charged on
@@ -109,13 +115,15 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
             .app
             .recent_callers
             .record_request(Purpose::Duties, &caller);
-        let slot = shared.app.network.slot_at_time(now_ms());
+        let admitted_at_ms = now_ms();
 
         Ok(Self {
             shared: Arc::clone(shared),
             name: caller.name(),
             caller,
-            slot,
+            can_wait: parts.headers.contains_key(CAN_WAIT_HEADER),
+            admitted_at_ms,
+            slot: shared.app.network.slot_at_time(admitted_at_ms),
         })
     }
 }

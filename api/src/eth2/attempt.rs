@@ -6,6 +6,7 @@
 //! will, so records and log lines are rate-limited. Nothing in this module waits for a disk.
 
 use super::trace;
+use super::unsigned::Unsigned;
 use crate::admission::Client;
 use crate::app::ListenerState;
 use crate::audit::{AuditRateLimit, Event, Operation, Outcome};
@@ -13,9 +14,10 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::overview::record::{self, RequestSummary};
 use consigner_base::trace::annotate;
-use consigner_rules::message::SignedObject;
+use consigner_rules::message::{SignPath, SignedObject};
+use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningType};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The audit reason for a bad request. It replaces the parser's error, which may quote the body.
 const MALFORMED: &str = "the request is malformed, or for an unknown fork; the details are in the response to the \
@@ -31,6 +33,7 @@ pub(super) struct SignAttempt<'a> {
     started: Instant,
     signing_type: Option<SigningType>,
     moment: Option<Moment>,
+    duty: Option<AgreedDuty>,
     /// The object root of a Commit-Boost commitment. It is audited because nothing else records
     /// what the validator committed to.
     commitment: Option<Root>,
@@ -57,6 +60,7 @@ impl<'a> SignAttempt<'a> {
             started,
             signing_type: None,
             moment: None,
+            duty: None,
             commitment: None,
             verdict_requested_at: None,
             log_index: None,
@@ -69,6 +73,9 @@ impl<'a> SignAttempt<'a> {
         self.key = Some(request.public_key);
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
+        if let SignPath::Agreed(duty) = request.path {
+            self.duty = Some(duty);
+        }
 
         if let (SigningType::CommitBoost, SignedObject::Other(root)) =
             (request.signing_type, request.signable.object)
@@ -97,6 +104,11 @@ impl<'a> SignAttempt<'a> {
         // abandoned request.
         self.is_answered = true;
         attempts
+    }
+
+    /// Leaves a deliberate wait out of the request's duration.
+    pub(super) fn exclude_wait(&mut self, wait: Duration) {
+        self.started += wait;
     }
 
     /// Starts timing the wait for the cluster's verdict.
@@ -140,6 +152,26 @@ impl<'a> SignAttempt<'a> {
         record::record_answer(&self.client.shared.app.cluster, Some(self.summary()), error);
         self.log_answer(error);
         self.audit_answer(error);
+
+        if let Some(reason) = error.and_then(metrics::refusal_reason) {
+            self.follow_duty(reason, true);
+        } else if let Some(failure) = error.filter(|error| error.is_server_error()) {
+            self.follow_duty(failure.outcome(), false);
+        }
+    }
+
+    fn follow_duty(&self, reason: &'static str, is_refused: bool) {
+        let Some((key, duty)) = self.key.zip(self.duty) else {
+            return;
+        };
+
+        let request = Unsigned {
+            key,
+            duty,
+            reason,
+            is_refused,
+        };
+        self.client.shared.app.unsigned_duties.follow(request);
     }
 
     fn summary(&self) -> RequestSummary<'_> {
@@ -167,7 +199,7 @@ impl<'a> SignAttempt<'a> {
                 (Outcome::Refused, Some(AuditRateLimit::Denied))
             }
             Some(ApiError::TooMany { .. }) => (Outcome::Refused, Some(AuditRateLimit::TooMany)),
-            None | Some(ApiError::NotLeader { .. }) => return,
+            None | Some(ApiError::NotLeader { .. } | ApiError::TooEarly { .. }) => return,
             Some(_) => (Outcome::Failed, Some(self.failure_rate_limit())),
         };
 
@@ -219,7 +251,7 @@ impl<'a> SignAttempt<'a> {
     fn log_answer(&self, error: Option<&ApiError>) {
         let shared = &self.client.shared;
         let may_log = match error {
-            None | Some(ApiError::NotLeader { .. }) => true,
+            None | Some(ApiError::NotLeader { .. } | ApiError::TooEarly { .. }) => true,
             Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
                 shared.slashing_log.may_write()
             }
@@ -245,6 +277,9 @@ impl<'a> SignAttempt<'a> {
             }
             Some(ApiError::NotLeader { api_url, .. }) => {
                 tracing::debug!(key, kind, %peer, client, api_url, "redirected");
+            }
+            Some(ApiError::TooEarly { wait_ms }) => {
+                tracing::debug!(key, kind, %peer, client, wait_ms, "told to wait for the preferred client");
             }
             Some(failure) if failure.is_server_error() => {
                 let epoch = self.summary().epoch;
@@ -293,6 +328,7 @@ impl Drop for SignAttempt<'_> {
             metrics::record_sign_abandoned(self.signing_type, self.started.elapsed());
             record::record_abandoned(&self.client.shared.app.cluster, self.summary());
             self.write_audit_line(Outcome::Failed, ABANDONED, Some(self.failure_rate_limit()));
+            self.follow_duty("abandoned", false);
         }
     }
 }

@@ -79,9 +79,9 @@ pub(crate) async fn post(
 
     if let Some(position) = results
         .iter()
-        .position(|result| matches!(result, Err(ApiError::NotLeader { .. })))
+        .position(|result| result.as_ref().is_err_and(ApiError::is_referral))
     {
-        // Redirect the whole batch: the leader will answer and count every key.
+        // The whole batch comes again, and every key is answered and counted then.
         let redirect = results
             .swap_remove(position)
             .err()

@@ -112,6 +112,18 @@ pub(super) async fn sign(
     };
 
     let app = &client.shared.app;
+    let preferred = app.preferred_client.as_ref();
+    if let Some(wait_ms) = preferred.and_then(|it| it.wait_ms(&app.cluster, &client.name, requests))
+    {
+        if client.can_wait {
+            return requests
+                .iter()
+                .map(|_| Err(ApiError::TooEarly { wait_ms }))
+                .collect();
+        }
+        hold(client, Duration::from_millis(wait_ms), attempts).await;
+    }
+
     let admit: Admit<'_> = &|state, request| client.may_sign(state, request);
 
     let (granted_priority, slots) = take_slots(requests, client, priority);
@@ -169,6 +181,19 @@ pub(super) async fn sign(
             .map(|_| Err(shed_request(priority_label(granted_priority)))),
     );
     results
+}
+
+/// Waits out the preferred client's turn. The request holds a reader slot, which limits the waiting
+/// requests of each client and takes no room from the preferred one. Without a slot, it goes on.
+async fn hold(client: &Client, wait: Duration, attempts: &mut [SignAttempt<'_>]) {
+    let Some(_slot) = client.shared.sign_requests.take_reader_slot(&client.name) else {
+        return;
+    };
+
+    for attempt in attempts {
+        attempt.exclude_wait(wait);
+    }
+    tokio::time::sleep(wait).await;
 }
 
 /// Adds to a refusal by a floor when that floor ends.

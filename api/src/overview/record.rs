@@ -28,8 +28,7 @@ pub(crate) fn record_answer(
 ) {
     match error {
         None => cluster.activity().signed(now_ms()),
-        // The request is redirected, so the leader counts it.
-        Some(ApiError::NotLeader { .. }) => {}
+        Some(error) if error.is_referral() => {}
         Some(error) => cluster.activity().not_signed(Refusal {
             cause: cause_label(error).to_owned(),
             slashable: matches!(

@@ -421,9 +421,11 @@ impl Facts<'_> {
             ));
         }
 
-        if recent.refused > 0 {
-            let verb = singular_or_plural(recent.refused, "was refused", "were refused");
-            let problem = format!("{} {verb}", count(recent.refused, "request"));
+        // With two validator clients, the slower one's requests are refused all day.
+        let refused = recent.refused.saturating_sub(recent.rivals);
+        if refused > 0 {
+            let verb = singular_or_plural(refused, "was refused", "were refused");
+            let problem = format!("{} {verb}", count(refused, "request"));
             let cause = self.unsigned_cause(recent.signed, |refusal| !refusal.failed);
             let mut refusals = self.overview.refusals.iter();
             let is_by_floor = refusals
@@ -432,10 +434,10 @@ impl Facts<'_> {
             let advice = if is_by_floor {
                 "A floor is the cluster's own precaution, and no sign of a fault in a client."
             } else {
-                "See the last refusals. If they are slashable, make sure that only one client uses each key."
+                "See the last refusals, and check the client that they name, its beacon node and its clock."
             };
             findings.push(finding(
-                unsigned_level(recent.refused, recent.signed),
+                unsigned_level(refused, recent.signed),
                 problem,
                 cause,
                 advice,

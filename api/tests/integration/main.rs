@@ -33,3 +33,4 @@ mod reload;
 mod rewrap;
 mod sign;
 mod surface;
+mod two_clients;

@@ -118,7 +118,7 @@ async fn every_answer_is_counted_and_a_name_stays_text() {
     let overview = get(OVERVIEW).by("admin").of(&node).await.json();
     assert_eq!(
         overview["members"][0]["hour"],
-        json!({"signed": 1, "refused": 4, "failed": 0})
+        json!({"signed": 1, "refused": 4, "rivals": 2, "failed": 0})
     );
 
     let refusals = overview["refusals"].as_array().unwrap();

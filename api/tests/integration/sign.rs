@@ -376,3 +376,31 @@ async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
         "nothing was recorded"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registration_from_the_future_is_refused() {
+    let (network, root) = mainnet();
+    let secret = interop_secret(0);
+    let key = secret.public_key();
+    let node = Node::with_keys(network, root, &[secret]).await;
+    let register = |timestamp: u64| {
+        let body = json!({"type": "VALIDATOR_REGISTRATION", "validator_registration": {
+            "fee_recipient": format!("0x{}", "ab".repeat(20)), "gas_limit": "60000000",
+            "timestamp": timestamp.to_string(), "pubkey": key,
+        }});
+        post(&sign_path(&key), body.to_string())
+    };
+
+    let now = consigner_base::time::now_ms() / 1000;
+    for timestamp in [0, now, now + 4] {
+        assert_eq!(register(timestamp).of(&node).await.status, 200);
+    }
+    for timestamp in [now + 600, u64::MAX] {
+        let answer = register(timestamp).of(&node).await;
+        assert_eq!(answer.status, 403);
+        assert!(answer.error().contains("in the future"), "{}", answer.body);
+    }
+
+    let test_network = consigner_api::router(node.app_with(|app| app.has_clock_protection = false));
+    assert_eq!(register(now + 600).through(&test_network).await.status, 200);
+}

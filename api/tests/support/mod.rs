@@ -405,6 +405,7 @@ impl Site {
             genesis_validators_root: self.root,
         };
         App {
+            unsigned_duties: consigner_api::UnsignedDuties::new(cluster.clone()),
             cluster,
             keyring: key_loader.keyring().clone(),
             key_loader,
@@ -420,6 +421,8 @@ impl Site {
             hosts: HostAllowlist::parse(&["localhost", "127.0.0.1"]).unwrap(),
             balancers: None,
             recent_callers: consigner_api::RecentCallers::default(),
+            preferred_client: None,
+            has_clock_protection: true,
             follower_requests: FollowerRequests::Auto,
             admins: vec!["admin".to_owned()],
             clients: ClientPolicy::Named(vec!["client".to_owned()]),

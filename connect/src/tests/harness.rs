@@ -4,7 +4,7 @@ use super::certificates::CertificateDir;
 use crate::{ConnectOptions, Listen, Sidecar};
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::wire::INSTANCE_HEADER;
+use consigner_net::wire::{CAN_WAIT_HEADER, INSTANCE_HEADER, WAIT_MS_HEADER};
 use consigner_net::{
     ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls,
 };
@@ -43,6 +43,8 @@ pub enum Manner {
     FrozenBehind,
     /// Takes the request and breaks the connection.
     Dies,
+    /// Tells a caller that can wait to do so for this long, and signs for any other.
+    Defers(Duration),
     /// Answers `signed` once it is told to.
     Held(Arc<Notify>),
 }
@@ -144,6 +146,7 @@ impl FakeNode {
             .as_ref()
             .and_then(|certificate| certificate.common_name.clone());
         let body = body.collect().await.unwrap().to_bytes();
+        let can_wait = head.headers.contains_key(CAN_WAIT_HEADER);
         self.seen.lock().unwrap().push(Seen {
             method: head.method,
             path: path.clone(),
@@ -161,7 +164,15 @@ impl FakeNode {
 
         let location = match manner {
             Manner::FrozenBehind if is_known => std::future::pending().await,
-            Manner::FrozenBehind => {
+            Manner::Defers(wait) if can_wait => {
+                let mut response = response(425, "application/json", "{}");
+                let wait_ms = u64::try_from(wait.as_millis()).unwrap();
+                response
+                    .headers_mut()
+                    .insert(WAIT_MS_HEADER, wait_ms.into());
+                return response;
+            }
+            Manner::FrozenBehind | Manner::Defers(_) => {
                 return response(200, "application/json", r#"{"signature":"0x01"}"#);
             }
             Manner::Answer(status, kind, body) => return response(status, kind, body),

@@ -7,7 +7,7 @@ use crate::Sidecar;
 use consigner_testkit::ports::reserve_port;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use http::{Method, StatusCode};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A URL behind which nobody listens.
 pub(super) fn nobody() -> String {
@@ -370,4 +370,20 @@ async fn what_administers_never_reaches_a_node() {
         (answer.status, &answer.body[..]),
         (StatusCode::OK, &b"OK"[..])
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline() {
+    let world = World::new();
+    let wait = Duration::from_millis(3_500);
+    let node = FakeNode::start(&world, Manner::Defers(wait)).await;
+    let mut options = world.options(&[&node.url]);
+    options.deadline = Duration::from_secs(3);
+    options.try_timeout = Duration::from_millis(2_999);
+    let sidecar = Sidecar::start(options).await.unwrap();
+
+    let asked_at = Instant::now();
+    assert!(is_signed(&world.sign(&sidecar).await));
+    assert!(asked_at.elapsed() >= wait);
+    assert_eq!(node.count(), 2);
 }

@@ -33,6 +33,8 @@ pub struct ApiConfig {
     pub clients: Vec<String>,
     /// Common names that may administer and sign, until there is a policy.
     pub admins: Vec<String>,
+    /// Common name of the client whose blocks and votes go first.
+    pub preferred_client: Option<String>,
     /// The maximum number of open connections.
     pub connections_max: usize,
     /// Time after which an idle connection is closed.
@@ -81,6 +83,7 @@ impl Resolver<'_> {
             follower_requests: self.get_or_default(&section.follower_requests),
             clients: self.get(&section.clients).unwrap_or_default(),
             admins: self.get_or_default(&section.admins),
+            preferred_client: self.get(&section.preferred_client),
             connections_max: self.value_at_most(&section.connections_max, CONNECTIONS_MAX),
             idle_timeout: self.get_or_default(&section.idle_timeout),
             drain_delay: self.get_or_default(&section.drain_delay),

@@ -12,7 +12,9 @@ use super::traces::Traces;
 use super::{join_token, key_feed, keyholder, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig, ListenerName};
 use consigner_api::audit::Auditor;
-use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
+use consigner_api::{
+    App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, PreferredClient, RateLimit,
+};
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
 use consigner_raft::{
@@ -214,10 +216,17 @@ pub(super) fn app(
         follower_requests,
         clients,
         admins,
+        preferred_client,
         ..
     } = config.api.clone();
 
+    let time = network::time_settings(config, &chain);
+    let preferred_client = preferred_client
+        .zip(time.clock)
+        .map(|(name, clock)| PreferredClient::watch(name, clock, &cluster));
+
     App {
+        unsigned_duties: consigner_api::UnsignedDuties::new(cluster.clone()),
         cluster,
         keyring: parts.keyring.clone(),
         key_loader: parts.key_loader.clone(),
@@ -232,6 +241,8 @@ pub(super) fn app(
         hosts: listener.host_allowlist,
         balancers: listener.balancers,
         recent_callers: consigner_api::RecentCallers::default(),
+        preferred_client,
+        has_clock_protection: time.is_enabled,
         follower_requests,
         admins,
         clients: ClientPolicy::from_setting(clients),

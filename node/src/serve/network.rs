@@ -71,6 +71,12 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Optio
         diagnostics.warn(key, warning);
     }
 
+    if config.api.preferred_client.is_some() && !has_clock(&config.network, &network) {
+        let problem = "needs to know when slots begin: set genesis-time, or remove this setting";
+        diagnostics.refuse("api.preferred-client", problem);
+        return None;
+    }
+
     let comparison = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
     comparison
         .inspect_err(|error| diagnostics.refuse_with_error("network", error))

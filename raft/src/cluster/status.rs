@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::disk::guard::DiskStatus;
 use crate::status::activity::ActivityLog;
-use crate::types::{NodeStatus, OnAuditSearch, Unavailable};
+use crate::types::{NodeStatus, OnAuditSearch, OnIntent, Unavailable};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -59,6 +59,13 @@ impl Cluster {
     #[must_use]
     pub fn activity(&self) -> &ActivityLog {
         &self.activity
+    }
+
+    /// Reports every intent that this node applies from now on, whichever node received it and
+    /// whatever its verdict. Only the first call counts. `on_intent` holds up `apply`, so it must be
+    /// short.
+    pub fn watch_intents(&self, on_intent: OnIntent) {
+        self.consensus.applied.watch_intents(on_intent);
     }
 
     /// The last measurement of this node's disk.

@@ -11,12 +11,12 @@ use crate::consensus::raft_types::{
     TypeConfig,
 };
 use crate::keyring::updates::{self, KeyringUpdate, OnKeys};
-use crate::types::{OnFatal, OnPolicy};
+use crate::types::{OnFatal, OnIntent, OnPolicy};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
-use consigner_rules::{Change, State, codec};
+use consigner_rules::{Change, Command, State, codec};
 use consigner_storage::progress::Phase;
 use consigner_storage::snapshot_body;
 use consigner_storage::state::StateStore;
@@ -27,7 +27,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::io::Cursor;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -51,6 +51,7 @@ pub struct SharedState {
     applied: RwLock<AppliedState>,
     /// Index of the last applied entry, published after its effects are visible.
     index: watch::Sender<Option<LogPosition>>,
+    on_intent: OnceLock<OnIntent>,
 }
 
 struct AppliedState {
@@ -81,6 +82,26 @@ impl SharedState {
         Self {
             applied: RwLock::new(applied),
             index,
+            on_intent: OnceLock::new(),
+        }
+    }
+
+    /// See [`crate::Cluster::watch_intents`].
+    pub fn watch_intents(&self, on_intent: OnIntent) {
+        self.on_intent.get_or_init(|| on_intent);
+    }
+
+    fn report_intents(&self, entry: &Entry) {
+        let (Some(on_intent), EntryPayload::Normal(proposal)) =
+            (self.on_intent.get(), &entry.payload)
+        else {
+            return;
+        };
+
+        for command in &proposal.0.commands {
+            if let Command::Sign(intent) = command {
+                on_intent(intent);
+            }
         }
     }
 
@@ -280,6 +301,7 @@ impl StateMachine {
 
         Phase::Replay.step();
         crate::status::telemetry::record_changes(&changes);
+        self.shared.report_intents(entry);
         self.shared
             .index
             .send_replace(Some(raft_types::position(&entry.log_id)));

@@ -28,6 +28,9 @@ pub struct Counts {
     pub signed: u64,
     /// With 4xx: slashable, forbidden, malformed, or for an unknown key.
     pub refused: u64,
+    /// Those of the refused whose duty was signed for another request; 0.2.0 does not count them.
+    #[serde(default)]
+    pub rivals: u64,
     /// With 5xx, or not at all because the client gave up first.
     pub failed: u64,
 }
@@ -37,6 +40,7 @@ impl std::iter::Sum for Counts {
         all.fold(Self::default(), |sum, more| Self {
             signed: sum.signed.saturating_add(more.signed),
             refused: sum.refused.saturating_add(more.refused),
+            rivals: sum.rivals.saturating_add(more.rivals),
             failed: sum.failed.saturating_add(more.failed),
         })
     }
@@ -148,6 +152,7 @@ pub struct ActivityLog {
     since_ms: u64,
     signed: Ring,
     refused: Ring,
+    rivals: Ring,
     failed: Ring,
     /// Slashable refusals have their own list, so that the failures of an outage do not push them
     /// out.
@@ -163,6 +168,7 @@ impl ActivityLog {
             since_ms,
             signed: Ring::new(),
             refused: Ring::new(),
+            rivals: Ring::new(),
             failed: Ring::new(),
             slashable: Mutex::default(),
             other_refusals: Mutex::default(),
@@ -174,6 +180,11 @@ impl ActivityLog {
     /// Counts a signature.
     pub fn signed(&self, now_ms: u64) {
         self.signed.add(now_ms / MINUTE_MS);
+    }
+
+    /// Counts the request that was refused at this time as the rival of a signed one.
+    pub fn rival(&self, refused_at_ms: u64) {
+        self.rivals.add(refused_at_ms / MINUTE_MS);
     }
 
     /// Records a request that got no signature. Requests with the same client and cause are merged
@@ -227,6 +238,7 @@ impl ActivityLog {
         let counts = |minute| Counts {
             signed: self.signed.get(minute),
             refused: self.refused.get(minute),
+            rivals: self.rivals.get(minute),
             failed: self.failed.get(minute),
         };
         let hour = (current_minute.saturating_sub(MINUTES - 1)..=current_minute)
@@ -314,6 +326,7 @@ mod tests {
             Counts {
                 signed: 0,
                 refused: 3,
+                rivals: 0,
                 failed: 100
             }
         );

@@ -1,5 +1,6 @@
 //! Request details that are checked on admission. The slashing rule does not use them.
 
+use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::primitives::{Address, Epoch, Slot};
 
 /// Details checked on admission, besides the request's type and key.
@@ -9,6 +10,24 @@ pub struct RequestDetails {
     pub fee_recipient: Option<Address>,
     /// The message's slot or epoch, for types that have one.
     pub moment: Option<Moment>,
+    /// The date of a registration, in seconds since the Unix epoch.
+    pub timestamp: Option<u64>,
+}
+
+impl RequestDetails {
+    /// Refuses a registration that is dated further ahead than clocks may differ. Builders keep the
+    /// newest one, so it would outlast the access of the client that asked for it.
+    pub fn check_timestamp(&self, now_ms: u64) -> Result<(), String> {
+        let latest = now_ms.saturating_add(CLOCKS_APART_MAX_MS) / 1000;
+        match self.timestamp {
+            Some(timestamp) if timestamp > latest => Err(format!(
+                "the registration's timestamp is {} s in the future, and would override every \
+                 registration until then; check the clocks of the client and the nodes",
+                timestamp - now_ms / 1000
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 /// The slot or epoch of a message.
@@ -31,5 +50,24 @@ impl Moment {
             Self::Slot(slot) => slot,
             Self::Epoch { first_slot, .. } => first_slot,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registration_may_be_as_far_ahead_as_clocks_may_differ() {
+        let is_allowed = |timestamp| {
+            let details = RequestDetails {
+                timestamp: Some(timestamp),
+                ..RequestDetails::default()
+            };
+            details.check_timestamp(100_999).is_ok()
+        };
+
+        assert!(is_allowed(104));
+        assert!(!is_allowed(105));
     }
 }

@@ -90,6 +90,12 @@ impl Message {
         self
     }
 
+    /// Sets the registration's date.
+    pub(super) const fn with_timestamp(mut self, timestamp: u64) -> Self {
+        self.particulars.timestamp = Some(timestamp);
+        self
+    }
+
     /// Sets the proposer's fee recipient.
     pub(super) const fn with_fee_recipient(mut self, fee_recipient: Address) -> Self {
         self.particulars.fee_recipient = Some(fee_recipient);

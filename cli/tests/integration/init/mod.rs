@@ -13,4 +13,5 @@ mod revocation;
 mod runbooks;
 mod running;
 mod site;
+mod two_clients;
 mod update;

@@ -90,6 +90,9 @@ section! {
         clients: Setting<Vec<String>> = required(names()),
         /// Common names that may use /admin and sign, until a policy is applied.
         admins: Defaulted<Vec<String>> = defaulted(names(), ""),
+        /// Common name of the client whose blocks and attestations go first, if several run the
+        /// same validators.
+        preferred_client: Setting<String> = optional(text()),
         /// Maximum number of sign requests in flight; further ones get 503 at once.
         sign_requests_max: Defaulted<usize> =
             defaulted(positive(), Limits::default().sign_requests_max),

@@ -18,10 +18,13 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let registration = body.field("validator_registration")?;
     let object_root = VALIDATOR_REGISTRATION.root(&registration, network)?;
     let fee_recipient = Address(registration.field("fee_recipient")?.bytes()?);
+    let timestamp = registration.field("timestamp")?.uint64()?;
 
     let version = network.genesis_fork_version();
     let message = Message::with_genesis_domain(object_root, DOMAIN_APPLICATION_BUILDER, version);
-    Ok(message.with_fee_recipient(fee_recipient))
+    Ok(message
+        .with_fee_recipient(fee_recipient)
+        .with_timestamp(timestamp))
 }
 
 static VALIDATOR_REGISTRATION: Schema = Schema::Container(&[

@@ -544,7 +544,7 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
             SigningType::ValidatorRegistration,
             RequestDetails {
                 fee_recipient: Some(fee_recipient),
-                moment: None,
+                ..RequestDetails::default()
             },
         )
     };
@@ -629,8 +629,8 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
         request(
             SigningType::Attestation,
             RequestDetails {
-                fee_recipient: None,
                 moment,
+                ..RequestDetails::default()
             },
         )
     };

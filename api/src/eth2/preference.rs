@@ -1,0 +1,198 @@
+//! Lets the preferred one of several validator clients ask first.
+//!
+//! The first request for a duty wins it, whichever fork its client is on. So the blocks and votes
+//! of other clients wait until the preferred client's *turn* in that slot is over. This only delays
+//! requests: it never decides what is signed.
+
+use super::standing::Standing;
+use consigner_base::time::now_ms;
+use consigner_net::wire::WAIT_MAX;
+use consigner_raft::Cluster;
+use consigner_rules::clock::SlotClock;
+use consigner_rules::message::{SignPath, SignedObject};
+use consigner_rules::policy::{Caller, CertificateNames, Operation};
+use consigner_rules::{SignRequest, State};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The setting `api.preferred-client`, and whether that client is alive.
+pub struct PreferredClient {
+    name: String,
+    clock: SlotClock,
+    presence: Mutex<Presence>,
+}
+
+impl PreferredClient {
+    /// Follows the client's requests in the log, because they may arrive at another node than the
+    /// requests that wait for them.
+    pub fn watch(name: String, clock: SlotClock, cluster: &Cluster) -> Arc<Self> {
+        let client = Arc::new(Self {
+            name,
+            clock,
+            presence: Mutex::default(),
+        });
+
+        let watched = Arc::clone(&client);
+        cluster.watch_intents(Box::new(move |intent| {
+            if intent.peer == watched.name {
+                watched.record_request();
+            }
+        }));
+        client
+    }
+
+    fn record_request(&self) {
+        let was_gone = self.presence.lock().record_request(now_ms());
+        if was_gone {
+            tracing::info!(client = self.name, "the preferred client is back");
+        }
+    }
+
+    /// How long these requests of `caller`, which are for one message, have to wait.
+    pub(super) fn wait_ms(
+        &self,
+        cluster: &Cluster,
+        caller: &str,
+        requests: &[SignRequest],
+    ) -> Option<u64> {
+        if caller == self.name {
+            return None;
+        }
+
+        let now_ms = now_ms();
+        let turn_ends_ms = turn_ends_ms(&requests.first()?.signable.object, self.clock)?;
+        let wait_ms = turn_ends_ms.checked_sub(now_ms)?;
+        // A longer wait means that the duty is not of this slot.
+        if Duration::from_millis(wait_ms) > WAIT_MAX {
+            return None;
+        }
+
+        let is_awaited = |state: &State| {
+            requests
+                .iter()
+                .any(|request| self.may_yet_ask(state, request))
+        };
+        (cluster.read(is_awaited) && self.is_alive(turn_ends_ms, now_ms)).then_some(wait_ms)
+    }
+
+    /// Whether the duty is still open, and its key is not another client's alone.
+    fn may_yet_ask(&self, state: &State, request: &SignRequest) -> bool {
+        let key = &request.public_key;
+        let SignPath::Agreed(duty) = request.path else {
+            return false;
+        };
+        if Standing::of(state, key, duty) != Some(Standing::Open) {
+            return false;
+        }
+
+        let caller = Caller {
+            certificate: Some(CertificateNames {
+                common_name: Some(&self.name),
+                dns_names: &[],
+                uris: &[],
+                fingerprint: None,
+            }),
+            ..Caller::default()
+        };
+        // A policy that knows the client by something else than its name cannot be asked.
+        let rights = state
+            .policy()
+            .and_then(|policy| policy.rights(&caller).ok());
+        rights.is_none_or(|rights| rights.allows_key(Operation::Sign(request.signing_type), key))
+    }
+
+    fn is_alive(&self, turn_ends_ms: u64, now_ms: u64) -> bool {
+        let mut presence = self.presence.lock();
+        let was_gone = presence.is_gone;
+        presence.await_turn(turn_ends_ms, now_ms, self.clock.slot_duration_ms());
+        let is_gone = presence.is_gone;
+        drop(presence);
+
+        if is_gone && !was_gone {
+            tracing::warn!(
+                client = self.name,
+                "the preferred client has missed its turn; other clients no longer wait for it"
+            );
+        }
+        !is_gone
+    }
+}
+
+/// When the preferred client's turn for a block or a vote ends.
+///
+/// A client that sees no block votes at a third of the slot, and votes are collected at two thirds.
+/// A block must have spread by the time of the votes.
+fn turn_ends_ms(object: &SignedObject, clock: SlotClock) -> Option<u64> {
+    let (slot, fifths) = match *object {
+        SignedObject::Block { slot, .. } => (slot, 1),
+        SignedObject::Attestation { slot, .. } => (slot, 2),
+        SignedObject::Exit { .. } | SignedObject::Other(_) => return None,
+    };
+    let turn_ms = clock.slot_duration_ms() / 5 * fifths;
+    clock.slot_start_ms(slot).checked_add(turn_ms)
+}
+
+/// Whether the preferred client is alive. Silence alone proves nothing, because a client with few
+/// validators is silent for most of an epoch. It must also have let a turn pass.
+#[derive(Debug, Default)]
+struct Presence {
+    asked_at_ms: u64,
+    /// The end of the first turn that was waited for since then.
+    awaited_until_ms: Option<u64>,
+    is_gone: bool,
+}
+
+impl Presence {
+    /// Returns whether the client was gone.
+    fn record_request(&mut self, now_ms: u64) -> bool {
+        let present = Self {
+            asked_at_ms: now_ms,
+            ..Self::default()
+        };
+        std::mem::replace(self, present).is_gone
+    }
+
+    fn await_turn(&mut self, turn_ends_ms: u64, now_ms: u64, slot_ms: u64) {
+        let has_missed_turn = *self.awaited_until_ms.get_or_insert(turn_ends_ms) < now_ms;
+        // On another fork, the client may have no such duty. Its other requests speak for it.
+        let is_silent = now_ms.saturating_sub(self.asked_at_ms) > slot_ms;
+        self.is_gone = has_missed_turn && is_silent;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SLOT: u64 = 12_000;
+
+    /// Whether a request at this time waits for the turn.
+    fn waits(presence: &mut Presence, now_ms: u64, turn_ends_ms: u64) -> bool {
+        presence.await_turn(turn_ends_ms, now_ms, SLOT);
+        !presence.is_gone
+    }
+
+    #[test]
+    fn a_client_that_was_silent_for_an_epoch_gets_one_turn() {
+        let mut presence = Presence::default();
+        presence.record_request(4_000);
+
+        assert!(waits(&mut presence, 32 * SLOT + 1_000, 32 * SLOT + 4_800));
+        assert!(waits(&mut presence, 32 * SLOT + 4_800, 32 * SLOT + 4_800));
+        assert!(!waits(&mut presence, 33 * SLOT, 33 * SLOT + 2_400));
+
+        assert!(presence.record_request(33 * SLOT + 9_000));
+        assert!(waits(&mut presence, 64 * SLOT, 64 * SLOT + 4_800));
+    }
+
+    #[test]
+    fn a_busy_client_is_not_gone_for_lacking_one_duty() {
+        let mut presence = Presence::default();
+        presence.record_request(4_000);
+
+        assert!(waits(&mut presence, SLOT + 500, SLOT + 2_400));
+        assert!(waits(&mut presence, SLOT + 3_000, SLOT + 4_800));
+        assert!(!waits(&mut presence, 2 * SLOT, 2 * SLOT + 2_400));
+    }
+}

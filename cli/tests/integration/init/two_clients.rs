@@ -1,0 +1,142 @@
+//! What a cluster of `init` lets its validator clients do: go first, and register fee recipients.
+
+use super::site::{Site, assert_says, objections};
+use crate::common::{START, mainnet, patiently};
+use consigner_base::time::now_ms;
+use consigner_dev::signing::{Duty, Signed, Vote};
+use consigner_keys::development::interop_secret;
+use consigner_net::HttpsClient;
+use consigner_testkit::ports::reserve_port;
+use consigner_testkit::wait::eventually;
+use http::{Method, StatusCode};
+use serde_json::json;
+use std::time::Duration;
+
+/// Starts a sidecar that knows only this node, and returns its URL.
+fn sidecar(site: &mut Site, client: &str, place: u16) -> String {
+    let address = format!("127.0.0.1:{}", reserve_port());
+    let folder = format!("cluster/clients/{client}");
+    let line = format!(
+        "connect --listen {address} --deadline 60s --endpoint https://{} --ca {folder}/ca.pem \
+         --cert {folder}/cert.pem --key {folder}/key.pem",
+        site.host(place)
+    );
+    site.spawn(client, &mut site.command(&line));
+
+    eventually("the sidecar", || {
+        let log = site.read(&format!("{client}.log"));
+        log.contains("listening on").then_some(())
+    });
+    format!("http://{address}")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_preferred_client_wins_although_the_other_asks_first_and_elsewhere() {
+    let mut site = Site::new();
+    site.init_three("--client vc-a,vc-b");
+    site.write("cluster/shared.yaml", "api: {preferred-client: vc-a}\n");
+    site.ends(0, "init update --dir cluster");
+    site.form_three();
+    let preferred = sidecar(&mut site, "vc-a", 1);
+    let standby = sidecar(&mut site, "vc-b", 2);
+
+    let chain = mainnet();
+    let clock = chain.network().clock().unwrap();
+    let http = HttpsClient::plain(1).unwrap();
+
+    // A round proves nothing if the machine is too slow to ask within the preferred client's turn.
+    for number in 0..5 {
+        let secret = interop_secret(number);
+        site.take_over(&secret, clock.epoch_at(now_ms())).await;
+
+        let slot = clock.slot_at(now_ms()) + 1;
+        let slot_start = clock.slot_start_ms(slot);
+        let target = clock.epoch_at(slot_start);
+        let vote = async |sidecar: &str, head, at_ms: u64| {
+            let wait = (slot_start + at_ms).saturating_sub(now_ms());
+            tokio::time::sleep(Duration::from_millis(wait)).await;
+
+            let source = target - 1;
+            let body = chain.attestation(&Vote {
+                slot,
+                source,
+                target,
+                head,
+            });
+            let url = format!("{sidecar}/api/v1/eth2/sign/{}", secret.public_key());
+            let answer = http.request(Method::POST, &url, &[], body, START).await;
+            (answer.unwrap().status, now_ms() - slot_start)
+        };
+
+        let (second, first) = tokio::join!(vote(&preferred, 1, 2_000), vote(&standby, 2, 0));
+        if second.1 >= 4_800 {
+            continue;
+        }
+
+        assert_eq!(second.0, StatusCode::OK);
+        assert_eq!(first.0, StatusCode::PRECONDITION_FAILED);
+        let status = site.ends(0, "cluster status --dir cluster");
+        assert!(!status.contains("was refused"), "{status}");
+        return;
+    }
+    panic!("the preferred client never got an answer within its turn");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn init_pins_the_fee_recipients() {
+    let address = |digit: &str| format!("0x{}", digit.repeat(40));
+    let mut site = Site::new();
+    site.init_three(&format!(
+        "--fee-recipient {},{}",
+        address("1"),
+        address("A")
+    ));
+    site.form_three();
+
+    let secret = interop_secret(0);
+    let epoch = mainnet().network().epoch_at_time(now_ms()).unwrap();
+    site.take_over(&secret, epoch).await;
+    let client = site.client("clients/validator", &site.host(1));
+    let register = async |digit, timestamp: u64| {
+        let public_key = secret.public_key();
+        let body = json!({"type": "VALIDATOR_REGISTRATION", "validator_registration": {
+            "fee_recipient": address(digit), "gas_limit": "60000000",
+            "timestamp": timestamp.to_string(), "pubkey": public_key,
+        }});
+        let body = body.to_string().into();
+        patiently(&client, &Duty { public_key, body }).await
+    };
+
+    let now = now_ms() / 1000;
+    for digit in ["1", "a"] {
+        assert!(matches!(register(digit, now).await, Signed::Signature(_)));
+    }
+    for (digit, timestamp, reason) in [("2", now, "fee recipient"), ("1", now + 600, "future")] {
+        let Signed::Other(StatusCode::FORBIDDEN, said) = register(digit, timestamp).await else {
+            panic!("{reason}");
+        };
+        assert_says(&said, &[reason]);
+    }
+
+    let is_warned = || {
+        let report = site
+            .command("doctor --dir cluster --json")
+            .output()
+            .unwrap();
+        let objections = objections(&String::from_utf8(report.stdout).unwrap());
+        objections.contains(&"warn access.fee-recipients".to_owned())
+    };
+    assert!(!is_warned());
+
+    let pinned = site.read("cluster/admin/policy.yaml");
+    let list = format!(
+        ", fee-recipients: [\"{}\", \"{}\"]",
+        address("1"),
+        address("a")
+    );
+    site.write("open.yaml", &pinned.replace(&list, ""));
+    site.ends(0, "policy apply --dir cluster open.yaml");
+    assert!(is_warned());
+}
