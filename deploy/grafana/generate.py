@@ -110,7 +110,10 @@ SIGNED_LATELY = (
     f"{requests('signed', '3m')} > 0 or {requests('signed', '15m')} > 0 and max{ours('signing_signers_loaded_count')} < 32"
 )
 MISSED = requests("unavailable|internal", "5m")
-REFUSED = requests("refused|forbidden|too_many|unknown_key|malformed", "5m")
+# A refusal counts only if nobody got its duty signed.
+LOST_TO_REFUSALS = 'increase(consigner_duties_lost_total{reason!~"unavailable|internal|abandoned"}[5m])'
+REJECTED = 'increase(consigner_sign_requests_total{outcome=~"forbidden|too_many|unknown_key|malformed"}[5m])'
+REFUSED = f"sum{ours(f'({LOST_TO_REFUSALS} or {REJECTED})', '5m')}"
 SLOWEST = ours('max_over_time(signing_bls_signing_duration{quantile="0.99"}[5m])')
 LEADER = ours('consigner_raft_term and on (job, instance) consigner_raft_role{role="leader"} == 1')
 # A node that is cut off sees no attestations.
@@ -139,7 +142,8 @@ NOW = [
     stat("Unanswered, 5 min", "Sign requests answered with 503 or 500: missed duties, unless the client asked again in "
          "time. While no node is ready, a balancer passes no request on and nothing is counted.",
          f"round({MISSED} > 0 or {MISSED} and on () {READY}) or vector(-1)", NONE_IS_GOOD, UNKNOWN),
-    stat("Refused, 5 min", "Sign requests refused by slashing protection, policy or a rate limit, or not understood.",
+    stat("Refused, 5 min", "Sign requests refused by slashing protection, policy or a rate limit, or not understood. "
+         "The rivals of signed duties do not count.",
          f"round({REFUSED} > 0 or {REFUSED} and on () {READY}) or vector(-1)", NONE_IS_GOOD, UNKNOWN),
     stat("Slowest 1 %, 5 min", "The worst 99th percentile of the time to answer, at any node. An attestation is due "
          "4 s into its slot.",
@@ -184,7 +188,7 @@ DUTIES = [
     graph("Requests without a signature", "By outcome. Redirects are left out: the leader answers those.", "reqps",
           {"{{outcome}}": "sum by (outcome) " + rate('consigner_sign_requests_total{outcome!~"signed|redirected"}') + " > 0"},
           empty="None"),
-    graph("Refusals by slashing protection", "Answers with 412, by reason. Suspect two clients with one key.", "reqps",
+    graph("Refusals by slashing protection", "Answers with 412, by reason. With two clients, conflicts are normal.", "reqps",
           {"{{reason}}": f"sum by (reason) {rate('consigner_refusals_total')} > 0"}, empty="None"),
     graph("Time to answer, 99th percentile", "Over the last minute, by type, at the slowest node.", "s",
           {"{{type}}": "max by (type) " + ours('consigner_sign_duration_seconds{quantile="0.99"} > 0')}, 1, "No requests"),

@@ -45,7 +45,7 @@ groups:
             consigner:node_ready unless ignoring (cluster_id, role) consigner_raft_role{role="learner"} == 1
           ) <= floor((consigner:cluster_voters > 1) / 2) + 1
         for: 10m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "One more failure stops signing in cluster {{ $labels.cluster_id }}"
           description: >-
@@ -95,16 +95,25 @@ groups:
             case.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernodenotready
       - alert: ConsignerDutiesUnanswered
-        expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
+        expr: sum without (reason) (increase(consigner_duties_lost_total{reason=~"unavailable|internal|abandoned"}[5m])) > 0
         labels: {severity: critical}
+        annotations:
+          summary: "About {{ $value | printf \"%.0f\" }} blocks or attestations were lost at {{ $labels.instance }} in five minutes"
+          description: >-
+            The node could neither sign nor refuse these duties, and no other node signed them within seconds. Search the node's log for
+            `a duty is lost`, which names the key, and for `a duty is not answered`, which gives the reason, such as no leader or
+            overload. Follow docs/runbooks/troubleshooting.md.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesunanswered
+      - alert: ConsignerRequestsFail
+        expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503 or 500 in five minutes"
           description: >-
-            The node could neither sign nor refuse some requests. Unless the client or the sidecar asked again in time, these duties
-            were missed. Search the node's log for `a duty is not answered`, which gives the reason, such as no leader, a key that is
-            not open, or overload. A few of these during a failover need no action. If they go on, follow
-            docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
-          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesunanswered
+            The sidecar asks another node after such an answer, so a few of them during a failover need no action. A client without the
+            sidecar has missed those duties. Search the node's log for `a duty is not answered`, which gives the reason. If the failures
+            go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerrequestsfail
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.
         expr: |
@@ -120,14 +129,14 @@ groups:
             CPU. Fix the slow part, or move the leader to a better node with `consigner cluster transfer-leader`.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiestooslow
       - alert: ConsignerSlashingProtectionRefuses
-        expr: increase(consigner_refusals_total[10m]) > 0
+        expr: increase(consigner_duties_lost_total{reason!~"unavailable|internal|abandoned"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refused to sign ({{ $labels.reason }})"
+          summary: "{{ $labels.instance }} refused a duty that nobody got signed ({{ $labels.reason }})"
           description: >-
-            Slashing protection refused a request with 412. That duty is missed and the validator is safe, but something asked for a
-            signature that may be slashable. Refusals are expected for an epoch or two after an import or a restore. Otherwise, search
-            the log for `refused to sign`, which names the key and the client. If a second validator client uses the key, stop it. If
+            Slashing protection refused a block or an attestation with 412, and no other request got that duty signed. The duty is
+            missed and the validator is safe. That is expected for an epoch or two after an outage, an import or a restore. Otherwise,
+            search the log for `refused to sign`, which names the key and the client, and check that client's beacon node and clock. If
             the reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a refusal.
             See docs/runbooks/troubleshooting.md#refused-with-412.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerslashingprotectionrefuses
@@ -181,7 +190,7 @@ groups:
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot open keys with {{ $labels.sealer }}: after a restart it would sign nothing"
           description: >-
@@ -193,7 +202,7 @@ groups:
       - alert: ConsignerKeysClosed
         expr: consigner_keys_closed > 0
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot open {{ $value }} keys and does not sign with them"
           description: >-
@@ -202,6 +211,16 @@ groups:
             node lacks. Configure it as on the other nodes (docs/concepts/keys.md#common-errors). Do not restart a node that still has
             the keys open.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysclosed
+      - alert: ConsignerKeysClosedEverywhere
+        expr: min by (job, cluster_id) (consigner_keys_closed * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of cluster {{ $labels.cluster_id }} can open all keys: validators are missing their duties"
+          description: >-
+            Every node answers 503 for some validators, because it cannot decrypt their keys. `consigner cluster status` names the master
+            key or sealer that the nodes lack. Restore it (docs/concepts/keys.md#common-errors). The nodes retry by themselves.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysclosedeverywhere
       - alert: ConsignerDiskRefused
         expr: |
           increase(consigner_peer_boot_refusals_total{reason=~"wiped|older|copied|put_back|rolled_back"}[15m]) > 0

@@ -16,7 +16,7 @@ groups:
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskfillsup
       - alert: ConsignerDiskTooFull
         expr: consigner_disk_level == 2
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has stopped serving because its disk is too full"
           description: >-

@@ -6,7 +6,7 @@ groups:
         # A keyholder that keeps dying is up at most scrapes.
         expr: consigner_keyholder_up == 0 or increase(consigner_keyholder_connections_total[15m]) > 2.5
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "The keyholder of {{ $labels.instance }} is down or keeps restarting"
           description: >-

@@ -41,7 +41,7 @@ groups:
       - alert: ConsignerCertificateFilesUnusable
         expr: consigner_tls_reload_failed == 1
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "New TLS files of listener {{ $labels.door }} on {{ $labels.instance }} cannot be used; the old ones remain in use"
           description: >-

@@ -65,6 +65,12 @@ tests:
       - {series: 'consigner_sealer_up{instance="good",sealer="vault-transit"}', values: 1x4 0x1 1x20}
       - {series: 'consigner_keys_closed{instance="bad"}', values: 0x4 3x20}
       - {series: 'consigner_keys_closed{instance="good"}', values: 0x4 3 0x20}
+      - {series: 'consigner_duties_lost_total{instance="bad",reason="unavailable"}', values: 0x12 1x12}
+      - {series: 'consigner_duties_lost_total{instance="bad",reason="source_below"}', values: 0x12 1x12}
+      - {series: 'consigner_duties_lost_total{instance="good",reason="unavailable"}', values: 0x25}
+      - {series: 'consigner_duties_lost_total{instance="good",reason="double_block"}', values: 0x25}
+      - {series: 'consigner_refusals_total{instance="good",reason="double_block"}', values: 0+1x25}
+      - {series: 'consigner_keys_closed{instance="good-but-cut-off"}', values: 0x25}
       - {series: 'consigner_clock_seconds{instance="bad"}', values: 0+60x4 295+60x20}
       - {series: 'consigner_clock_seconds{instance="good"}', values: 0.3+60x25}
       - {series: 'consigner_log_lines_dropped_total{instance="bad"}', values: 0x4 9x20}
@@ -93,6 +99,9 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConsignerSealerDown", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerKeysClosed", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerKeysClosedEverywhere", cluster_id="a"}', value: 1}
+          - {labels: '{alertname="ConsignerDutiesUnanswered", instance="bad"}', value: 1}
+          - {labels: '{alertname="ConsignerSlashingProtectionRefuses", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerClockWrong", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerLogLinesDropped", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerDiskRefused", instance="bad"}', value: 1}
@@ -155,3 +164,23 @@ tests:
         expr: *firing
         exp_samples:
           - {labels: '{alertname="ConsignerFloorNeedsOperator", cluster_id="a"}', value: 1}
+  - name: one node of three has no keys and fails requests for an hour, while the others sign them
+    interval: 1m
+    input_series:
+      - {series: 'consigner_cluster_info{instance="bad",cluster_id="a"}', values: 1x60}
+      - {series: 'consigner_cluster_info{instance="good1",cluster_id="a"}', values: 1x60}
+      - {series: 'consigner_cluster_info{instance="good2",cluster_id="a"}', values: 1x60}
+      - {series: 'consigner_ready{instance="bad"}', values: 0x60}
+      - {series: 'consigner_ready{instance="good1"}', values: 1x60}
+      - {series: 'consigner_ready{instance="good2"}', values: 1x60}
+      - {series: 'consigner_raft_voters{instance="good1"}', values: 3x60}
+      - {series: 'consigner_sealer_up{instance="bad"}', values: 0x60}
+      - {series: 'consigner_keys_closed{instance="bad"}', values: 9x60}
+      - {series: 'consigner_keys_closed{instance="good1"}', values: 0x60}
+      - {series: 'consigner_sign_requests_total{instance="bad",outcome="unavailable"}', values: 0+5x60}
+      - {series: 'consigner_duties_lost_total{instance="bad",reason="unavailable"}', values: 0x60}
+    promql_expr_test:
+      - eval_time: 1h
+        expr: 'count by (severity) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 5}

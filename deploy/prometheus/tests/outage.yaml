@@ -83,12 +83,12 @@ tests:
         expr: *firing
         exp_samples:
           - {labels: '{alertname="ConsignerNodeDown", instance="node3"}', value: 1}
-          - {labels: '{alertname="ConsignerDutiesUnanswered", instance="node1"}', value: 1}
+          - {labels: '{alertname="ConsignerRequestsFail", instance="node1"}', value: 1}
       - eval_time: 3m30s
         expr: *firing
         exp_samples:
           - {labels: '{alertname="ConsignerNodeDown", instance="node3"}', value: 1}
-          - {labels: '{alertname="ConsignerDutiesUnanswered", instance="node1"}', value: 1}
+          - {labels: '{alertname="ConsignerRequestsFail", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerSignsNothing"}', value: 1}
       - eval_time: 4m30s
         expr: *firing
@@ -96,7 +96,7 @@ tests:
           - {labels: '{alertname="ConsignerNodeDown", instance="node2"}', value: 1}
           - {labels: '{alertname="ConsignerNodeDown", instance="node3"}', value: 1}
           - {labels: '{alertname="ConsignerNodeNotReady", instance="node1"}', value: 1}
-          - {labels: '{alertname="ConsignerDutiesUnanswered", instance="node1"}', value: 1}
+          - {labels: '{alertname="ConsignerRequestsFail", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerSignsNothing"}', value: 1}
       # No node is left to say so.
       - eval_time: 6m
@@ -105,16 +105,16 @@ tests:
           - {labels: '{alertname="ConsignerNodeDown", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerNodeDown", instance="node2"}', value: 1}
           - {labels: '{alertname="ConsignerNodeDown", instance="node3"}', value: 1}
-          - {labels: '{alertname="ConsignerDutiesUnanswered", instance="node1"}', value: 1}
+          - {labels: '{alertname="ConsignerRequestsFail", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerSignsNothing"}', value: 1}
       - eval_time: 6m15s
         expr: *firing
         exp_samples:
-          - {labels: '{alertname="ConsignerDutiesUnanswered", instance="node1"}', value: 1}
+          - {labels: '{alertname="ConsignerRequestsFail", instance="node1"}', value: 1}
+      # The double vote was the rival of a signed one.
       - eval_time: 10m
         expr: *firing
         exp_samples:
-          - {labels: '{alertname="ConsignerSlashingProtectionRefuses", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerDutiesDenied", instance="node2"}', value: 1}
           - {labels: '{alertname="ConsignerDutiesNotUnderstood", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerDiskRefused", instance="node1"}', value: 1}
