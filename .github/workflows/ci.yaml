@@ -38,7 +38,7 @@ jobs:
       CONSIGNER_CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       # No public repository holds these vectors; .ci/install downloads all others at their pinned commits. The job
       # `manifests` has Helm and Compose.
-      CONSIGNER_ALLOW_MISSING: vectors/bls/* vectors/signing-kat vectors/clients/lodestar helm Compose actionlint
+      CONSIGNER_ALLOW_MISSING: vectors/bls/* vectors/signing-kat vectors/clients/lodestar vectors/prysm-requests vectors/web3signer-answers helm Compose actionlint
     steps:
       - uses: actions/checkout@v5
         with:

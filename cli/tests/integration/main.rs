@@ -31,6 +31,7 @@ mod manual;
 mod network_security;
 mod page;
 mod policy;
+mod recorded;
 mod released;
 mod restore;
 mod restore_archive;
