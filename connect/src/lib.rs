@@ -24,6 +24,7 @@
 mod credential;
 mod dispatch;
 mod keymanager;
+mod limits;
 mod listen;
 mod nodes;
 mod options;

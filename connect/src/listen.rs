@@ -1,5 +1,6 @@
 //! Where the sidecar listens: a loopback address or a Unix socket.
 
+use crate::limits::CONNECTIONS_MAX;
 use crate::unix;
 use consigner_base::error::{Context as _, Result};
 use consigner_net::{HttpListener, HttpService, ListenerLimits, ListenerOptions};
@@ -59,12 +60,9 @@ pub(crate) enum Bound {
 impl Bound {
     pub(crate) async fn new(name: &str, listen: Listen, deadline: Duration) -> Result<Self> {
         match listen {
-            Listen::Tcp(addr) => {
-                let connections_max = ListenerLimits::default().connections_max;
-                Ok(Self::Tcp(Box::new(
-                    bind_tcp(name, addr, connections_max, deadline).await?,
-                )))
-            }
+            Listen::Tcp(addr) => Ok(Self::Tcp(Box::new(
+                bind_tcp(name, addr, CONNECTIONS_MAX, deadline).await?,
+            ))),
             Listen::Unix(ref path) => {
                 let socket = unix::Socket::bind(path)
                     .with_context(|| format!("cannot listen on {listen}"))?;
@@ -98,15 +96,15 @@ pub(crate) async fn bind_tcp(
     connections_max: usize,
     deadline: Duration,
 ) -> Result<HttpListener> {
-    let defaults = ListenerLimits::default();
+    let defaults = ListenerLimits::one_caller(connections_max);
     let drain_timeout = deadline + DRAIN_MARGIN;
     let stall_timeout = defaults.stall_timeout.max(drain_timeout);
-    let limits = ListenerLimits {
-        connections_max,
+    let mut limits = ListenerLimits {
         drain_timeout,
         stall_timeout,
         ..defaults
     };
+    ListenerLimits::fit_open_files(&mut [&mut limits]);
 
     Ok(HttpListener::bind(ListenerOptions {
         name: name.to_owned(),

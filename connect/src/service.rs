@@ -10,6 +10,7 @@
 
 use super::dispatch::{Dispatcher, Request};
 use super::keymanager::{self, KeyManager, KeyManagerError};
+use super::limits::ADMITTED_MAX;
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
@@ -42,9 +43,6 @@ const KEY_CALLS_MAX: usize = 4;
 
 /// Memory budget shared by all request bodies: enough for many small ones and a few blocks.
 const BODIES_BYTES_MAX: usize = 256 << 20;
-
-/// Concurrent requests, waiting ones included; each holds a connection or a stream.
-const ADMITTED_MAX: usize = 2048;
 
 /// Requests in flight to the nodes; the rest queue within their own deadlines.
 const IN_FLIGHT_MAX: usize = 256;

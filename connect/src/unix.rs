@@ -3,6 +3,7 @@
 //! It needs none of a TCP listener's defences: anyone who can open this file can also read the
 //! sidecar's memory.
 
+use crate::limits::CONNECTIONS_MAX;
 use consigner_net::HttpService;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -18,9 +19,6 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-/// The most concurrent connections; further ones wait in the kernel.
-const CONNECTIONS_MAX: usize = 256;
 
 /// The timeout for a request head, including the wait for it: clients keep idle connections for up
 /// to 90 s (Go, reqwest).

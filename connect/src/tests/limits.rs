@@ -1,6 +1,6 @@
 //! The sidecar's listen addresses, limits, shutdown and certificate reloads.
 
-use super::harness::{FakeNode, Manner, PATIENCE, SIGNED, World, is_signed};
+use super::harness::{FakeNode, Manner, PATIENCE, SIGN, SIGNED, World, is_signed};
 use crate::{ConnectError, Listen, Sidecar};
 use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
@@ -215,4 +215,32 @@ async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
 
     balancer.behave(Manner::FrozenBehind);
     assert!(is_signed(&world.sign(&sidecar).await));
+}
+
+/// A client with an event loop opens all its connections before it writes to the first.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_connection_of_a_burst_gets_an_answer() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let world = World::new();
+    let node = FakeNode::start(&world, SIGNED).await;
+    let sidecar = world.sidecar(&[&node]).await;
+    let crate::Listen::Tcp(address) = sidecar.listen.clone() else {
+        panic!("the sidecar listens on TCP");
+    };
+
+    let mut connections = Vec::new();
+    for _ in 0..1_100 {
+        connections.push(tokio::net::TcpStream::connect(address).await.unwrap());
+    }
+
+    let request = format!("POST {SIGN} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n");
+    for connection in &mut connections {
+        connection.write_all(request.as_bytes()).await.unwrap();
+    }
+    for connection in &mut connections {
+        let mut status = [0; 12];
+        connection.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
 }

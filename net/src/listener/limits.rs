@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
+use super::pending::SOURCE_SHARE;
+
 /// A handshake cannot be evicted for this long, which covers two round trips between continents.
 /// After that it may be evicted in favour of a waiting connection.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
@@ -138,6 +140,15 @@ impl ListenerLimits {
             limits.handshakes_max = scale(limits.handshakes_max, granted_pending, wanted_pending);
         }
         granted_established == wanted_established
+    }
+
+    /// Limits for a listener whose one caller may open all of these connections at once.
+    pub fn one_caller(connections_max: usize) -> Self {
+        Self {
+            connections_max,
+            waiting_max: connections_max * SOURCE_SHARE,
+            ..Self::default()
+        }
     }
 
     /// Limits between nodes: few connections, many concurrent requests on each, bodies of 1 MiB.

@@ -33,6 +33,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::net::TcpSocket;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -125,7 +126,7 @@ impl HttpListener {
             source,
         };
 
-        let socket = TcpListener::bind(addr).await.map_err(bind_error)?;
+        let socket = listen(addr).map_err(bind_error)?;
         let addr = socket.local_addr().map_err(bind_error)?;
 
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
@@ -310,4 +311,19 @@ async fn drain(shared: &Shared, tasks: &TaskTracker) -> usize {
     shared.cut.cancel();
     let _stuck = timeout(CUT_GRACE, tasks.wait()).await;
     cut_count
+}
+
+/// Like `TcpListener::bind`, whose queue is too short for a client that opens all its connections at
+/// once. The kernel lowers this length to `net.core.somaxconn`.
+fn listen(addr: SocketAddr) -> std::io::Result<TcpListener> {
+    const ACCEPT_QUEUE: u32 = 4096;
+
+    let socket = if addr.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    socket.listen(ACCEPT_QUEUE)
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 /// One source may hold at most `1 / SOURCE_SHARE` of the slots, so that it cannot fill the pool,
 /// while a whole site behind one address still gets many.
-const SOURCE_SHARE: usize = 4;
+pub(super) const SOURCE_SHARE: usize = 4;
 
 /// A bounded set of pending connections.
 pub(super) struct PendingPool {
