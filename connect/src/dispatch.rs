@@ -153,11 +153,9 @@ impl Dispatcher {
         loop {
             match plan.next(Instant::now()) {
                 NextStep::Try { node, hedge } => {
-                    if hedge && self.nodes.len() == 1 {
-                        // The only endpoint may be a load balancer, and every idle connection may
-                        // lead to the same unresponsive machine, so drop them. An error can be
-                        // ignored: a bad URL also fails the attempt itself.
-                        drop(self.http().forget_idle(self.nodes.url(node)));
+                    if plan.is_last_resort() {
+                        // An error can be ignored: a bad URL also fails the attempt itself.
+                        drop(self.http().forget_idle(&dispatch.base_url(node)));
                     }
                     attempts.push(self.attempt(
                         node,

@@ -149,6 +149,13 @@ impl Plan {
             .map(|(node, _)| *node)
     }
 
+    /// Whether the attempt that has just begun is the last that can run beside the silent ones. It
+    /// needs a new connection: a firewall may have forgotten the idle ones, or a load balancer may
+    /// have led them all to a frozen machine.
+    pub(crate) fn is_last_resort(&self) -> bool {
+        self.running.len() > self.order.len().min(TRIES_AT_ONCE_MAX - 1)
+    }
+
     /// The nodes that are being asked.
     pub(crate) fn running_nodes(&self) -> impl Iterator<Item = usize> {
         self.running.iter().map(|(node, _)| *node)
@@ -186,18 +193,13 @@ impl Plan {
 
     /// All nodes have been asked; those that failed are asked again after a pause.
     fn next_round(&mut self, now: Instant) -> NextStep {
-        // If the only endpoint is silent, retry it on a second connection: the first may be dead,
-        // or lead to a frozen machine.
-        let sole_endpoint = match self.order.as_slice() {
-            &[sole_endpoint] if self.running.len() == 1 => Some(sole_endpoint),
-            _ => None,
-        };
+        // If all endpoints are silent, ask the first one a second time.
+        let are_all_silent = self.order.iter().all(|node| self.is_running(*node));
+        let may_repeat = are_all_silent && self.running.len() == self.order.len();
 
-        let has_candidate =
-            self.order.iter().any(|node| !self.is_running(*node)) || sole_endpoint.is_some();
-        match sole_endpoint {
-            _ if !has_candidate => NextStep::Wait(self.deadline),
-            Some(sole_endpoint) if !self.has_failure => self.begin_attempt(sole_endpoint, now),
+        match self.order.first().copied().filter(|_| may_repeat) {
+            None if are_all_silent => NextStep::Wait(self.deadline),
+            Some(first) if !self.has_failure => self.begin_attempt(first, now),
             Some(_) | None => {
                 self.tried.clear();
                 self.has_failure = false;

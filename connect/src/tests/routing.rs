@@ -387,3 +387,22 @@ async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline()
     assert!(asked_at.elapsed() >= wait);
     assert_eq!(node.count(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_connection_is_tried_when_all_idle_ones_are_dead() {
+    for count in 1..=4 {
+        let world = World::new();
+        let mut nodes = Vec::new();
+        for _ in 0..count {
+            nodes.push(FakeNode::start(&world, NOT_NOW).await);
+        }
+        let sidecar = world.hedging_sidecar(&Vec::from_iter(&nodes)).await;
+
+        // A health check that every node fails leaves a used connection to each.
+        assert_eq!(world.get(&sidecar, "/healthcheck").await.status, 503);
+        for node in &nodes {
+            node.behave(Manner::FrozenBehind);
+        }
+        assert!(is_signed(&world.sign(&sidecar).await), "{count} nodes");
+    }
+}
