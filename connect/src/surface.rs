@@ -5,8 +5,8 @@
 //! security boundary: `/admin` must never be forwarded, however the path is spelled. The cluster's
 //! policy applies in addition.
 
+use consigner_net::cross_site::is_cross_site;
 use consigner_net::{HostAllowlist, HostProblem};
-use http::header::ORIGIN;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
@@ -16,9 +16,6 @@ const SIGNER: [&str; 2] = ["/api/v1/eth2/", "/signer/v1/"];
 
 /// The paths of the key manager API.
 const KEY_MANAGER: [&str; 2] = ["/eth/v1/keystores", "/eth/v1/remotekeys"];
-
-/// Sent by every recent browser and by no validator client.
-const SEC_FETCH_SITE: &str = "sec-fetch-site";
 
 /// The APIs that one listener serves, besides health checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +99,7 @@ pub(crate) fn check_request(
     hosts: Option<&HostAllowlist>,
     served: ServedApis,
 ) -> Result<AllowedRequest, RouteError> {
-    if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(SEC_FETCH_SITE) {
+    if is_cross_site(parts) {
         return Err(RouteError::WebPage);
     }
 
@@ -372,7 +369,7 @@ mod tests {
             // What Node's fetch sends (Lodestar).
             (&[("host", "localhost"), ("sec-fetch-mode", "cors")], Ok(())),
             (&[("host", "localhost.:9900")], Ok(())),
-            (&[], Ok(())),
+            (&[], Err(RouteError::NoHost)),
             (
                 &[("host", "localhost"), ("host", "localhost")],
                 Err(RouteError::NoHost),
@@ -381,6 +378,14 @@ mod tests {
             (
                 &[("host", "localhost"), ("origin", "https://evil.example")],
                 Err(RouteError::WebPage),
+            ),
+            (
+                &[
+                    ("host", "localhost"),
+                    ("origin", "http://keys.example"),
+                    ("authorization", "Bearer x"),
+                ],
+                Ok(()),
             ),
             (
                 &[("host", "localhost"), ("origin", "null")],
@@ -393,11 +398,15 @@ mod tests {
         ];
 
         for (headers, expected) in cases {
-            let checked =
-                check_request(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
+            let checked = check_request(
+                &parts("POST", "/api/v1/eth2/sign", headers),
+                Some(&hosts()),
+                SIGNING,
+            );
             assert_eq!(checked.map(|_| ()), *expected, "{headers:?}");
         }
 
+        assert!(check_request(&parts("GET", "/upcheck", &[]), Some(&hosts()), SIGNING).is_ok());
         let keys = parts("GET", "/api/v1/eth2/publicKeys", &[]);
         assert_eq!(
             check_request(&keys, Some(&hosts()), SIGNING),
@@ -409,7 +418,11 @@ mod tests {
     #[test]
     fn a_unix_socket_has_no_host_but_pages_stay_out() {
         assert!(check_request(&parts("GET", "/upcheck", &[]), None, SIGNING).is_ok());
-        let page = parts("GET", "/upcheck", &[("origin", "https://evil.example")]);
+        let page = parts(
+            "POST",
+            "/api/v1/eth2/sign",
+            &[("origin", "https://evil.example")],
+        );
         assert_eq!(
             check_request(&page, None, SIGNING),
             Err(RouteError::WebPage)

@@ -18,6 +18,7 @@ mod body;
 mod budget;
 pub mod channel;
 pub mod client;
+pub mod cross_site;
 mod dial;
 mod error;
 mod file_watch;
