@@ -47,7 +47,7 @@ pub struct App {
     pub unsigned_duties: Arc<UnsignedDuties>,
     /// The client whose blocks and votes go first.
     pub preferred_client: Option<Arc<PreferredClient>>,
-    /// Whether requests that are dated ahead of the clock are refused.
+    /// Whether the clock may refuse a request: a registration from the future, or an outdated exit.
     pub has_clock_protection: bool,
     /// What a follower does with a request that only the leader can order.
     pub follower_requests: FollowerRequests,

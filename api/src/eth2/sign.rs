@@ -16,6 +16,7 @@ use crate::original_target::OriginalTarget;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::time::now_ms;
 use consigner_rules::{Network, SignRequest, Signature};
 use http::header::CONTENT_TYPE;
 use std::sync::Arc;
@@ -32,7 +33,14 @@ pub(crate) async fn post(
     let routing = follow::routing(shared.app.follower_requests, request.headers());
     let target = request.extensions().get::<OriginalTarget>().cloned();
 
-    let parse = move |body: &[u8], network: &Network| SignRequest::parse(key, body, network);
+    let has_clock = shared.app.has_clock_protection && shared.app.key_floor.clock.is_some();
+    let parse = move |body: &[u8], network: &Network| {
+        let request = SignRequest::parse(key, body, network)?;
+        if has_clock {
+            request.check_exit_domain(network, now_ms())?;
+        }
+        Ok(request)
+    };
     let signature = steps::sign_one(&client, Some(key), request, parse, routing).await;
     let signature = signature.map_err(|error| error.with_redirect_target(target))?;
 

@@ -404,3 +404,36 @@ async fn a_registration_from_the_future_is_refused() {
     let test_network = consigner_api::router(node.app_with(|app| app.has_clock_protection = false));
     assert_eq!(register(now + 600).through(&test_network).await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_deneb_an_exit_is_signed_in_the_capella_domain_or_refused() {
+    let (network, root) = mainnet();
+    let secret = interop_secret(0);
+    let path = sign_path(&secret.public_key());
+    let node = Node::with_keys(network, root, &[secret]).await;
+    let api = consigner_api::router(node.app_with(|app| {
+        app.key_floor = std::sync::Arc::new(consigner_api::KeyFloor {
+            clock: Some(app.network.clone()),
+            is_development: true,
+            archive: None,
+        });
+    }));
+    let exit = async |fork: u8| {
+        let version = format!("0x{fork:02}000000");
+        let body = json!({"type": "VOLUNTARY_EXIT", "voluntary_exit": {"epoch": "0", "validator_index": "1"},
+            "fork_info": {"genesis_validators_root": root,
+                "fork": {"previous_version": version, "current_version": version, "epoch": "0"}}});
+        post(&path, body.to_string()).through(&api).await
+    };
+
+    let valid = exit(3).await;
+    assert_eq!(valid.status, 200, "{}", valid.body);
+    for fork in 4..=6 {
+        assert_eq!(exit(fork).await.body, valid.body);
+    }
+    for fork in 0..=2 {
+        let answer = exit(fork).await;
+        assert_eq!(answer.status, 400);
+        assert!(answer.error().contains("0x03000000"), "{}", answer.body);
+    }
+}

@@ -15,6 +15,7 @@ mod containers;
 mod cursor;
 mod domain;
 mod error;
+mod exit_domain;
 mod json;
 mod merkle;
 mod particulars;
