@@ -284,6 +284,12 @@ pub(crate) fn parse_and_check(
         return Err(unusable("trailing bytes after the list".to_owned()));
     }
 
+    if parsed.version().is_none() {
+        let reason =
+            "it has version 1. OpenSSL writes version 2 if its configuration has a `crlnumber`";
+        return Err(unusable(reason.to_owned()));
+    }
+
     // Let webpki decide which kinds of list it can use (no delta lists, no unknown critical
     // extensions).
     WebPkiClientVerifier::builder_with_provider(authorities.store.clone(), provider.clone())

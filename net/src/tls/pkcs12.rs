@@ -73,6 +73,10 @@ pub(crate) fn parse_certified_key(
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
     let pkcs12_error = |reason: &str| TlsError::Pkcs12(file.into(), reason.to_owned());
+    if bytes.is_empty() {
+        return Err(pkcs12_error("the file is empty"));
+    }
+
     let store =
         KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {
             if matches!(error, p12_keystore::error::Error::MacError(_)) {
@@ -81,7 +85,9 @@ pub(crate) fn parse_certified_key(
                      file is used",
                 );
             }
-            pkcs12_error(&error.to_string())
+            pkcs12_error(&format!(
+                "it is no PKCS#12 file that can be read, or is cut short ({error})"
+            ))
         })?;
 
     let chain = only_key(&store).map_err(pkcs12_error)?;

@@ -39,12 +39,15 @@ pub enum ParseError {
     },
     /// The client's signing root is not the root of the payload.
     #[error(
-        "signingRoot: the request says {claimed}, but the signing root of its payload is {computed}"
+        "signingRoot: the request says {claimed}, but the signing root of its payload is {computed}{}",
+        network.as_ref().map(|name| format!(" on this node's network, {name}")).unwrap_or_default()
     )]
     SigningRootMismatch {
         /// The root in the body.
         claimed: Root,
         /// The root of the payload.
         computed: Root,
+        /// This node's network, if the request names no chain itself.
+        network: Option<String>,
     },
 }

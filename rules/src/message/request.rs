@@ -88,7 +88,11 @@ impl SignRequest {
             .map_err(|error| unknown_fork_error(body, network).unwrap_or(error))?;
         let signing_root = message.signable.signing_root();
 
-        let client_root_matches = check_claimed_root(body, signing_root);
+        // A deposit names its own fork version.
+        let has_own_domain =
+            message.genesis_validators_root.is_some() || signing_type == SigningType::Deposit;
+        let own_network = (!has_own_domain).then_some(network);
+        let client_root_matches = check_claimed_root(body, signing_root, own_network);
         // An unknown fork may have changed any container, so our signing root could be wrong.
         // Accept an unknown fork only if the client sent a signing root and it matches ours. An
         // unknown fork is reported before a mismatch, because it is the likely cause.
@@ -143,14 +147,22 @@ pub(super) fn read_signing_type(type_field: &Cursor<'_, '_>) -> Result<SigningTy
 }
 
 /// Compares the client's root, under either field name, with the computed one. Returns `false` if
-/// it sent none.
-fn check_claimed_root(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
+/// it sent none. `network` is given if the root may depend on it.
+fn check_claimed_root(
+    body: &Cursor<'_, '_>,
+    computed: Root,
+    network: Option<&Network>,
+) -> Result<bool, ParseError> {
     let mut is_confirmed = false;
     for name in ["signingRoot", "signing_root"] {
         if let Some(claim) = body.optional_field(name)? {
             let claimed = Root(claim.bytes()?);
             if claimed != computed {
-                return Err(ParseError::SigningRootMismatch { claimed, computed });
+                return Err(ParseError::SigningRootMismatch {
+                    claimed,
+                    computed,
+                    network: network.map(|network| network.name().to_owned()),
+                });
             }
             is_confirmed = true;
         }

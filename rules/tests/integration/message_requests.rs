@@ -697,6 +697,22 @@ fn a_field_given_twice_is_refused_wherever_it_stands() {
 }
 
 #[test]
+fn a_registration_for_another_network_is_refused_with_the_name_of_ours() {
+    let mut request = json!({"type": "VALIDATOR_REGISTRATION", "validator_registration": {
+        "fee_recipient": format!("0x{}", "11".repeat(20)), "gas_limit": "60000000",
+        "timestamp": "1700000000", "pubkey": PUBLIC_KEY,
+    }});
+    let hoodi = Network::by_name("hoodi").unwrap();
+    request["signingRoot"] = json!(parse(&request, &hoodi).unwrap().signing_root);
+
+    let error = parse(&request, &mainnet()).unwrap_err().to_string();
+    assert!(
+        error.ends_with("on this node's network, mainnet"),
+        "{error}"
+    );
+}
+
+#[test]
 #[ignore = "needs the test vectors"]
 fn both_spellings_of_the_signing_root_must_be_right() {
     let mut kat = kat("fulu_attestation");
