@@ -76,6 +76,15 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
         (None, Some(0)) => {
             return Err(config.invalid_value_error("SECONDS_PER_SLOT", "more than zero"));
         }
+        // Whole seconds can only come close to a slot of 2.5 s.
+        (Some(milliseconds), Some(seconds))
+            if milliseconds.abs_diff(seconds.saturating_mul(1000)) >= 1000 =>
+        {
+            return Err(NetworkError::Invalid(format!(
+                "SECONDS_PER_SLOT is {seconds}, but SLOT_DURATION_MS is {milliseconds}: remove the \
+                 one that the chain does not use"
+            )));
+        }
         (Some(milliseconds), _) => milliseconds,
         (None, Some(seconds)) => seconds.saturating_mul(1000),
         (None, None) => {

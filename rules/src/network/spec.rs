@@ -259,8 +259,12 @@ mod tests {
     const ALTAIR: &str = "ALTAIR_FORK_VERSION: 0x01000009\nALTAIR_FORK_EPOCH:";
 
     fn devnet(extra_keys: &str, has_clock: bool) -> NetworkSpec {
-        let text =
-            format!("GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n{extra_keys}\n");
+        let slot = if extra_keys.contains(SLOT_DURATION) {
+            ""
+        } else {
+            "SECONDS_PER_SLOT: 12"
+        };
+        let text = format!("GENESIS_FORK_VERSION: 0x00000009\n{slot}\n{extra_keys}\n");
         let network = Network::from_yaml(&text, "devnet").unwrap();
         NetworkSpec::of(
             &network

@@ -500,3 +500,21 @@ fn a_beacon_nodes_answer_and_any_case_give_the_same_network() {
         );
     }
 }
+
+#[test]
+fn two_slot_lengths_must_agree_to_the_second() {
+    let read = |seconds: u64, millis: u64| {
+        let text = format!(
+            "GENESIS_FORK_VERSION: 0x00000001\nSECONDS_PER_SLOT: {seconds}\nSLOT_DURATION_MS: {millis}\n"
+        );
+        Network::from_yaml(&text, "devnet").map(|network| network.slot_duration_ms())
+    };
+
+    assert_eq!(read(12, 12_000).unwrap(), 12_000);
+    assert_eq!(read(2, 2_500).unwrap(), 2_500);
+    let error = read(6, 12_000).unwrap_err().to_string();
+    assert!(
+        error.contains("SECONDS_PER_SLOT is 6, but SLOT_DURATION_MS is 12000"),
+        "{error}"
+    );
+}
