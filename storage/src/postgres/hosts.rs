@@ -126,6 +126,7 @@ fn single_address_config(
         .dbname(config.get_dbname().unwrap_or_default());
     single.target_session_attrs(config.get_target_session_attrs());
     single.keepalives(config.get_keepalives());
+    single.channel_binding(config.get_channel_binding());
 
     if let Some(address) = address {
         single.hostaddr(address);

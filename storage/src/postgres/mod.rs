@@ -130,11 +130,15 @@ async fn connect_to_address(
 
     match tls {
         Some(tls) => {
+            // The stricter of the URL and the setting holds.
+            let is_required = target.channel_binding == ChannelBinding::Require
+                || config.get_channel_binding() == DriverBinding::Require;
             config
                 .ssl_mode(SslMode::Require)
-                .channel_binding(match target.channel_binding {
-                    ChannelBinding::Require => DriverBinding::Require,
-                    ChannelBinding::Prefer => DriverBinding::Prefer,
+                .channel_binding(if is_required {
+                    DriverBinding::Require
+                } else {
+                    DriverBinding::Prefer
                 });
             let (client, connection) = config.connect(tls).await.map_err(classify_connect_error)?;
             Ok(spawn_driver(client, connection))

@@ -3,7 +3,7 @@
 use std::str::FromStr as _;
 
 use tokio_postgres::Config;
-use tokio_postgres::config::Host;
+use tokio_postgres::config::{ChannelBinding, Host};
 
 use super::ConnectFault;
 use super::verifier::Verify;
@@ -73,6 +73,12 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
         .any(|host| matches!(host, Host::Unix(_)));
     if is_local && *server != ServerProof::None {
         return refuse("TLS cannot be used over a local socket; specify a host");
+    }
+
+    if config.get_channel_binding() == ChannelBinding::Require && *server == ServerProof::None {
+        return refuse(
+            "its channel_binding=require needs TLS; give a CA, or remove that parameter",
+        );
     }
 
     Ok((config, mode))

@@ -341,6 +341,13 @@ async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadli
     )
     .await;
 
+    let lenient = servers.writer(Route::Pooler, "roles");
+    let strict_url = ArchiveDb {
+        url: format!("{}?channel_binding=require", lenient.url),
+        ..lenient
+    };
+    refused("the URL demands it", strict_url, "auth", "PgBouncer").await;
+
     // Accepts, and says nothing.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!(
