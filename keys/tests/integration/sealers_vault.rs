@@ -398,6 +398,27 @@ async fn a_token_is_renewed_while_nobody_calls() {
     sealer.generate(&CLUSTER).await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs OpenBao"]
+async fn a_token_that_may_not_look_itself_up_is_renewed() {
+    let bao = Bao::start();
+    bao.policy(
+        "renews",
+        "path \"auth/token/renew-self\" { capabilities = [\"update\"] }",
+    );
+    let create =
+        "token create -policy=signer -policy=renews -no-default-policy -period=20s -orphan";
+    let periodic = bao.field("token", &Vec::from_iter(create.split(' ')));
+    let sealer = connect(&bao, token(&bao, &periodic), "signer");
+
+    // The first renewal only stands in for the lookup.
+    let renewals = async || bao.last_renewal(&[&periodic]);
+    let first = until("it is renewed", renewals, Option::is_some).await;
+    until("it is renewed again", renewals, |renewed| *renewed > first).await;
+
+    sealer.generate(&CLUSTER).await.unwrap();
+}
+
 #[tokio::test]
 #[ignore = "needs OpenBao"]
 async fn a_token_at_the_end_of_its_longest_life_is_replaced() {

@@ -152,22 +152,25 @@ impl Session {
         Err(error)
     }
 
-    /// Returns whether the lease was extended.
-    async fn renew(&self, login: &mut Login, previous: Lease) -> bool {
+    async fn request_renewal(&self, client: &Client) -> Result<GrantedToken, CallError> {
         let call = Call {
             name: "vault:auth/token/renew-self",
             key: "the token",
         };
         let attempt = || {
             request_grant(
-                &login.client,
+                client,
                 call,
                 "auth/token/renew-self",
                 RenewTokenSelfRequest::default(),
             )
         };
+        self.guard.call(call, attempt).await
+    }
 
-        match self.guard.call(call, attempt).await {
+    /// Returns whether the lease was extended.
+    async fn renew(&self, login: &mut Login, previous: Lease) -> bool {
+        match self.request_renewal(&login.client).await {
             Ok(auth) => {
                 // Near its maximum TTL, a token gets shorter and shorter leases. Once a lease is
                 // less than half of the previous one, log in again instead of renewing.
@@ -270,12 +273,27 @@ impl Session {
                 confirmed_at: Some(Instant::now()),
                 lease: Lease::new(ttl, renewable == Some(true)),
             }),
-            // A token without the policy `default` cannot look itself up, but may be valid.
-            Err(error) if error.failure == Failure::Denied => Ok(Login {
-                client,
-                confirmed_at: None,
-                lease: None,
-            }),
+            // A token without the policy `default` cannot look itself up, but may be valid. If it
+            // may renew itself, that answer has its lease too.
+            Err(error) if error.failure == Failure::Denied => {
+                let granted = match self.request_renewal(&client).await {
+                    Ok(auth) => Some(auth),
+                    Err(error)
+                        if matches!(
+                            error.failure,
+                            Failure::Denied | Failure::Refused | Failure::NotFound
+                        ) =>
+                    {
+                        None
+                    }
+                    Err(error) => return Err(error),
+                };
+                Ok(Login {
+                    client,
+                    confirmed_at: granted.is_some().then(Instant::now),
+                    lease: granted.and_then(|auth| Lease::new(auth.lease_duration, auth.renewable)),
+                })
+            }
             Err(error) => Err(error),
         }
     }
