@@ -1,5 +1,6 @@
 //! Turns a node's key sources into the flags with which a command reads the same keys.
 
+use crate::output::shell_word;
 use consigner_node::config::Settings;
 
 /// Each setting below `keys.source` that Web3Signer has, with its flag.
@@ -52,17 +53,5 @@ pub(super) fn source_flags(settings: &Settings) -> String {
         "--web3signer-config ITS-WORKING-DIRECTORY".to_owned()
     } else {
         flags.join(" ")
-    }
-}
-
-fn shell_word(value: &str) -> String {
-    let is_plain = !value.is_empty()
-        && value
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c));
-    if is_plain {
-        value.to_owned()
-    } else {
-        format!("'{}'", value.replace('\'', r"'\''"))
     }
 }

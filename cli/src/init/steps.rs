@@ -8,8 +8,9 @@ use super::holder::{Ca, Holder};
 use super::host::Host;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
 use super::shared::{self, SETTINGS_FILE};
-use super::texts::{HAPROXY_FILE, config_file, profile_file, shell_word, uses_ipv6};
+use super::texts::{HAPROXY_FILE, config_file, profile_file, uses_ipv6};
 use crate::output;
+use crate::output::shell_word;
 use std::net::IpAddr;
 use std::path::Path;
 

@@ -3,6 +3,7 @@
 
 use super::holder::{API_CRL, PEER_CRL, api_name};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
+use crate::output::shell_word;
 use consigner_api::ClientPolicy;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -355,17 +356,6 @@ fn haproxy_server_lines(node: &Node) -> String {
             )
         }
     }
-}
-
-/// Quotes `text`, if necessary, as a single word for a shell or for HAProxy.
-pub(super) fn shell_word(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "/._-:@".contains(c))
-    {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Quotes a value for YAML by encoding it as JSON, since every JSON string is a valid YAML string.

@@ -43,6 +43,23 @@ fn step<'n>(notes: &'n str, beginning: &str) -> Vec<&'n str> {
 }
 
 #[test]
+fn paths_in_the_printed_steps_are_quoted() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = dir.path().join("new signer").display().to_string();
+
+    let (code, _, notes) = convert(&["--to", &to], &command_line(reserve_nodes(1), "*"));
+
+    assert_eq!(code, 0, "{notes}");
+    let commands = notes.split('`').skip(1).step_by(2);
+    let with_path = Vec::from_iter(commands.filter(|command| command.contains(&to)));
+    assert!(with_path.len() > 1, "{notes}");
+    for command in with_path {
+        let quoted = command.matches(&format!("'{to}")).count();
+        assert_eq!(quoted, command.matches(&to).count(), "{command}");
+    }
+}
+
+#[test]
 fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
     // The second list shuts out the administrator, who then gets a listener of its own.
     for hosts in ["*", "signer.example"] {
