@@ -4,6 +4,7 @@
 mod node;
 
 use crate::access::answered_at;
+use crate::output;
 use clap::Args;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{ClusterClient, QUICK_TIMEOUT};
@@ -191,6 +192,14 @@ impl Chain {
 
         for node in &self.nodes {
             let keys_by_index = node.indices(keys).await?;
+            if let unknown @ 1.. = keys.len().saturating_sub(keys_by_index.len()) {
+                output::stderr_line(&format!(
+                    "{} knows no deposit for {unknown} of these {} keys",
+                    node.name(),
+                    keys.len()
+                ));
+            }
+
             let indices = Vec::from_iter(keys_by_index.keys().copied());
             // Some beacon nodes refuse an epoch that their head has not reached.
             let head_epoch = self.head_epoch(node).await?;
@@ -199,8 +208,8 @@ impl Chain {
 
             for epoch in last_epoch..=head_epoch.clamp(last_epoch, current_epoch) {
                 let live = node.live(&indices, epoch).await.context(
-                    "could not learn which keys are live; enable liveness tracking on the beacon \
-                     node, or skip this check with --allow-live-keys",
+                    "could not learn which keys are live; upgrade the beacon node or enable its \
+                     liveness tracking, or skip this check with --allow-live-keys",
                 )?;
                 for key in live.iter().filter_map(|index| keys_by_index.get(index)) {
                     let newest = live_keys.entry(*key).or_default();

@@ -140,7 +140,8 @@ impl BeaconNode {
 
             // Not every beacon node, nor every proxy, serves this call by POST.
             for chunk in chunk.chunks(GET_KEYS_MAX) {
-                let ids = Vec::from_iter(chunk.iter().map(ToString::to_string)).join(",");
+                // Some take a list with commas for one unknown key, and answer that they have none.
+                let ids = Vec::from_iter(chunk.iter().map(ToString::to_string)).join("&id=");
                 let path = format!("{VALIDATORS}?id={ids}");
                 let response = self.send(&path, None).await?;
                 entries.extend(self.parse::<Vec<_>>(VALIDATORS, &response)?);

@@ -70,8 +70,16 @@ impl Beacon {
         }
 
         if let Some(query) = path.strip_prefix("/eth/v1/beacon/states/head/validators") {
-            let ids = format!("{query}{body}");
-            let asked = validators().filter(|(_, (key, _))| ids.contains(&key.to_string()));
+            // As Lodestar 1.5.1 does, it takes only one key for each `id`.
+            let ids = Vec::from_iter(
+                query
+                    .split(['?', '&'])
+                    .filter_map(|it| it.strip_prefix("id=")),
+            );
+            let asked = validators().filter(|(_, (key, _))| {
+                let key = key.to_string();
+                ids.contains(&key.as_str()) || body.contains(&key)
+            });
             let answers = asked.map(
                 |(index, (key, _))| json!({"index": index.to_string(), "validator": {"pubkey": key}}),
             );

@@ -165,7 +165,11 @@ async fn a_key_that_signs_elsewhere_is_neither_imported_nor_resumed_without_the_
     let said = site.ends(3, &import);
     assert_says(
         &said,
-        &["signs elsewhere", "2 imported, 0 duplicate, 1 error"],
+        &[
+            "signs elsewhere",
+            "no deposit for 1 of these 3 keys",
+            "2 imported, 0 duplicate, 1 error",
+        ],
     );
     let held = site.ends(0, "keys list --dir cluster");
     assert_says(&held, &[&stopped.to_string(), &undeposited.to_string()]);
