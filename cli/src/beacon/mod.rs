@@ -163,23 +163,39 @@ impl Chain {
         Ok(status.head_slot / self.clock.slots_per_epoch())
     }
 
-    /// The highest epoch that any of the beacon nodes has justified.
-    pub(crate) async fn justified(&self) -> Result<Epoch> {
+    /// The highest epoch that any of the beacon nodes has justified, and whether that shows a
+    /// stall.
+    async fn highest_justified(&self) -> Result<(Epoch, bool)> {
         let mut justified = 0;
         for node in &self.nodes {
             justified = justified.max(node.justified().await?);
         }
 
-        let now_ms = self.now_ms();
-        let current_epoch = self.clock.epoch_at(now_ms);
-        if stalled_at([(justified, current_epoch)]).is_some() {
+        let current_epoch = self.clock.epoch_at(self.now_ms());
+        Ok((
+            justified,
+            stalled_at([(justified, current_epoch)]).is_some(),
+        ))
+    }
+
+    /// The justified epoch, if the chain has stalled.
+    pub(crate) async fn stalled_at(&self) -> Result<Option<Epoch>> {
+        let (justified, is_stalled) = self.highest_justified().await?;
+        Ok(is_stalled.then_some(justified))
+    }
+
+    /// The source for a floor that is set now.
+    pub(crate) async fn justified(&self) -> Result<Epoch> {
+        let (justified, is_stalled) = self.highest_justified().await?;
+        if is_stalled {
             return Ok(justified);
         }
 
         // The head's state lags the votes until an epoch has its first block. So on a healthy
         // chain, keep the source that a floor has by default.
+        let now_ms = self.now_ms();
         let by_clock = Floor::covering(self.clock, now_ms).unwrap_or_default();
-        Ok(justified.max(by_clock.source.min(current_epoch)))
+        Ok(justified.max(by_clock.source.min(self.clock.epoch_at(now_ms))))
     }
 
     /// The keys that were live in this epoch or the last, which is as far back as beacon nodes

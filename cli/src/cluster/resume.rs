@@ -9,6 +9,7 @@ use consigner_api::client::{CallError, ClusterClient, admin, keys};
 use consigner_api::wire::{Number, Resume, Resumed, path};
 use consigner_base::error::Context as _;
 use consigner_raft::restore::ResumeAt;
+use serde_json::json;
 
 /// How many keys that sign elsewhere are named.
 const NAMED_MAX: usize = 20;
@@ -66,12 +67,26 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let chain = args.beacon.connect(&client).await;
     if let Some(chain) = chain.context("nothing was changed")? {
         refuse_keys_that_sign_elsewhere(&chain, &client).await?;
-        let justified = chain.justified().await.context("nothing was changed")?;
-        request.justified_epoch = request.justified_epoch.max(Some(justified));
 
-        if request.at.is_none() && awaits_resume(&client).await? {
-            request.at = Some(Number::Text("now".to_owned()));
+        // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one:
+        // otherwise it could raise a floor that already lets votes pass.
+        let justified = if awaits_resume(&client).await? {
+            request.at.get_or_insert(Number::Text("now".to_owned()));
+            chain.justified().await.map(Some)
+        } else {
+            chain.stalled_at().await
+        };
+        let justified = justified.context("nothing was changed")?;
+        request.justified_epoch = request.justified_epoch.max(justified);
+    }
+
+    if request.at.is_none() && request.justified_epoch.is_none() {
+        if !args.access.print_if_json(&json!({"raised": 0})) {
+            output::line(
+                "nothing was changed: the chain has not stalled, so no floor needs a lower source",
+            );
         }
+        return Ok(Exit::Done);
     }
 
     let resumed: Resumed = client.post(path::RESUME, &request).await?;

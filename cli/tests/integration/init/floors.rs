@@ -202,6 +202,11 @@ async fn the_justified_epoch_comes_from_the_chain_and_not_below_a_signed_source(
     site.ends(0, &format!("{IMPORT} --beacon-url {urls}"));
     assert_eq!(source_of(&site, key), epoch - 50);
 
+    let healthy = Beacon::default().serve();
+    let said = site.ends(0, &format!("{RESUME} --beacon-url {healthy}"));
+    assert_says(&said, &["nothing was changed"]);
+    assert_eq!(source_of(&site, key), epoch - 50);
+
     site.ends(
         0,
         &format!("{RESUME} --beacon-url {}", stalled_at(epoch - 70)),
