@@ -114,6 +114,11 @@ impl Timeline {
     ) {
         self.lineage.count_entry();
         if let Some(note) = note {
+            // No quorum has confirmed the times from before the rules, so one leader's fast clock
+            // must not set a floor. The entry that turns the rules on brings its own.
+            if self.rules.is_none() && edition == Edition::Current {
+                self.newest_ms = self.newest_ms.min(Some(now_ms));
+            }
             self.rules = note.rules;
             self.lineage.record_term(now_ms, note.term);
         }

@@ -300,6 +300,22 @@ fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
 }
 
 #[test]
+fn a_fast_clock_from_before_the_rules_sets_no_floor() {
+    let note = TimeNote {
+        rules: Some(rules()),
+        quiet_since_ms: None,
+        term: 2,
+    };
+
+    for (edition, has_floor) in [(Edition::Current, false), (Edition::Rules5, true)] {
+        let mut timeline = running(None);
+        timeline.advance((START + 225 * EPOCH_MS, edition), None, |_| None);
+        timeline.advance((START + 1_000, edition), Some(note), |_| None);
+        assert_eq!(timeline.floor().is_some(), has_floor, "{edition:?}");
+    }
+}
+
+#[test]
 fn returning_voters_end_only_the_bounds_that_a_stalled_chain_got() {
     let mut timeline = after_gap(13_000, false);
     assert_eq!(timeline.gap_awaiting_voters(), None);
