@@ -182,6 +182,20 @@ impl KeyFloor {
         key_starts
     }
 
+    /// Refuses an import whose floor may come from a wrong clock and could never be corrected,
+    /// because the cluster's rules merge it into the history.
+    pub(crate) async fn check_clocks(&self, cluster: &Cluster) -> Result<(), String> {
+        match cluster.clock_disagreement() {
+            Some(problem)
+                if self.slot_clock().is_some()
+                    && !cluster.supports_rules(RULES_WITH_TIMELINE).await =>
+            {
+                Err(format!("{problem}, and repeat the import"))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// The clock from which floors are computed.
     fn slot_clock(&self) -> Option<SlotClock> {
         self.clock

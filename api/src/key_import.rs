@@ -130,6 +130,10 @@ pub async fn import_keys(
         return Ok(Vec::new());
     }
 
+    if let Err(reason) = floor.check_clocks(cluster).await {
+        return all_failed(reason);
+    }
+
     let mut existing = held_keys(cluster, &keys);
     let mut data_key = match current_data_key(cluster, key_loader).await {
         Ok(data_key) => data_key,

@@ -307,3 +307,31 @@ async fn disks_from_before_the_gap_rule_get_their_floor_although_one_clock_is_wr
     };
     assert_says(&refusal, &["refused by the floor"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn under_older_rules_nothing_is_imported_while_a_clock_is_wrong() {
+    let mut site = Site::new();
+    site.init_three("");
+    site.write("cluster/shared.yaml", "raft: {rules-max: 4}\n");
+    site.ends(0, "init update --dir cluster");
+    site.form_three();
+    site.write_keys(&[interop_secret(0)]);
+
+    site.kill("node3");
+    let mut run = site.command("run --config cluster/node3/consigner.yaml");
+    site.spawn("node3", run.envs(need::wrong_clock(86_400)));
+    eventually("the clock to be noticed", || {
+        let status = site
+            .command("cluster status --dir cluster --json")
+            .output()
+            .unwrap();
+        let status = String::from_utf8(status.stdout).unwrap();
+        (status.matches("clocks of this node and node 3").count() >= 2).then_some(())
+    });
+
+    let output = site.command(IMPORT).output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_says(&said, &["s apart", "repeat the import"]);
+    assert!(watermarks(&site).is_empty());
+}
