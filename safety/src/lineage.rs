@@ -79,6 +79,11 @@ pub const fn must_trust_rollback_claim(
     peer_log_term >= own_log_term && own_vote_term.saturating_sub(peer_log_term) < BRANCH_LEAP_MIN
 }
 
+/// Whether a peer's log has gone on from a branch that this node's log lacks.
+pub const fn is_on_later_branch(own_log_term: u64, peer_log_term: u64) -> bool {
+    peer_log_term.saturating_sub(own_log_term) >= BRANCH_LEAP_MIN
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use crate::peer::wire;
 use consigner_base::time::{Ticker, now_ms};
 use consigner_rules::codec;
 use consigner_safety::clock::clocks_agree;
-use consigner_safety::lineage::must_trust_rollback_claim;
+use consigner_safety::lineage::{is_on_later_branch, must_trust_rollback_claim};
 use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use consigner_storage::log::Wal;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -156,6 +156,12 @@ impl Clocks {
             .is_none_or(|(stamp, _)| {
                 must_trust_rollback_claim(own_log_term, own_vote_term, stamp.log_term)
             })
+    }
+
+    /// Whether the sender of a message has left this node behind: see [`is_on_later_branch`].
+    pub fn is_left_behind_by(&self, headers: &HeaderMap) -> bool {
+        Stamp::read(headers)
+            .is_some_and(|stamp| is_on_later_branch(self.log_term(), stamp.log_term))
     }
 
     /// For how long a peer had stored no entry when it last sent a message; 0 if it does not say.

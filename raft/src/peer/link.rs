@@ -407,7 +407,16 @@ impl Links {
                 .compare_boot(node, &boot, &member.incarnation)
                 .map(drop)
         };
-        boot_check.map_err(reject)
+        boot_check.map_err(|refusal| reject(self.blame(refusal, answer.headers())))
+    }
+
+    /// Words the refusal of a message's boot so that it names the node that is to be replaced.
+    pub fn blame(&self, refusal: BootRefusal, headers: &HeaderMap) -> BootRefusal {
+        if self.clocks.is_left_behind_by(headers) {
+            refusal.of_peer_on_later_branch(self.me.node_id)
+        } else {
+            refusal
+        }
     }
 
     /// Records a member's call, and checks the sequence numbers that it reports for both nodes.

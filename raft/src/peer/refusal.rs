@@ -167,6 +167,7 @@ impl Refusal {
                 BootRefusal::Wiped { .. }
                 | BootRefusal::Older { .. }
                 | BootRefusal::Copied { .. }
+                | BootRefusal::LeftBehind { .. }
                 | BootRefusal::PutBack { .. },
             )
             | Self::Rewritten { is_ours: false, .. }

@@ -91,18 +91,24 @@ impl PeerService {
             return StatusCode::INTERNAL_SERVER_ERROR;
         };
 
-        match self
-            .cluster
-            .peers
-            .guard
-            .admit(caller_name, &headers, wire::TUNNEL)
-        {
+        match self.admit(caller_name, &headers, wire::TUNNEL) {
             Ok(from) if from.is_member => {
                 accept_tunnel(&self.cluster.peers, (from.node, addr), &headers, request).await
             }
             Ok(_) => StatusCode::FORBIDDEN,
             Err(refusal) => self.handle_refusal(caller_name, refusal).0,
         }
+    }
+
+    fn admit(&self, caller: &str, headers: &HeaderMap, path: &str) -> Result<Admitted, Refusal> {
+        let peers = &self.cluster.peers;
+        peers.guard.admit(caller, headers, path).map_err(|refusal| {
+            if let Refusal::Boot(refusal) = refusal {
+                Refusal::Boot(peers.links.blame(refusal, headers))
+            } else {
+                refusal
+            }
+        })
     }
 
     async fn answer(self, request: Request<Incoming>) -> Response<Full<Bytes>> {
@@ -125,7 +131,7 @@ impl PeerService {
         };
 
         let path = parts.uri.path();
-        let (result, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
+        let (result, headers) = match self.admit(&name, &parts.headers, path) {
             // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
                 let headers = if refusal.is_to_stranger() {

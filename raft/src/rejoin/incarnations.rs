@@ -65,6 +65,13 @@ pub enum BootRefusal {
         /// The counter that both boots have.
         counter: u64,
     },
+    /// An older or copied boot that has since written a later branch of the log.
+    #[error(
+        "node {node} went back to an earlier state while node {own} was away, and the cluster has \
+         gone on from there. Keep the nodes that are signing. Node {own} cannot rejoin them: {}",
+        replacement_advice(*own)
+    )]
+    LeftBehind { node: u64, own: u64 },
     /// A newer boot that has not completed the join handshake yet.
     #[error("boot {claimed} of node {node} has not been admitted yet")]
     NotLetIn {
@@ -85,11 +92,21 @@ pub enum BootRefusal {
 }
 
 impl BootRefusal {
+    /// The refusal if the peer's log is on a later branch than that of this node, `own`. Replacing
+    /// such a peer would discard what the cluster has signed since.
+    pub fn of_peer_on_later_branch(self, own: u64) -> Self {
+        if let Self::Older { node, .. } | Self::Copied { node, .. } = self {
+            Self::LeftBehind { node, own }
+        } else {
+            self
+        }
+    }
+
     /// The metric label.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Wiped { .. } => "wiped",
-            Self::Older { .. } => "older",
+            Self::Older { .. } | Self::LeftBehind { .. } => "older",
             Self::Copied { .. } => "copied",
             Self::PutBack { .. } => "put_back",
             Self::NotLetIn { .. } => "not_let_in",
@@ -103,6 +120,7 @@ impl BootRefusal {
             Self::Wiped { .. }
             | Self::Older { .. }
             | Self::Copied { .. }
+            | Self::LeftBehind { .. }
             | Self::PutBack { .. } => true,
             Self::NotLetIn { .. } | Self::Memory(_) => false,
         }

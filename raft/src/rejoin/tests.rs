@@ -175,3 +175,25 @@ fn an_expelled_node_is_never_admitted() {
         Err(AcceptRestartError::Refused("the disk went back".to_owned()))
     );
 }
+
+#[test]
+fn a_node_that_was_left_behind_advises_replacing_itself() {
+    use super::incarnations::BootRefusal;
+
+    let older = BootRefusal::Older {
+        node: 1,
+        claimed: 2,
+        known: 3,
+    };
+    let copied = BootRefusal::Copied {
+        node: 1,
+        counter: 2,
+    };
+    for refusal in [older, copied] {
+        let advice = refusal.of_peer_on_later_branch(3).to_string();
+        assert!(
+            advice.contains("replace --id 3 ") && !advice.contains("--id 1"),
+            "{advice}"
+        );
+    }
+}
