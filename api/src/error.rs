@@ -53,6 +53,9 @@ pub(crate) enum ApiError {
     NotAcceptable,
     #[error(transparent)]
     Body(#[from] BodyError),
+    /// Not 503, on which a caller would take the call to the next node.
+    #[error("{0}")]
+    NoMemory(String),
     /// Refused by slashing protection. `log_index` is the index of the refusal in the cluster's
     /// log; it is `None` if the keyholder refused.
     #[error("{violation}{}", advice.as_deref().map(|advice| format!(". {advice}")).unwrap_or_default())]
@@ -129,7 +132,9 @@ impl ApiError {
             Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => {
                 "unavailable"
             }
-            Self::BadRequest(_) | Self::Body(_) | Self::NotAcceptable => "malformed",
+            Self::BadRequest(_) | Self::Body(_) | Self::NoMemory(_) | Self::NotAcceptable => {
+                "malformed"
+            }
             Self::Host(_) | Self::Unauthorized(_) | Self::Forbidden(_) | Self::OtherCluster(_) => {
                 "forbidden"
             }
@@ -165,7 +170,9 @@ impl ApiError {
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
             Self::OtherCluster(_) | Self::OtherKeyholder(_) => StatusCode::MISDIRECTED_REQUEST,
-            Self::Body(BodyError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Body(BodyError::TooLarge { .. }) | Self::NoMemory(_) => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
             Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
             Self::Refused { .. } | Self::OtherChain { .. } => StatusCode::PRECONDITION_FAILED,
@@ -222,7 +229,7 @@ impl ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = self.status();
-        let has_unread_body = matches!(self, Self::Body(BodyError::TooLarge { .. }));
+        let has_unread_body = status == StatusCode::PAYLOAD_TOO_LARGE;
         let location = self.location();
         if status == StatusCode::TEMPORARY_REDIRECT && location.is_none() {
             tracing::error!(error = ?self, "the leader's advertised API URL is not usable");

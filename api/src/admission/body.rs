@@ -54,23 +54,5 @@ pub(crate) async fn read(
     .await
 }
 
-/// [`read`] into memory that is erased when dropped.
-pub(crate) async fn read_secret(
-    request: Request,
-    BodyLimits {
-        bytes_max,
-        time_max,
-    }: BodyLimits,
-) -> Result<BufferedBody, BodyError> {
-    BodyReader {
-        bytes_max,
-        time_max,
-        budget: None,
-        is_secret: true,
-    }
-    .read(request.into_body())
-    .await
-}
-
 #[cfg(test)]
 mod tests;

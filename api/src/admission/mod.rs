@@ -15,6 +15,7 @@ mod cross_site;
 mod drain;
 pub(crate) mod instance;
 pub(crate) mod key_access;
+mod list_body;
 mod manager;
 pub(crate) mod middleware;
 pub(crate) mod path;
@@ -23,6 +24,7 @@ pub(crate) mod recent;
 pub(crate) mod source_rules;
 
 pub(crate) use admin::{Admin, Audited};
-pub(crate) use body::{BodyLimits, read as read_body, read_secret as read_secret_body};
+pub(crate) use body::{BodyLimits, read as read_body};
 pub(crate) use client::Client;
+pub(crate) use list_body::{List, read_list};
 pub(crate) use manager::Manager;

@@ -79,7 +79,11 @@ impl CallError {
                 ..
             } => 2,
             Self::Status { message, .. } if message.ends_with(NO_CLUSTER) => 3,
-            Self::Status { .. } | Self::Answer { .. } | Self::Tls(_) | Self::Crypto(_) => 4,
+            Self::Status { .. }
+            | Self::Answer { .. }
+            | Self::Tls(_)
+            | Self::Crypto(_)
+            | Self::MayHaveKilled(_) => 4,
         }
     }
 }

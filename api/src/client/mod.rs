@@ -13,7 +13,7 @@ use crate::wire::path;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientTls, HttpsClient, Response, TlsError};
+use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -39,6 +39,9 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// Deadline for the remaining endpoints once a stale node has answered: during an outage they may
 /// never answer.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A larger body may take a node past its memory limit, unless the node checks that.
+const HARMLESS_BYTES_MAX: usize = 1 << 20;
 
 /// How much of an unexpected answer an error quotes.
 const QUOTED_BYTES_MAX: usize = 400;
@@ -77,6 +80,12 @@ pub enum CallError {
         /// The error text of the answer.
         message: String,
     },
+    /// The connection broke during a call with a large body.
+    #[error(
+        "{0}. The call may have exhausted that node's memory, so no other node was asked. See \
+         `consigner cluster status` before you repeat it"
+    )]
+    MayHaveKilled(String),
     /// The answer does not parse.
     #[error("{url} returned an unexpected response: {reason}")]
     Answer { url: String, reason: String },
@@ -100,7 +109,11 @@ impl CallError {
                     StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
                 )
             }
-            Self::Tls(_) | Self::Crypto(_) | Self::NoEndpoint | Self::Answer { .. } => false,
+            Self::Tls(_)
+            | Self::Crypto(_)
+            | Self::NoEndpoint
+            | Self::MayHaveKilled(_)
+            | Self::Answer { .. } => false,
         }
     }
 }
@@ -225,6 +238,9 @@ impl ClusterClient {
                     if best.as_ref().is_none_or(|(best_rank, _)| rank > *best_rank) {
                         best = Some((rank, Answer { url, response }));
                     }
+                }
+                Err(error @ ClientError::Http { .. }) if body.len() > HARMLESS_BYTES_MAX => {
+                    return Err(CallError::MayHaveKilled(one_line(&error)));
                 }
                 Err(error) => errors.push(one_line(&error)),
             }

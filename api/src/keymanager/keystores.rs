@@ -4,7 +4,7 @@
 //! not decrypt fails only that key. An interrupted import can be repeated, and skips the keys that
 //! the cluster already has.
 
-use crate::admission::{BodyLimits, Manager, read_secret_body};
+use crate::admission::{BodyLimits, List, Manager, read_list};
 use crate::app::App;
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
@@ -98,7 +98,7 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
+    let body = read_list(request, BodyLimits::SECRET_KEYS, List::Secrets).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (keystores, protection) = run_blocking(move || parse_import(&body, &root)).await??;
 

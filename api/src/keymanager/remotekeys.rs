@@ -2,7 +2,7 @@
 //!
 //! The specification still requires one status per item in each response.
 
-use crate::admission::{BodyLimits, Manager, read_body};
+use crate::admission::{BodyLimits, List, Manager, read_list};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::pubkeys;
@@ -31,7 +31,7 @@ pub(crate) async fn list(_manager: Manager) -> Json<Value> {
 }
 
 pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
-    let body = read_body(request, BodyLimits::PUBLIC_KEYS, None).await?;
+    let body = read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?;
     let Import { remote_keys } = secrets::parse(
         &body,
         "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}",
@@ -47,7 +47,8 @@ pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<V
 }
 
 pub(crate) async fn delete(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
-    let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
+    let keys =
+        pubkeys::read(&read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?)?;
     Ok(Json(
         json!({"data": vec![json!({"status": "not_found"}); keys.len()]}),
     ))

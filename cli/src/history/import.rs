@@ -8,9 +8,10 @@ use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::output;
 use clap::Args;
-use consigner_api::client::admin;
+use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_api::wire::{Data, ImportedHistory};
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
+use http::StatusCode;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "Examples:
@@ -66,12 +67,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     }
 
     let file = read_histories(&args.from)?;
-    let mut report = admin::import(
-        &client,
-        serialize_for_upload(&file).into(),
-        args.allow_future,
-    )
-    .await?;
+    let mut report = upload(&client, &file, args.allow_future).await?;
     add_unusable_root_warnings(&mut report, &file);
 
     if !args.access.print_if_json(&report) {
@@ -94,14 +90,28 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     Ok(exit_code(&report))
 }
 
-/// The text to send. A file that is too large for a node is reduced to the records that the node
-/// would keep.
-fn serialize_for_upload(file: &Interchange) -> String {
+/// Sends the file, or its reduced form if it is too large for the node.
+async fn upload(
+    client: &ClusterClient,
+    file: &Interchange,
+    allow_future: bool,
+) -> Result<Data<ImportedHistory>, CallError> {
     let text = file.to_json();
     if text.len() <= SENT_BYTES_MAX {
-        return text;
+        match admin::import(client, text.into(), allow_future).await {
+            Err(CallError::Status {
+                status: StatusCode::PAYLOAD_TOO_LARGE,
+                ..
+            }) => {}
+            result => return result,
+        }
     }
 
+    admin::import(client, reduced_text(file).into(), allow_future).await
+}
+
+/// The records that a node would keep.
+fn reduced_text(file: &Interchange) -> String {
     output::stderr_line(
         "the file is large: only the newest records of each validator are sent, since only those \
          are kept",

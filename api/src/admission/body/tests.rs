@@ -1,4 +1,6 @@
 use super::*;
+use crate::admission::{List, read_list};
+use crate::error::ApiError;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::stream;
@@ -122,20 +124,20 @@ async fn a_secret_body_in_pieces_is_whole_and_bounded() {
         time_max: Duration::from_secs(30),
     };
 
-    let whole = read_secret(pieces(10), rules).await.unwrap();
+    let whole = read_list(pieces(10), rules, List::Secrets).await.unwrap();
     assert_eq!(
         (whole.len(), whole[0], whole[499_999]),
         (500_000, b'a', b'j')
     );
 
     assert!(matches!(
-        read_secret(pieces(11), rules).await,
-        Err(BodyError::TooLarge { .. })
+        read_list(pieces(11), rules, List::Secrets).await,
+        Err(ApiError::Body(BodyError::TooLarge { .. }))
     ));
 
     let declared = Request::new(Body::from(vec![0; 500_001]));
     assert!(matches!(
-        read_secret(declared, rules).await,
-        Err(BodyError::TooLarge { .. })
+        read_list(declared, rules, List::Secrets).await,
+        Err(ApiError::Body(BodyError::TooLarge { .. }))
     ));
 }
