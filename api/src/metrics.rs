@@ -99,8 +99,8 @@ pub fn describe() {
     describe_counter!(REFUSALS, "Sign requests refused permanently, by reason");
     describe_counter!(
         DUTIES_LOST,
-        "Blocks and attestations that this node did not sign and no node signed afterwards, by \
-         reason"
+        "Blocks and attestations that this node did not sign and that the cluster recorded for no \
+         other request, by reason"
     );
     describe_counter!(
         UNKNOWN_FORK,

@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: "About {{ $value | printf \"%.0f\" }} blocks or attestations were lost at {{ $labels.instance }} in five minutes"
           description: >-
-            The node could neither sign nor refuse these duties, and no other node signed them within seconds. Search the node's log for
+            The node could neither sign nor refuse these duties, and the cluster recorded no signature for them. Search the node's log for
             `a duty is lost`, which names the key, and for `a duty is not answered`, which gives the reason, such as no leader or
             overload. Follow docs/runbooks/troubleshooting.md.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesunanswered
@@ -110,9 +110,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503 or 500 in five minutes"
           description: >-
-            The sidecar asks another node after such an answer, so a few of them during a failover need no action. A client without the
-            sidecar has missed those duties. Search the node's log for `a duty is not answered`, which gives the reason. If the failures
-            go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
+            The sidecar asks another node after such an answer, so a few of them during a failover need no action. But a duty is missed if
+            the client has no sidecar, or if every node failed. Search the node's log for `a duty is not answered`, which gives the
+            reason. If the failures go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerrequestsfail
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.

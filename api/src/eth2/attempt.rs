@@ -157,6 +157,9 @@ impl<'a> SignAttempt<'a> {
             self.follow_duty(reason, true);
         } else if let Some(failure) = error.filter(|error| error.is_server_error()) {
             self.follow_duty(failure.outcome(), false);
+        } else if matches!(error, Some(ApiError::TooEarly { .. })) {
+            // The client may give up while its sidecar waits.
+            self.follow_duty("abandoned", false);
         }
     }
 

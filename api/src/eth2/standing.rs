@@ -47,3 +47,19 @@ impl Standing {
         })
     }
 }
+
+/// Whether the two are for one slot or one target epoch, so that only one of them can be signed.
+pub(super) fn is_same_duty(one: AgreedDuty, other: AgreedDuty) -> bool {
+    match (one, other) {
+        (
+            AgreedDuty::Attestation {
+                target_epoch: one, ..
+            },
+            AgreedDuty::Attestation {
+                target_epoch: other,
+                ..
+            },
+        ) => one == other,
+        _ => one == other,
+    }
+}

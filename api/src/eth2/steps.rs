@@ -183,10 +183,10 @@ pub(super) async fn sign(
     results
 }
 
-/// Waits out the preferred client's turn. The request holds a reader slot, which limits the waiting
-/// requests of each client and takes no room from the preferred one. Without a slot, it goes on.
+/// Waits out the preferred client's turn. If too many requests wait, these go on at once.
 async fn hold(client: &Client, wait: Duration, attempts: &mut [SignAttempt<'_>]) {
-    let Some(_slot) = client.shared.sign_requests.take_reader_slot(&client.name) else {
+    let limit = &client.shared.sign_requests;
+    let Some(_slots) = limit.take_waiting_slots(&client.name, attempts.len()) else {
         return;
     };
 

@@ -1,9 +1,10 @@
 //! Finds out whether a block or vote was lost after a request for it got no signature.
 //!
 //! Most are not: another client has asked for the same duty, or the sidecar has asked another node.
-//! The replicated history says so within moments.
+//! The replicated history says so within moments. It does not say whether a node then made the
+//! signature, so a duty that fails only after it is recorded is not found here.
 
-use super::standing::Standing;
+use super::standing::{Standing, is_same_duty};
 use crate::metrics;
 use consigner_base::time::now_ms;
 use consigner_net::LogThrottle;
@@ -76,9 +77,15 @@ impl UnsignedDuties {
         {
             runtime.spawn(Self::settle_all(Arc::downgrade(self)));
         }
-        pending
-            .entry((request.key, discriminant(&request.duty)))
-            .or_insert(entry);
+
+        // Of several requests for one duty, the last one says why it was lost.
+        let place = (request.key, discriminant(&request.duty));
+        if pending
+            .get(&place)
+            .is_none_or(|earlier| is_same_duty(earlier.request.duty, request.duty))
+        {
+            pending.insert(place, entry);
+        }
     }
 
     /// Runs until no duty is pending.

@@ -50,6 +50,7 @@ pub(crate) const fn priority_label(priority: Priority) -> &'static str {
 pub(crate) struct ConcurrencyLimit {
     readers: Budget,
     spare_blocks: Budget,
+    waiting: Budget,
     served: AtomicUsize,
     served_max: usize,
 }
@@ -71,9 +72,16 @@ impl ConcurrencyLimit {
         Self {
             readers,
             spare_blocks: Budget::new(SPARE_BLOCKS),
+            waiting: Budget::new(served_max),
             served: AtomicUsize::new(0),
             served_max,
         }
+    }
+
+    /// Room for requests that wait for the preferred client. They all go on at the same moment, so a
+    /// client gets at most half as many of these as there are slots.
+    pub(crate) fn take_waiting_slots(&self, client: &str, count: usize) -> Option<Share> {
+        self.waiting.take(client, count)
     }
 
     /// A slot for reading and parsing a body; `None` if the client has used up its share.

@@ -10,6 +10,10 @@ use consigner_rules::{Epoch, PublicKey, SigningType, Violation};
 pub(super) const BELOW_FLOOR: &str = "Duty below a floor";
 pub(super) const SOURCE_BELOW_FLOOR: &str = "Vote with its source below a floor";
 
+/// The causes that the rival of a signed duty usually has.
+pub(super) const DOUBLE_BLOCK: &str = "Double block";
+pub(super) const DOUBLE_VOTE: &str = "Double vote";
+
 /// What is known of a sign request whose caller was admitted.
 #[derive(Clone, Copy)]
 pub(crate) struct RequestSummary<'a> {
@@ -67,9 +71,9 @@ fn new_refusal(cluster: &Cluster, request: Option<RequestSummary<'_>>) -> Refusa
 fn cause_label(error: &ApiError) -> &'static str {
     if let ApiError::Refused { violation, .. } = error {
         return match violation {
-            Violation::DoubleBlock { .. } => "Double block",
+            Violation::DoubleBlock { .. } => DOUBLE_BLOCK,
             Violation::BlockBelow { .. } => "Block older than a signed one",
-            Violation::DoubleVote { .. } => "Double vote",
+            Violation::DoubleVote { .. } => DOUBLE_VOTE,
             Violation::SourceBelow { .. } => "Vote that could surround a signed one",
             Violation::TargetBelow { .. } => "Vote older than a signed one",
             Violation::SourceAfterTarget { .. } => "Vote with its source after its target",

@@ -1,6 +1,6 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
-use super::record::{BELOW_FLOOR, SOURCE_BELOW_FLOOR};
+use super::record::{BELOW_FLOOR, DOUBLE_BLOCK, DOUBLE_VOTE, SOURCE_BELOW_FLOOR};
 use super::words::{count, format_relative, number, singular_or_plural};
 use crate::cluster_health::{
     ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
@@ -426,10 +426,14 @@ impl Facts<'_> {
         if refused > 0 {
             let verb = singular_or_plural(refused, "was refused", "were refused");
             let problem = format!("{} {verb}", count(refused, "request"));
-            let cause = self.unsigned_cause(recent.signed, |refusal| !refusal.failed);
+            let is_rival = |refusal: &Refusal| {
+                recent.rivals > 0 && [DOUBLE_BLOCK, DOUBLE_VOTE].contains(&&*refusal.cause)
+            };
+            let is_counted = |refusal: &Refusal| !refusal.failed && !is_rival(refusal);
+            let cause = self.unsigned_cause(recent.signed, is_counted);
             let mut refusals = self.overview.refusals.iter();
             let is_by_floor = refusals
-                .find(|refusal| !refusal.failed)
+                .find(|refusal| is_counted(refusal))
                 .is_some_and(|last| [BELOW_FLOOR, SOURCE_BELOW_FLOOR].contains(&&*last.cause));
             let advice = if is_by_floor {
                 "A floor is the cluster's own precaution, and no sign of a fault in a client."
@@ -448,7 +452,7 @@ impl Facts<'_> {
     }
 
     /// Gives the number of signatures for comparison, and the cause of the newest matching refusal.
-    fn unsigned_cause(&self, signed: u64, matches: fn(&Refusal) -> bool) -> String {
+    fn unsigned_cause(&self, signed: u64, matches: impl Fn(&Refusal) -> bool) -> String {
         let comparison = format!(
             "That was in the last {RECENT_MINUTES} minutes, during which the cluster made {}",
             count(signed, "signature")

@@ -202,12 +202,50 @@ async fn a_duty_is_lost_only_if_no_request_gets_it_signed() {
     })
     .await;
 
-    // Nobody gets this one signed, nor the vote of key 3.
+    // A sidecar is told to wait, and never comes back.
+    assert!(
+        told_to_wait(&node, "client", || sign(2, &block(SLOT, 1)))
+            .await
+            .is_some()
+    );
+
+    // Nobody gets this one signed, nor that block, nor the vote of key 3.
     assert_eq!(sign(1, &surround).of(&node).await.status, 412);
     assert!(is_refusal_reported().await);
-    until("two lost duties", async || lost().len() >= 2).await;
+    until("three lost duties", async || lost().len() >= 3).await;
     assert_eq!(
         lost(),
-        ["{reason=\"source_below\"} 1", "{reason=\"unavailable\"} 1"]
+        [
+            "{reason=\"abandoned\"} 1",
+            "{reason=\"source_below\"} 1",
+            "{reason=\"unavailable\"} 1"
+        ]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_find_no_room_to_wait_go_on_at_once() {
+    let (network, root) = mainnet();
+    let node = Node::with_keys(network, root, &Vec::from_iter((0..8).map(interop_secret))).await;
+    let slot_start = now_ms() / 1000;
+    let clock = SlotClock::new(slot_start - SLOT * 12, 12_000, 32).unwrap();
+    let api = router(node.app_with(|app| {
+        app.limits.sign_requests_max = 2;
+        app.preferred_client = Some(PreferredClient::watch(
+            "vc-a".to_owned(),
+            clock,
+            &app.cluster,
+        ));
+    }));
+
+    // Each request is polled until it waits or is answered, so only one at a time needs a slot.
+    let mut waiting = Vec::new();
+    for number in 0..8 {
+        let mut request = Box::pin(sign(number, &vote(1)).through(&api));
+        match tokio::time::timeout(Duration::from_millis(300), &mut request).await {
+            Ok(answer) => assert_eq!(answer.status, 200, "{}", answer.body),
+            Err(_elapsed) if waiting.is_empty() => waiting.push(request),
+            Err(_elapsed) => assert_eq!(request.await.status, 200),
+        }
+    }
 }
