@@ -8,7 +8,7 @@
 use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::exit::{CommandResult, usage};
-use crate::history::{Exporter, KeysArgs, Totals, floor_note};
+use crate::history::{Exporter, KeysArgs, Totals, WEB3SIGNER_NOTE, floor_note};
 use crate::records::print_if_json;
 use crate::{Exit, output};
 use clap::Args;
@@ -85,6 +85,7 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
         .iter()
         .chain(&missing)
         .for_each(|text| output::stderr_line(text));
+    output::stderr_line(WEB3SIGNER_NOTE);
 
     let complete = missing.is_empty();
     if let Some(file) = &args.to {

@@ -2,6 +2,7 @@
 
 use super::chosen::KeysArgs;
 use super::complete::{self, ExportSummary};
+use super::exporter::WEB3SIGNER_NOTE;
 use super::sink::{CANNOT_WRITE, Sink};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
@@ -80,6 +81,9 @@ fn print_summary(args: &ExportArgs, exported: &ExportSummary) -> Exit {
     let gap = exported.describe_gap();
     if let Some(gap) = &gap {
         output::stderr_line(gap);
+    }
+    if args.complete {
+        output::stderr_line(WEB3SIGNER_NOTE);
     }
 
     if let Some(file) = &args.to {

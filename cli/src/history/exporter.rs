@@ -23,6 +23,12 @@ use std::path::Path;
 /// The buffer is written once it holds more records than this.
 const BUFFERED_RECORDS_MAX: usize = 250_000;
 
+/// Web3Signer refuses what conflicts with a record, but nothing between two records, where an
+/// import or a floor stands for messages that the file does not list.
+pub(crate) const WEB3SIGNER_NOTE: &str = "note: Web3Signer raises its watermarks only to the \
+    oldest record of a file. After importing this one there, run its `watermark-repair` with the \
+    current epoch plus 2";
+
 /// An export in progress. Dropping it before [`Self::finish`] leaves no file behind.
 pub(crate) struct Exporter {
     sink: Sink,

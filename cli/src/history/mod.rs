@@ -16,7 +16,7 @@ mod watermark;
 mod web3signer;
 
 pub(crate) use chosen::{KeysArgs, read_key_list};
-pub(crate) use exporter::{Exporter, Totals};
+pub(crate) use exporter::{Exporter, Totals, WEB3SIGNER_NOTE};
 pub(crate) use files::read_histories;
 pub(crate) use watermark::{floor_note, report_floors};
 #[cfg(feature = "postgres")]

@@ -91,7 +91,7 @@ fn ordered(known: &mut Known, records: &Records) {
     );
 }
 
-/// Web3Signer inserts each record, and raises its watermarks only to those that it has inserted.
+/// Web3Signer inserts each record, and raises its watermarks to the lowest that it has inserted.
 /// One failed insert discards the validator's whole import.
 fn web3signer(known: &mut Known, records: &Records) {
     let mut after = known.clone();
@@ -111,7 +111,16 @@ fn web3signer(known: &mut Known, records: &Records) {
         }
     }
 
-    maxima(&mut after, &inserted);
+    let votes = || inserted.attestations.iter();
+    after.slot = after
+        .slot
+        .max(inserted.blocks.iter().map(|block| block.slot).min());
+    after.source = after
+        .source
+        .max(votes().map(|vote| vote.source_epoch).min());
+    after.target = after
+        .target
+        .max(votes().map(|vote| vote.target_epoch).min());
     *known = after;
 }
 
