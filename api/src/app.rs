@@ -1,5 +1,6 @@
 //! The state and the settings that handlers share.
 
+use crate::admission::memory;
 use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
@@ -183,7 +184,11 @@ impl ListenerState {
             source_rules: SourceRulesCache::new(app.cluster.clone()),
             limiter: Limiter::new(&app.limits, listener),
             sign_requests: ConcurrencyLimit::new(app.limits.sign_requests_max),
-            body_bytes: Budget::new(app.limits.body_bytes_in_flight_max),
+            body_bytes: Budget::new(
+                app.limits
+                    .body_bytes_in_flight_max
+                    .min(memory::message_budget()),
+            ),
             large_parses: Arc::new(Semaphore::new(LARGE_PARSES_MAX)),
             history_files: Arc::new(Semaphore::new(HISTORY_FILES_MAX)),
             key_calls: Arc::new(Semaphore::new(KEY_CALLS_MAX)),

@@ -3,12 +3,13 @@
 
 use super::attempt::SignAttempt;
 use super::trace;
-use crate::admission::{BodyLimits, Client, read_body};
+use crate::admission::{BodyLimits, Client, memory, read_body};
 use crate::app::App;
 use crate::error::ApiError;
 use crate::limits::concurrency::{Slot, priority_label, signing_priority};
 use crate::metrics;
 use crate::offload::run_blocking;
+use axum::body::HttpBody as _;
 use axum::extract::Request;
 use consigner_base::time::now_ms;
 use consigner_base::trace::{Kind, Span, annotate};
@@ -72,6 +73,8 @@ pub(super) async fn read_and_parse<T: Send + 'static>(
         .sign_requests
         .take_reader_slot(&client.name)
         .ok_or_else(|| shed_request("sign_readers"))?;
+    let declared = request.body().size_hint().lower();
+    memory::check_message(declared.min(BODY.bytes_max as u64), &[])?;
     let body = read_body(request, BODY, Some((&shared.body_bytes, &client.name))).await?;
 
     let network = &shared.app.network;
@@ -89,10 +92,10 @@ pub(super) async fn read_and_parse<T: Send + 'static>(
     let network = Arc::clone(network);
     let parsed = run_blocking(move || {
         let _permit = permit;
-        parse(&body, &network)
+        memory::check_message(body.len() as u64, &body).map(|()| parse(&body, &network))
     });
 
-    Ok(parsed.await?.inspect_err(metrics::count_parse_error)?)
+    Ok(parsed.await??.inspect_err(metrics::count_parse_error)?)
 }
 
 /// Signs requests of one type, and returns their results in order. Each request holds a concurrency

@@ -1,4 +1,4 @@
-//! Reads the bodies that list keys or histories, if this node has the memory to answer them.
+//! Admits large bodies only if this node has the memory to answer them.
 //!
 //! The kernel kills a node that passes its memory limit, and such a call takes many times its size.
 
@@ -16,6 +16,13 @@ const PER_ITEM: u64 = 1 << 10;
 
 /// A call that takes less fits into what other calls leave spare.
 const NEGLIGIBLE: u64 = 1 << 20;
+
+/// Sign requests up to this size are never checked, so that a node that is short of memory goes on
+/// with the usual duties. A batch of 9,000 keys is smaller.
+const USUAL_MESSAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// The memory for each value in a sign request.
+const PER_VALUE: u64 = 64;
 
 /// What a body lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +71,25 @@ pub(crate) async fn read_list(
 
     check_fits(memory.as_ref(), list.memory(&body))?;
     Ok(body)
+}
+
+/// The share of the node's memory limit that the bodies of all sign requests may take at once.
+pub(crate) fn message_budget() -> usize {
+    let share = MemoryLimit::now().map(|memory| memory.limit / (2 * PER_BYTE));
+    share.map_or(usize::MAX, |bytes| bytes.try_into().unwrap_or(usize::MAX))
+}
+
+/// Checks a sign request of this length, with as much of its `body` as has been read.
+pub(crate) fn check_message(length: u64, body: &[u8]) -> Result<(), ApiError> {
+    if length <= USUAL_MESSAGE_BYTES_MAX {
+        return Ok(());
+    }
+    check_fits(MemoryLimit::now().as_ref(), message_memory(length, body))
+}
+
+fn message_memory(length: u64, body: &[u8]) -> u64 {
+    let values = body.iter().filter(|byte| **byte == b',').count();
+    length * PER_BYTE + values as u64 * PER_VALUE
 }
 
 const fn room(memory: &MemoryLimit) -> u64 {
@@ -115,5 +141,14 @@ mod tests {
         let validator =
             format!(r#"{{"pubkey":{key}"signed_blocks":[],"signed_attestations":[]}},"#);
         check(List::Histories, validator.repeat(40_000)).unwrap_err();
+
+        let message = |body: String| {
+            check_fits(
+                Some(&memory),
+                message_memory(body.len() as u64, body.as_bytes()),
+            )
+        };
+        message(format!("\"0x{}\",", "ab".repeat(500)).repeat(5_000)).unwrap();
+        message("\"0x\",".repeat(1_000_000)).unwrap_err();
     }
 }
