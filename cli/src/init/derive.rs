@@ -3,7 +3,7 @@
 
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
 use super::steps::HAND_OUT_SCRIPT;
-use super::{hand_out, revoke, shared, texts};
+use super::{hand_out, released, revoke, shared, texts};
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use consigner_base::durable::{Mode, PUBLIC, SECRET};
@@ -96,17 +96,16 @@ pub(super) fn regenerate_files(
     plan: &Plan,
     batch: &mut Batch,
 ) -> CommandResult<usize> {
-    let old_texts = old_plan
-        .map(|old_plan| derived_texts(old_plan, batch))
+    let former = old_plan
+        .map(|old_plan| Generated::new(old_plan, batch))
         .transpose()?
         .unwrap_or_default();
 
     let mut edited = 0;
     for (file, new_text) in derived_texts(plan, batch)? {
-        let old_text = old_texts.get(&file).map_or("", String::as_str);
         let is_generated = batch
             .read(&file)
-            .is_ok_and(|text| text.as_str() == old_text || *text == new_text);
+            .is_ok_and(|text| former.has(&file, &text) || *text == new_text);
 
         if is_generated || !batch.path(&file).exists() {
             batch.replace(&file, new_text, PUBLIC);
@@ -132,11 +131,47 @@ pub(super) fn regenerate_files(
     Ok(edited)
 }
 
+/// What a plan generates, in this version and in the released ones.
+#[derive(Default)]
+pub(super) struct Generated {
+    current: BTreeMap<String, String>,
+    released: BTreeMap<String, String>,
+}
+
+impl Generated {
+    pub(super) fn new(plan: &Plan, batch: &Batch) -> Result<Self> {
+        Ok(Self {
+            current: derived_texts(plan, batch)?,
+            released: released::texts(plan, batch.dir())?,
+        })
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &String> {
+        self.current.keys()
+    }
+
+    pub(super) fn has(&self, file: &str, text: &str) -> bool {
+        [&self.current, &self.released]
+            .into_iter()
+            .any(|texts| texts.get(file).is_some_and(|known| known == text))
+    }
+}
+
 /// The contents of the files that are generated from a plan, keyed by their paths in the directory.
-pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>> {
+fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>> {
     let mut derived = BTreeMap::new();
     for node in &plan.nodes {
-        derived.insert(texts::config_file(node), shared::node_config(plan, node)?);
+        // A file keeps its form, because a new form would hide the next change in many others.
+        let file = texts::config_file(node);
+        let is_expanded = batch
+            .read(&file)
+            .is_ok_and(|text| text.starts_with(&released::expanded_head(node)));
+        let config = if is_expanded {
+            released::expanded_config(plan, node, shared::overlay(plan)?.tree)?
+        } else {
+            shared::node_config(plan, node)?
+        };
+        derived.insert(file, config);
     }
 
     for admin in plan.active_admins() {

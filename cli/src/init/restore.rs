@@ -108,13 +108,17 @@ fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
 }
 
 fn warn_of_edits(old: &Plan, source: &Batch) -> Result<()> {
-    for (file, derived) in derive::derived_texts(old, source)? {
-        if source.read(&file).is_ok_and(|text| *text != derived) {
+    let generated = derive::Generated::new(old, source)?;
+    for file in generated.files() {
+        if source
+            .read(file)
+            .is_ok_and(|text| !generated.has(file, &text))
+        {
             output::stderr_line(&format!(
                 "warning: {} was edited or written by another version, and those changes were \
                  not copied to the new directory. Put settings for nodes into {} there, and run \
                  `consigner init update`",
-                source.path(&file).display(),
+                source.path(file).display(),
                 shared::SETTINGS_FILE
             ));
         }

@@ -1,5 +1,6 @@
 //! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`.
 
+use super::overlay::Overlay;
 use super::plan::{Node, PLAN_FILE, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
@@ -9,7 +10,6 @@ use consigner_base::error::Result;
 use consigner_node::batch;
 use consigner_node::config::tree::{Tree, Value};
 use consigner_node::config::{self, ConfigError, Problem, Settings};
-use consigner_rules::yaml::YamlError;
 use std::path::Path;
 
 pub(super) const SETTINGS_FILE: &str = "shared.yaml";
@@ -34,7 +34,7 @@ const DERIVED_SETTINGS: [&str; 11] = [
 /// Reads `shared.yaml` into the plan, if every node would accept it.
 pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     let file = dir.join(SETTINGS_FILE);
-    if !file.exists() && parse(&plan.shared_settings)?.value != Value::Map(Vec::new()) {
+    if !file.exists() && !overlay(plan)?.is_empty() {
         return Err(usage(format!(
             "{} is missing, so the nodes would lose its settings. Restore the file; {PLAN_FILE} \
              has a copy of its last contents. To drop the settings, leave the file empty",
@@ -48,10 +48,21 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         String::new()
     };
 
-    let shared = parse(&text)
-        .map_err(|error| usage(format!("{}:{}: {}", file.display(), error.line, error.what)))?;
+    let at_line = |line: usize, what: &str| usage(format!("{}:{line}: {what}", file.display()));
+    let written = Tree::parse(&text).map_err(|error| at_line(error.line, &error.what))?;
 
-    let settings = config::settings_in(&file, shared.clone());
+    // Check the names as they were written: a typing error can leave a name without a value, which
+    // the overlay ignores.
+    let settings = config::settings_in(&file, written.clone());
+    if !settings.problems.is_empty() {
+        return Err(usage(ConfigError(settings.problems)));
+    }
+
+    let shared = Overlay::new(written);
+    if let Some(conflict) = shared.conflicts.first() {
+        return Err(at_line(conflict.line, &conflict.what));
+    }
+
     if let Some(key) = DERIVED_SETTINGS
         .into_iter()
         .find(|key| settings.is_set(key))
@@ -68,7 +79,7 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         let baseline = config_problems(&file, generated.clone());
 
         let mut merged = generated;
-        merged.merge(shared.clone());
+        merged.merge(shared.tree.clone());
         let mut new_problems = config_problems(&file, merged);
         new_problems.retain(|problem| {
             !baseline
@@ -85,25 +96,8 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     Ok(())
 }
 
-fn parse(text: &str) -> std::result::Result<Tree, YamlError> {
-    let mut tree = Tree::parse(text)?;
-    drop_empty_values(&mut tree, "");
-    Ok(tree)
-}
-
-/// Removes null values, so that a section whose lines are all commented out does not delete an
-/// allowlist or a CA when merged. Only a sealer or the keyholder's address may be removed by
-/// setting it to null.
-fn drop_empty_values(tree: &mut Tree, path: &str) {
-    let Value::Map(entries) = &mut tree.value else {
-        return;
-    };
-
-    let may_be_removed = matches!(path, "keys.sealer." | "keys.keyholder.");
-    entries.retain(|(_, entry)| entry.value != Value::Null || may_be_removed);
-    for (name, entry) in entries {
-        drop_empty_values(entry, &format!("{path}{name}."));
-    }
+pub(super) fn overlay(plan: &Plan) -> Result<Overlay> {
+    Ok(Overlay::new(Tree::parse(&plan.shared_settings)?))
 }
 
 /// Clears the line numbers of a generated document. Problems are reported against `shared.yaml`,
@@ -120,7 +114,7 @@ fn clear_line_numbers(tree: &mut Tree) {
 pub(super) fn settings(plan: &Plan) -> Result<Settings> {
     Ok(config::settings_in(
         Path::new(SETTINGS_FILE),
-        parse(&plan.shared_settings)?,
+        overlay(plan)?.tree,
     ))
 }
 
@@ -161,19 +155,7 @@ fn config_problems(file: &Path, document: Tree) -> Vec<Problem> {
 
 /// A node's configuration with the shared settings.
 pub(super) fn node_config(plan: &Plan, node: &Node) -> Result<String> {
-    let generated = texts::base_node_config(plan, node);
-    let shared = parse(&plan.shared_settings)?;
-    if shared.value == Value::Map(Vec::new()) {
-        return Ok(generated);
-    }
-
-    let mut merged = Tree::parse(&generated)?;
-    merged.merge(shared);
-    let head = format!(
-        "# Node {}, as `consigner init` derived it. Change {SETTINGS_FILE}, not this file.\n",
-        node.id
-    );
-    Ok(head + &serde_saphyr::to_string(&merged)?)
+    overlay(plan)?.write_into(&texts::base_node_config(plan, node))
 }
 
 /// The files of `shared/`, by their paths in the directory. Hidden ones belong to editors and

@@ -25,6 +25,14 @@ const HAPROXY_RESOLVERS: &str = "    # HAProxy's resolver follows DNS, but reads
 resolvers dns
     parse-resolv-conf";
 
+/// Follows [`HAPROXY_RESOLVERS`]. 24 days is about the longest time that HAProxy accepts.
+pub(super) const HAPROXY_HOLD: &str = "
+    # While DNS fails, keep each node's last address. The default forgets it after 30 s.
+    hold timeout 24d
+    hold refused 24d
+    hold nx 24d
+    hold other 24d";
+
 pub(super) fn config_file(node: &Node) -> String {
     format!("{}/consigner.yaml", node.name())
 }
@@ -319,7 +327,7 @@ pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
         .nodes
         .iter()
         .any(|node| node.host.address().is_none())
-        .then(|| HAPROXY_RESOLVERS.to_owned());
+        .then(|| [HAPROXY_RESOLVERS, HAPROXY_HOLD].concat());
 
     let lines = [head.to_owned()]
         .into_iter()

@@ -200,6 +200,15 @@ impl Settings {
             }
         };
 
+        // A name with dots is another spelling of nested names. This is no error, because 0.2.0
+        // wrote such files.
+        if let Some(earlier) = self.by_path.get(key.path).filter(|it| it.texts != texts) {
+            self.warnings.push(format!(
+                "{origin}: {} is set a second time, so its value at {} is ignored: remove one of \
+                 them",
+                key.path, earlier.origin
+            ));
+        }
         self.by_path.insert(key.path, RawValue { texts, origin });
     }
 

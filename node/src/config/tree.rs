@@ -161,7 +161,12 @@ impl Tree {
                     }
                 }
             }
-            (slot, value) => *slot = value,
+            (_, value) => {
+                *self = Self {
+                    line: overlay.line,
+                    value,
+                };
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::site::{Site, assert_says};
 use consigner_node::config;
 use consigner_node::config::keyholder::KeyholderAddress;
+use consigner_node::config::tree::Tree;
 use consigner_testkit::need;
 
 const UPDATE: &str = "init update --dir cluster";
@@ -76,6 +77,19 @@ fn a_wrong_setting_is_named_and_changes_nothing() {
             "api: {host-allowlist: [a, b, c]}",
             "lacks the host localhost",
         ),
+        (
+            "api: {ip-allowlist:127.0.0.77}",
+            "shared.yaml:1: api.ip-allowlist:127.0.0.77",
+        ),
+        ("log:\n  fromat:", "shared.yaml:2: log.fromat"),
+        (
+            "\napi: {ip-allowlist: [nowhere]}",
+            "shared.yaml:2: api.ip-allowlist",
+        ),
+        (
+            "log: {format: json}\nlog.format: text",
+            "shared.yaml:2: log.format disagrees with log.format in line 1",
+        ),
         ("[1]", "a mapping"),
         ("a: [", "shared.yaml:"),
     ] {
@@ -97,15 +111,101 @@ fn nodes_have_a_keyholder_until_its_address_is_taken_away() {
             .keyholder
             .map(|keyholder| keyholder.address)
     };
-    assert_eq!(keyholder(), Some(KeyholderAddress::Child));
 
-    site.write(
-        "cluster/shared.yaml",
-        "keys: {keyholder: {address: null}}\n",
+    for spelling in [
+        "keys: {keyholder: {address: null}}",
+        "keys.keyholder.address:",
+        "keys: {keyholder.address: ~}",
+    ] {
+        site.write("cluster/shared.yaml", "");
+        site.ends(0, UPDATE);
+        assert_eq!(keyholder(), Some(KeyholderAddress::Child));
+
+        site.write("cluster/shared.yaml", spelling);
+        site.ends(0, UPDATE);
+        assert_eq!(keyholder(), None, "{spelling}");
+    }
+}
+
+/// The lines of a node's file that an update with these settings removes, and those that it adds.
+fn changed_lines(site: &Site, settings: &str) -> [Vec<String>; 2] {
+    let before = site.read("cluster/node1/consigner.yaml");
+    site.write("cluster/shared.yaml", settings);
+    site.ends(0, UPDATE);
+    let after = site.read("cluster/node1/consigner.yaml");
+
+    [(&before, &after), (&after, &before)].map(|(text, other)| {
+        let only_here = text
+            .lines()
+            .filter(|line| !other.lines().any(|it| it == *line));
+        only_here.map(str::to_owned).collect()
+    })
+}
+
+#[test]
+fn the_first_change_of_a_setting_shows_only_that_change() {
+    let site = initialised();
+
+    let [removed, added] = changed_lines(&site, "log: {format: json}\n");
+    assert!(removed.is_empty(), "{removed:?}");
+    assert_eq!(added, ["log:", "  format: json"]);
+
+    let [removed, added] = changed_lines(
+        &site,
+        "log: {format: json}\napi.ip-allowlist: [10.1.0.0/16]",
     );
+    assert_eq!(added, ["  ip-allowlist: [10.1.0.0/16]"]);
+    assert!(removed.is_empty(), "the peer section has the same line");
+}
+
+#[test]
+fn a_node_names_both_lines_if_two_spellings_disagree() {
+    let site = initialised();
+    let file = "cluster/node1/consigner.yaml";
+    let lines = site.read(file).lines().count();
+    site.write(
+        file,
+        &(site.read(file) + "log: {format: json}\nlog.format: text\n"),
+    );
+
+    let settings = config::gather(&site.path(file), [], &[]);
+
+    assert_eq!(settings.texts("log.format"), ["text"]);
+    let [first, second] = [1, 2].map(|more| format!("consigner.yaml:{}", lines + more));
+    assert_says(&settings.warnings.concat(), &[&first, &second]);
+}
+
+#[test]
+fn files_as_0_2_0_wrote_them_count_as_generated_and_keep_their_form() {
+    let site = initialised();
+    let shared = "api.ip-allowlist: [10.1.0.0/16]\nlog: {format: json}\n";
+    site.write("cluster/shared.yaml", shared);
+    let base = ["node1", "node2", "node3"].map(|node| {
+        let file = format!("cluster/{node}/consigner.yaml");
+        let tree = Tree::parse(&site.read(&file)).unwrap();
+        (file, tree)
+    });
     site.ends(0, UPDATE);
 
-    assert_eq!(keyholder(), None);
+    for (id, (file, mut tree)) in (1..).zip(base) {
+        tree.merge(Tree::parse(shared).unwrap());
+        let head = "as `consigner init` derived it. Change shared.yaml, not this file.";
+        let body = serde_saphyr::to_string(&tree).unwrap();
+        site.write(&file, &format!("# Node {id}, {head}\n{body}"));
+    }
+    let balancer = site.read("cluster/haproxy/haproxy.cfg");
+    let (without_hold, hold) = balancer.split_once("    # While DNS fails").unwrap();
+    assert_says(
+        hold,
+        &["hold timeout", "hold refused", "hold nx", "hold other"],
+    );
+    site.write("cluster/haproxy/haproxy.cfg", without_hold);
+
+    site.ends(0, UPDATE);
+
+    assert_eq!(site.read("cluster/haproxy/haproxy.cfg"), balancer);
+    let changed = changed_lines(&site, &shared.replace("json", "text"));
+    assert_eq!(changed, [["  format: json"], ["  format: text"]]);
 }
 
 #[test]
