@@ -119,11 +119,8 @@ pub fn record_gauges(app: &App) {
 
     // Use NaN if there is no recent client: a gauge cannot be removed, and the expiry date of a
     // client that has left must not raise an alert.
-    let recent = app.recent_callers.list();
-    let first_expiry = recent
-        .iter()
-        .filter_map(|recent| recent.caller.peer.certificate.as_ref()?.expiry())
-        .min();
+    let ends = app.recent_callers.certificate_ends();
+    let first_expiry = ends.into_iter().map(|(_, end)| end).min();
     gauge!("consigner_tls_certificate_expiry_seconds", "door" => "api", "what" => "client")
         .set(first_expiry.map_or(f64::NAN, |seconds| seconds as f64));
 }

@@ -1,10 +1,12 @@
 //! Recent callers of this node, so that `policy apply` can warn about those that a policy would
-//! shut out.
+//! shut out, and the status about certificates that end.
 
 use super::caller::Caller;
+use consigner_net::PeerCertificate;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -34,7 +36,14 @@ pub(crate) struct RecentCaller {
 
 /// The callers of all listeners of one node.
 #[derive(Debug, Default)]
-pub struct RecentCallers(Mutex<HashMap<Key, (RecentCaller, Instant)>>);
+pub struct RecentCallers {
+    admitted: Mutex<Seen<Key, RecentCaller>>,
+    /// The end of each certificate that was refused because it has expired, by address and name.
+    expired: Mutex<Seen<(IpAddr, String), i64>>,
+}
+
+/// Values, each with the time at which it was last seen.
+type Seen<K, V> = HashMap<K, (V, Instant)>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Key {
@@ -55,7 +64,7 @@ impl RecentCallers {
         };
         let now = Instant::now();
 
-        let mut callers = self.0.lock();
+        let mut callers = self.admitted.lock();
         if let Some((recent, last_seen)) = callers.get_mut(&key) {
             recent.requests += 1;
             recent.caller = caller.clone();
@@ -63,31 +72,48 @@ impl RecentCallers {
             return;
         }
 
-        if callers.len() >= CALLERS_MAX
-            && let Some(oldest) = callers
-                .iter()
-                .min_by_key(|(_, (_, last_seen))| *last_seen)
-                .map(|(key, _)| key.clone())
-        {
-            callers.remove(&oldest);
+        let recent = RecentCaller {
+            purpose,
+            caller: caller.clone(),
+            requests: 1,
+        };
+        insert(&mut callers, key, recent);
+    }
+
+    /// Records a caller that was refused only because its certificate has expired.
+    pub fn record_expired(&self, address: IpAddr, certificate: &PeerCertificate) {
+        let key = (address, certificate.name());
+        insert(&mut self.expired.lock(), key, certificate.not_after_unix);
+    }
+
+    /// The name of each recent caller and the end of its certificate, in seconds since 1970. It
+    /// includes a caller whose certificate has expired, until that caller is admitted again.
+    pub(crate) fn certificate_ends(&self) -> Vec<(String, i64)> {
+        let admitted = self.admitted.lock();
+        let mut ends = Vec::new();
+        for (key, (recent, last_seen)) in admitted.iter() {
+            let certificate = recent.caller.peer.certificate.as_ref();
+            if let Some(end) = certificate.and_then(|certificate| certificate.expiry())
+                && last_seen.elapsed() <= WINDOW
+            {
+                ends.push((key.name.clone(), end));
+            }
         }
 
-        callers.insert(
-            key,
-            (
-                RecentCaller {
-                    purpose,
-                    caller: caller.clone(),
-                    requests: 1,
-                },
-                now,
-            ),
-        );
+        for ((address, name), (end, refused_at)) in self.expired.lock().iter() {
+            let is_back = admitted.iter().any(|(key, (_, last_seen))| {
+                (&key.address, &key.name) == (address, name) && last_seen > refused_at
+            });
+            if refused_at.elapsed() <= WINDOW && !is_back {
+                ends.push((name.clone(), *end));
+            }
+        }
+        ends
     }
 
     /// The callers seen within [`WINDOW`], the busiest first.
     pub(crate) fn list(&self) -> Vec<RecentCaller> {
-        let callers = self.0.lock();
+        let callers = self.admitted.lock();
         let recent = callers
             .values()
             .filter(|(_, last_seen)| last_seen.elapsed() <= WINDOW);
@@ -95,5 +121,17 @@ impl RecentCallers {
 
         recent.sort_by_key(|recent| Reverse(recent.requests));
         recent
+    }
+}
+
+fn insert<K: Clone + Eq + Hash, V>(seen: &mut Seen<K, V>, key: K, value: V) {
+    seen.insert(key, (value, Instant::now()));
+    if seen.len() > CALLERS_MAX
+        && let Some(oldest) = seen
+            .iter()
+            .min_by_key(|(_, (_, last_seen))| *last_seen)
+            .map(|(key, _)| key.clone())
+    {
+        seen.remove(&oldest);
     }
 }

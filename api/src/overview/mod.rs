@@ -123,24 +123,20 @@ fn client_certificates(
     visibility: &Visibility<'_>,
 ) -> impl Iterator<Item = (String, String, i64)> {
     let recent = if visibility.sees_clients() {
-        admin.app.recent_callers.list()
+        admin.app.recent_callers.certificate_ends()
     } else {
         Vec::new()
     };
 
     let own_name = admin.caller.name();
-    let others = recent
+    let own_certificate = admin.caller.peer.certificate.as_ref();
+    let own = own_certificate
+        .and_then(|certificate| certificate.expiry())
+        .map(|end| (own_name.clone(), "your certificate".to_owned(), end));
+
+    recent
         .into_iter()
-        .map(|recent| recent.caller)
-        .filter(move |caller| caller.name() != own_name);
-    let all = others
-        .map(|caller| (caller, "client certificate"))
-        .chain([(admin.caller.clone(), "your certificate")]);
-    all.filter_map(|(caller, purpose)| {
-        Some((
-            caller.name(),
-            purpose.to_owned(),
-            caller.peer.certificate.as_ref()?.expiry()?,
-        ))
-    })
+        .filter(move |(name, _)| *name != own_name)
+        .map(|(name, end)| (name, "client certificate".to_owned(), end))
+        .chain(own)
 }

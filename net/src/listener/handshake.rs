@@ -18,7 +18,7 @@ use super::refusal::{RefusalKind, Refused};
 use super::shared::Shared;
 use crate::channel::Tunnel;
 use crate::peer::{self, Peer, PeerCertificate};
-use crate::tls::trust::PRESENTED_LEAF;
+use crate::tls::trust::PRESENTED_CHAIN;
 use crate::tls::{ClientAuth, ReloadableTls, capture};
 
 /// After a refusal the caller's bytes are read and dropped for this long. Closing a socket with
@@ -154,10 +154,11 @@ async fn handshake(
     let accept = TlsAcceptor::from(tls.current())
         .accept(stream)
         .into_fallible();
-    let (accept_result, leaf) =
-        capture::run_and_capture(&PRESENTED_LEAF, timeout_at(deadline, accept)).await;
+    let (accept_result, presented) =
+        capture::run_and_capture(&PRESENTED_CHAIN, timeout_at(deadline, accept)).await;
+    let presented = presented.unwrap_or_default();
     let refusal = |reason: String| Refused {
-        certificate: leaf.as_ref().map(peer::describe),
+        certificate: presented.first().map(peer::describe),
         ..Refused::handshake_failed(reason)
     };
 
@@ -170,7 +171,15 @@ async fn handshake(
         Ok(stream) => stream,
         Err((error, stream)) => {
             linger(stream).await;
-            return Err(refusal(describe_handshake_error(&error)));
+            let expired = tls
+                .current_generation()
+                .side
+                .clients
+                .expired_leaf(&presented);
+            return Err(Refused {
+                expired: expired.map(Box::new),
+                ..refusal(describe_handshake_error(&error))
+            });
         }
     };
 

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::peer::PeerCertificate;
+
 /// A caller that was refused, or whose connection was cut.
 #[derive(Debug, Clone, Copy)]
 pub struct RefusedConnection<'a> {
@@ -13,6 +15,9 @@ pub struct RefusedConnection<'a> {
     /// Subject and fingerprint of the certificate that the caller presented, if it did. The subject
     /// is the caller's claim, with control characters escaped.
     pub certificate: Option<&'a str>,
+    /// That certificate, if a trusted CA issued it and its only fault is that it has expired. The
+    /// caller has not proved that it holds the key.
+    pub expired: Option<&'a PeerCertificate>,
     /// The category of the reason.
     pub kind: RefusalKind,
 }
@@ -39,6 +44,7 @@ pub type OnRefusal = Arc<dyn Fn(&RefusedConnection<'_>) + Send + Sync>;
 pub(super) struct Refused {
     pub(super) reason: String,
     pub(super) certificate: Option<String>,
+    pub(super) expired: Option<Box<PeerCertificate>>,
     /// `None`: the caller left before its first byte, as TCP health checks do.
     pub(super) kind: Option<RefusalKind>,
 }
@@ -48,6 +54,7 @@ impl Refused {
         Self {
             reason: reason.into(),
             certificate: None,
+            expired: None,
             kind: Some(kind),
         }
     }

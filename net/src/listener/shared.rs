@@ -80,6 +80,7 @@ impl Shared {
         let Refused {
             reason,
             certificate,
+            expired,
             kind,
         } = refused;
         let Some(kind) = *kind else {
@@ -95,6 +96,7 @@ impl Shared {
                 addr,
                 reason,
                 certificate: certificate.as_deref(),
+                expired: expired.as_deref(),
                 kind,
             });
         }

@@ -14,6 +14,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use consigner_base::pem::PublicKey;
 use rustls::client::danger::HandshakeSignatureValid;
@@ -35,11 +36,12 @@ use super::crl::{self, Crls, RevokedSerials};
 use super::expiry::Expiry;
 use super::known_clients::KnownClients;
 use super::{ClientAuth, ListenerTls, StaleCrl, TlsError};
+use crate::peer::PeerCertificate;
 
 tokio::task_local! {
-    /// The certificate that the client presented, saved for the log: rustls drops a refused
-    /// certificate before the accepting task sees the error.
-    pub(crate) static PRESENTED_LEAF: Cell<Option<CertificateDer<'static>>>;
+    /// The chain that the client presented, leaf first, saved for reports: rustls drops a refused
+    /// chain before the accepting task sees the error.
+    pub(crate) static PRESENTED_CHAIN: Cell<Option<Vec<CertificateDer<'static>>>>;
 }
 
 /// The verifier of a listener: accepts certificates of any of its CAs, and pinned ones.
@@ -142,6 +144,18 @@ impl ClientVerifier {
             .map(drop)
     }
 
+    /// The leaf of a chain that has expired, and that was acceptable until then.
+    pub(crate) fn expired_leaf(&self, chain: &[CertificateDer<'_>]) -> Option<PeerCertificate> {
+        let (leaf, intermediates) = chain.split_first()?;
+        let certificate = PeerCertificate::parse(leaf).ok()?;
+        let last_second = u64::try_from(certificate.not_after_unix).ok()?;
+        let end = UnixTime::since_unix_epoch(Duration::from_secs(last_second));
+
+        let has_expired = end < UnixTime::now() && !self.is_pinned(leaf);
+        (has_expired && self.verify_client_cert(leaf, intermediates, end).is_ok())
+            .then_some(certificate)
+    }
+
     /// Whether the known-clients file names this certificate.
     pub(crate) fn is_pinned(&self, leaf: &CertificateDer<'_>) -> bool {
         self.known
@@ -222,7 +236,12 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
+        capture::put(&PRESENTED_CHAIN, || {
+            let chain = std::iter::once(end_entity).chain(intermediates);
+            chain
+                .map(|certificate| certificate.clone().into_owned())
+                .collect()
+        });
 
         let all_verifiers = self.clients.iter().chain(&self.admins);
         let ca_result = combine_results(

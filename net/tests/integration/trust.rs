@@ -15,7 +15,7 @@ use consigner_net::tls::{
     ALPN_API, CipherSuites, ClientTrust, ListenerTls, ServerIdentity, TlsVersion, TlsVersions,
     client_config,
 };
-use consigner_net::{ClientTls, HttpsClient, OnRefusal, ReloadableTls, TlsError};
+use consigner_net::{ClientTls, HttpsClient, OnRefusal, PeerCertificate, ReloadableTls, TlsError};
 use http::Method;
 use rcgen::KeyUsagePurpose;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa};
@@ -133,6 +133,40 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
                 "{reason:?} is missing in {refusal_text}"
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_names_an_expired_certificate_only_if_it_was_trusted() {
+    let (pki, elsewhere) = (Pki::new(), Pki::new());
+    let expired = Arc::new(Mutex::new(Vec::new()));
+    let listener: OnRefusal = {
+        let expired = expired.clone();
+        Arc::new(move |refusal| {
+            let name = refusal.expired.map(PeerCertificate::name);
+            expired.lock().unwrap().push(name);
+        })
+    };
+    let server = open_built(
+        config("expired", pki.server()),
+        |server| server.on_refusal(listener),
+        echo,
+    )
+    .await;
+
+    let branch = pki.below("branch");
+    for (identity, expected) in [
+        (pki.expired("late"), Some("late")),
+        (branch.expired("below"), Some("below")),
+        (elsewhere.expired("stranger"), None),
+        (elsewhere.issue("current"), None),
+    ] {
+        let client = pki.raw_client(Some(&identity), &[&TLS13]);
+        visit(server.addr, client).await.unwrap_err();
+
+        until("the refusal", async || !expired.lock().unwrap().is_empty()).await;
+        let name = expired.lock().unwrap().pop().unwrap();
+        assert_eq!(name.as_deref(), expected);
     }
 }
 
@@ -627,12 +661,12 @@ fn bad_pkcs12_files_are_named_with_the_reason() {
         (
             pki.ca_file.clone(),
             password.clone(),
-            "ca.pem cannot be used",
+            "ca.pem cannot be used: it is no PKCS#12 file",
         ),
         (
             write(&pki, "empty.p12", ""),
             password.clone(),
-            "empty.p12 cannot be used",
+            "empty.p12 cannot be used: the file is empty",
         ),
         (missing.clone(), password, "cannot read "),
         (write(&pki, "any.p12", ""), missing, "cannot read "),

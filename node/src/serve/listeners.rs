@@ -95,6 +95,7 @@ pub(super) async fn open_listeners(
         .and_then(|keymanager| keymanager.listener.as_ref());
     let mut binder = Binder {
         parts,
+        app,
         limits: listener_limits(config),
         counters: Vec::new(),
     };
@@ -249,6 +250,7 @@ fn with_connection_limit(connections_max: usize) -> ListenerLimits {
 /// Binds listeners, and collects their counters for the metrics.
 struct Binder<'a> {
     parts: &'a Parts,
+    app: &'a Arc<App>,
     limits: Vec<(ListenerName, ListenerLimits)>,
     counters: Vec<(&'static str, Arc<ListenerCounters>)>,
 }
@@ -307,9 +309,8 @@ impl Binder<'_> {
         .await?;
 
         self.counters.push((name.as_str(), socket.counters()));
-        Ok(socket
-            .with_addresses(rules)
-            .on_refusal(refusals::to_audit(self.parts.audit.clone(), name.as_str())))
+        let on_refusal = refusals::record(self.app.clone(), name);
+        Ok(socket.with_addresses(rules).on_refusal(on_refusal))
     }
 }
 

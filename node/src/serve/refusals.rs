@@ -1,20 +1,27 @@
-//! Records refused connections in the audit.
+//! Records refused connections in the audit, and expired clients for the status.
 
-use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome, Proof};
+use crate::config::ListenerName;
+use consigner_api::App;
+use consigner_api::audit::{Actor, AuditRateLimit, Event, Operation, Outcome, Proof};
 use consigner_net::{OnRefusal, RefusalKind, RefusedConnection};
 use std::sync::Arc;
 
 /// Audits every connection that this listener refuses, within the rate limits for unauthenticated
 /// callers.
-pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
+pub(super) fn record(app: Arc<App>, listener: ListenerName) -> OnRefusal {
     Arc::new(move |refusal: &RefusedConnection<'_>| {
         let RefusedConnection {
             addr,
             reason,
             certificate,
+            expired,
             kind,
-            ..
         } = *refusal;
+
+        // The status has the members' certificates from the members themselves.
+        if let Some(expired) = expired.filter(|_| listener != ListenerName::Peer) {
+            app.recent_callers.record_expired(addr.ip(), expired);
+        }
 
         let identity = certificate.unwrap_or("anonymous").to_owned();
         // Only a client that was accepted and later expelled has proved its certificate. All other
@@ -30,10 +37,11 @@ pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
             identity,
             proof,
             address: Some(addr),
-            door: Some(listener),
+            door: Some(listener.as_str()),
         };
         let event = Event::new(&actor, Operation::Connection, Outcome::Refused, reason);
 
+        let audit = &app.audit;
         match kind {
             RefusalKind::Address | RefusalKind::Full => {
                 audit.record_rate_limited(AuditRateLimit::Connections, &event)

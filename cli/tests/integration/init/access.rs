@@ -1,10 +1,11 @@
 //! What the clients of a cluster from `consigner init` may do.
 
 use super::running::formed_alone;
-use super::site::{PROFILE, Site, assert_says};
+use super::site::{PROFILE, Site, assert_says, ended};
 use crate::common::{mainnet, patiently};
 use consigner_api::client::CallError;
 use consigner_dev::signing::{Duty, Signed, public_keys};
+use consigner_testkit::need;
 use consigner_testkit::wait::until;
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -121,4 +122,28 @@ async fn no_client_is_admitted_until_an_interrupted_start_is_repeated() {
         public_keys(&client).await.is_ok()
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs bash, curl and faketime"]
+async fn the_status_names_a_client_that_calls_with_an_expired_certificate() {
+    need::program("curl");
+    let site = formed_alone("", |_| ());
+    site.shell("cp -r cluster past");
+    let mut renew = site.command("init renew --dir past --valid-for 1d");
+    ended(0, renew.envs(need::wrong_clock(-2 * 86_400)));
+    let is_named = || {
+        let status = site.command("cluster status").output().unwrap();
+        String::from_utf8_lossy(&status.stdout).contains("validator: client certificate")
+    };
+
+    // Our own client would not show an expired certificate.
+    site.shell(&format!(
+        "cd past/clients/validator; ! curl -s --cacert ca.pem --cert cert.pem --key key.pem https://{}/upcheck",
+        site.host(1)
+    ));
+    until("the status to name the client", async || is_named()).await;
+
+    site.assert_signs("validator", &site.host(1)).await;
+    assert!(!is_named());
 }
