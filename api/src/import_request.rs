@@ -93,6 +93,9 @@ pub(crate) struct Protection {
     two_signers: BTreeSet<PublicKey>,
     /// Keys to import despite objections: the caller knows that no other signer has them.
     accepted: BTreeSet<PublicKey>,
+    /// Whether the caller knows the same of every key that was deleted here. A history that proves
+    /// two signers remains an objection.
+    pub(crate) accepts_deleted: bool,
     /// The highest justified epoch, if the caller supplied it.
     justified: Option<Epoch>,
     /// Whether the caller could have supplied `justified` but did not. Always false for the key
@@ -275,17 +278,22 @@ impl Protection {
         let may_have_signed_elsewhere = state
             .validator(key)
             .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator));
-        if may_have_signed_elsewhere {
+        if may_have_signed_elsewhere && !self.accepts_deleted {
             return Some(
                 "the key was deleted here and may have signed elsewhere since: import it with \
                  its up-to-date signing history (slashing_protection). If no other signer has the \
-                 key, list the key in \"accept\" (--accept)"
+                 key, list the key in \"accept\" (--accept), or start the tool's sidecar with \
+                 --keymanager-accept-deleted"
                     .to_owned(),
             );
         }
 
-        self.second_signer_warning(key)
-            .map(|warning| format!("{warning}, then list the key in \"accept\" (--accept)"))
+        self.second_signer_warning(key).map(|warning| {
+            format!(
+                "{warning}, then list the key in \"accept\" (--accept). If your tool cannot, merge \
+                 the data with `consigner history import`, and import the key without it"
+            )
+        })
     }
 
     fn second_signer_warning(&self, key: &PublicKey) -> Option<String> {

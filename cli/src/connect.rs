@@ -101,6 +101,10 @@ struct KeyManagerArgs {
     /// CA certificates that issued the certificates of those listeners, PEM [default: --ca]
     #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
     keymanager_ca: Option<PathBuf>,
+    /// Let imports bring back keys that were deleted from the cluster. Use it only while no other
+    /// signer has those keys
+    #[arg(long, requires = "keymanager_listen")]
+    keymanager_accept_deleted: bool,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -255,6 +259,7 @@ impl ConnectArgs {
             listen,
             endpoints: endpoints.to_vec(),
             credential,
+            accept_deleted: args.keymanager_accept_deleted,
         }))
     }
 

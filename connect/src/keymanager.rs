@@ -12,9 +12,10 @@ use super::pin::SeenInstance;
 use bytes::Bytes;
 use consigner_base::error::{Error, one_line};
 use consigner_net::tls::TlsHandle;
+use consigner_net::wire::ACCEPT_DELETED_HEADER;
 use consigner_net::{ChannelError, PeerChannel, Response};
 use http::header::{AUTHORIZATION, RETRY_AFTER};
-use http::{Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,6 +45,7 @@ pub(super) struct KeyManager {
     /// Holds the pinned cluster; keys are sent to no other.
     signing: Arc<Dispatcher>,
     has_certificate: bool,
+    accept_deleted: bool,
     credential: watch::Receiver<Credential>,
 }
 
@@ -66,6 +68,7 @@ impl KeyManager {
         nodes: Nodes,
         signing: Arc<Dispatcher>,
         files: CredentialFiles,
+        accept_deleted: bool,
     ) -> Result<(Arc<Self>, TlsHandle), Error> {
         let has_certificate = files.identity.is_some();
         let (handle, credential) = TlsHandle::follow(files.paths(), move || files.read())?;
@@ -74,6 +77,7 @@ impl KeyManager {
                 nodes,
                 signing,
                 has_certificate,
+                accept_deleted,
                 credential,
             }),
             handle,
@@ -205,6 +209,9 @@ impl KeyManager {
         let mut headers = headers.clone();
         if let Some(bearer) = &credential.bearer {
             headers.push((AUTHORIZATION, bearer.clone()));
+        }
+        if self.accept_deleted {
+            headers.push((ACCEPT_DELETED_HEADER, HeaderValue::from_static("1")));
         }
         headers.extend(self.signing.nodes.pin().header());
 

@@ -260,7 +260,12 @@ fn make_key_manager(
     signing: &Arc<Dispatcher>,
 ) -> Result<(Arc<KeyManager>, TlsHandle), ConnectError> {
     let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
-    Ok(KeyManager::new(nodes, signing.clone(), options.credential)?)
+    Ok(KeyManager::new(
+        nodes,
+        signing.clone(),
+        options.credential,
+        options.accept_deleted,
+    )?)
 }
 
 fn bad_endpoint(url: String) -> ConnectError {

@@ -47,6 +47,8 @@ pub struct KeyManagerOptions {
     pub endpoints: Vec<String>,
     /// The credential that is presented to the nodes, for key manager calls only.
     pub credential: CredentialFiles,
+    /// Whether imports may bring back keys that were deleted from the cluster.
+    pub accept_deleted: bool,
 }
 
 /// Why a sidecar does not run.

@@ -20,6 +20,7 @@ use consigner_base::error::one_line;
 use consigner_keys::keystore::{Keystore, Password};
 use consigner_keys::remote::SecretText;
 use consigner_keys::secret_file::SecretVariant;
+use consigner_net::wire::ACCEPT_DELETED_HEADER;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
 use serde::de::IgnoredAny;
@@ -98,11 +99,18 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
+    let accepts_deleted = request.headers().contains_key(ACCEPT_DELETED_HEADER);
     let body = read_list(request, BodyLimits::SECRET_KEYS, List::Secrets).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
-    let (keystores, protection) = run_blocking(move || parse_import(&body, &root)).await??;
+    let (keystores, mut protection) = run_blocking(move || parse_import(&body, &root)).await??;
+    protection.accepts_deleted = accepts_deleted;
 
-    let request = Arc::new(ImportRequest::begin(admin, protection, "from a keystore").await?);
+    let source = if accepts_deleted {
+        "from a keystore, accepting deleted keys"
+    } else {
+        "from a keystore"
+    };
+    let request = Arc::new(ImportRequest::begin(admin, protection, source).await?);
     let mut results = Vec::with_capacity(keystores.len());
     let mut keystores = keystores.into_iter().peekable();
 

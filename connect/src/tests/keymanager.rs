@@ -40,6 +40,7 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
         listen: Listen::Tcp(address),
         endpoints,
         credential,
+        accept_deleted: false,
     });
     Sidecar::start(options).await.unwrap()
 }
@@ -191,6 +192,7 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
         listen: options.listen.clone(),
         endpoints,
         credential,
+        accept_deleted: false,
     });
 
     let sidecar = Sidecar::start(options).await.unwrap();

@@ -8,6 +8,7 @@ mod explain;
 mod files;
 mod first_cluster;
 mod floors;
+mod key_tools;
 mod machines;
 mod revocation;
 mod runbooks;

@@ -11,9 +11,9 @@ use consigner_net::tls::CertificateInfo;
 use consigner_rules::PublicKey;
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
-use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::ports::{reserve_nodes, reserve_port};
 use consigner_testkit::process::Process;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{eventually, until};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -134,6 +134,26 @@ impl Site {
             .for_each(|node| self.start(node));
         self.ends(0, "cluster init --dir cluster --wait 2min");
         self.ends(0, "cluster status --dir cluster --wait 2min");
+    }
+
+    /// Starts a client's sidecar that knows only this node, and returns its URL. `ADDRESS` in the
+    /// further flags stands for the address on which it listens.
+    pub fn sidecar(&mut self, client: &str, place: u16, flags: &str) -> String {
+        let address = format!("127.0.0.1:{}", reserve_port());
+        let folder = format!("cluster/clients/{client}");
+        let line = format!(
+            "connect --listen {address} --deadline 60s --endpoint https://{} --ca {folder}/ca.pem \
+             --cert {folder}/cert.pem --key {folder}/key.pem {}",
+            self.host(place),
+            flags.replace("ADDRESS", &address)
+        );
+        self.spawn(client, &mut self.command(&line));
+
+        eventually("the sidecar", || {
+            let log = self.read(&format!("{client}.log"));
+            log.contains("listening on").then_some(())
+        });
+        format!("http://{address}")
     }
 
     pub fn kill(&mut self, name: &str) {

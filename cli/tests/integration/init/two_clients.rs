@@ -6,29 +6,9 @@ use consigner_base::time::now_ms;
 use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_keys::development::interop_secret;
 use consigner_net::HttpsClient;
-use consigner_testkit::ports::reserve_port;
-use consigner_testkit::wait::eventually;
 use http::{Method, StatusCode};
 use serde_json::json;
 use std::time::Duration;
-
-/// Starts a sidecar that knows only this node, and returns its URL.
-fn sidecar(site: &mut Site, client: &str, place: u16) -> String {
-    let address = format!("127.0.0.1:{}", reserve_port());
-    let folder = format!("cluster/clients/{client}");
-    let line = format!(
-        "connect --listen {address} --deadline 60s --endpoint https://{} --ca {folder}/ca.pem \
-         --cert {folder}/cert.pem --key {folder}/key.pem",
-        site.host(place)
-    );
-    site.spawn(client, &mut site.command(&line));
-
-    eventually("the sidecar", || {
-        let log = site.read(&format!("{client}.log"));
-        log.contains("listening on").then_some(())
-    });
-    format!("http://{address}")
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -38,8 +18,8 @@ async fn the_preferred_client_wins_although_the_other_asks_first_and_elsewhere()
     site.write("cluster/shared.yaml", "api: {preferred-client: vc-a}\n");
     site.ends(0, "init update --dir cluster");
     site.form_three();
-    let preferred = sidecar(&mut site, "vc-a", 1);
-    let standby = sidecar(&mut site, "vc-b", 2);
+    let preferred = site.sidecar("vc-a", 1, "");
+    let standby = site.sidecar("vc-b", 2, "");
 
     let chain = mainnet();
     let clock = chain.network().clock().unwrap();
