@@ -12,7 +12,7 @@ use clap::{Parser, ValueEnum as _};
 use consigner_base::error::one_line;
 use consigner_chaos::archive::throughput::{self, ThroughputOptions};
 use consigner_chaos::archive::{self, ArchiveOptions, ConnectionMode, DatabaseFault};
-use consigner_chaos::devnet::{self, Fault};
+use consigner_chaos::devnet::{self, Client, Fault};
 use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
 use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
@@ -65,19 +65,29 @@ enum Measure {
     /// Cuts links, breaks machines and changes members in network namespaces, in combinations
     /// chosen by a seed (needs root)
     Partition(Partition),
-    /// Runs Lodestar on a chain of its own with all keys in a cluster, injects faults, and counts
+    /// Runs Prysm or Lodestar on a chain of its own with all keys in a cluster, injects faults, and counts
     /// the duties (needs root)
     Devnet(Devnet),
 }
 
 #[derive(Debug, clap::Args)]
 struct Devnet {
+    /// The beacon node and validator client [default: Prysm if it and geth are in PATH]
+    #[arg(long, value_enum)]
+    client: Option<Client>,
     /// Repeat the faults for this long [default: inject each once]
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(u64).range(0..=devnet::MINUTES_MAX))]
     minutes: Option<u64>,
-    /// The faults to inject, in this order
-    #[arg(long, value_enum, value_name = "FAULT,..", value_delimiter = ',', default_values_t = Fault::all())]
+    /// The faults to inject, in this order [default: all that the other flags allow]
+    #[arg(long, value_enum, value_name = "FAULT,..", value_delimiter = ',')]
     faults: Vec<Fault>,
+    /// Run a second validator client throughout, with a certificate and a sidecar of its own. The
+    /// nodes prefer the first client
+    #[arg(long)]
+    standby: bool,
+    /// Let the faster of the two clients win each duty
+    #[arg(long, requires = "standby")]
+    no_preference: bool,
     /// Connect the sidecar directly to the nodes instead of through HAProxy
     #[arg(long)]
     no_balancer: bool,
@@ -220,6 +230,7 @@ const EXAMPLES: &str = "Examples:
   consigner-chaos partition --seed 7 --minutes 30
   consigner-chaos partition --faults ring,delay+bridge+kill
   consigner-chaos devnet --minutes 60
+  consigner-chaos devnet --client prysm --standby --faults kill-leader,split,kill-preferred
   consigner-chaos archive --decisions 100000 --seed 7
   consigner-chaos archive --way pgbouncer --postgres-faults kill,read-only --kills 2
   consigner-chaos archive --throughput --json
@@ -405,20 +416,29 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
 
 async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let binary = binary::absolute(args.binary.map_or_else(binary::beside, Ok)?)?;
-    let options = devnet::Options {
+    let mut options = devnet::Options {
         upgrade_from: args
             .upgrade_from
             .map_or_else(|| Ok(binary.clone()), binary::absolute)?,
         binary,
+        client: match args.client {
+            Some(client) => client,
+            None => Client::detect().await?,
+        },
         faults: args.faults,
         minutes: args.minutes.unwrap_or(0),
         uses_balancer: !args.no_balancer,
         uses_keyholder: !args.no_keyholder,
+        has_standby: args.standby,
+        uses_preference: !args.no_preference,
     };
+    if options.faults.is_empty() {
+        options.faults = options.playable_faults();
+    }
     options.check()?;
 
     let Some(dir) = args.inside else {
-        devnet::check_host().await?;
+        devnet::check_host(options.client).await?;
         return Ok(repeat_in_namespaces().await?);
     };
 

@@ -1,7 +1,6 @@
 //! Reads the chain through the beacon API.
 
 use super::Error;
-use super::lodestar::BEACON_URL;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::HttpsClient;
@@ -25,18 +24,15 @@ pub(super) struct ChainRecord {
     pub finalized: Epoch,
 }
 
-pub(super) struct Checkpoints {
-    pub justified: Epoch,
-    pub finalized: Epoch,
-}
-
 pub(super) struct Beacon {
+    pub url: String,
     client: HttpsClient,
 }
 
 impl Beacon {
-    pub fn new() -> Result<Self, Error> {
+    pub fn new(url: String) -> Result<Self, Error> {
         Ok(Self {
+            url,
             client: HttpsClient::plain(1).map_err(std::io::Error::other)?,
         })
     }
@@ -45,14 +41,15 @@ impl Beacon {
         text(&self.get("v1/beacon/genesis").await?["genesis_validators_root"]).map(str::to_owned)
     }
 
-    pub async fn checkpoints(&self) -> Result<Checkpoints, Error> {
+    pub async fn finalized_epoch(&self) -> Result<Epoch, Error> {
         let checkpoints = self
             .get("v1/beacon/states/head/finality_checkpoints")
             .await?;
-        Ok(Checkpoints {
-            justified: number(&checkpoints["current_justified"]["epoch"])?,
-            finalized: number(&checkpoints["finalized"]["epoch"])?,
-        })
+        number(&checkpoints["finalized"]["epoch"])
+    }
+
+    pub async fn head_root(&self) -> Result<String, Error> {
+        text(&self.get("v1/beacon/blocks/head/root").await?["root"]).map(str::to_owned)
     }
 
     pub async fn validator_status(&self, index: u64) -> Result<String, Error> {
@@ -67,7 +64,7 @@ impl Beacon {
     /// Follows the parents from the head, so that orphaned blocks do not count.
     pub async fn read_chain(&self) -> Result<ChainRecord, Error> {
         let mut chain = ChainRecord {
-            finalized: self.checkpoints().await?.finalized,
+            finalized: self.finalized_epoch().await?,
             ..ChainRecord::default()
         };
         for validator in list(&self.get("v1/beacon/states/head/validators").await?) {
@@ -88,7 +85,7 @@ impl Beacon {
     }
 
     async fn get(&self, path: &str) -> Result<Value, Error> {
-        let url = format!("{BEACON_URL}/eth/{path}");
+        let url = format!("{}/eth/{path}", self.url);
         let response = self
             .client
             .request(Method::GET, &url, &[], Bytes::new(), DEADLINE)
@@ -116,6 +113,7 @@ impl ChainRecord {
 
         for attestation in list(&body["attestations"]) {
             let slot = number(&attestation["data"]["slot"])?;
+            // From Electra on, this is always 0. That is right here, with one committee in a slot.
             let committee = number(&attestation["data"]["index"])?;
             let mut positions = set_bits(&attestation["aggregation_bits"])?;
             // The last bit of a bit list only marks its end.

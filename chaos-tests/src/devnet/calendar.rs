@@ -1,29 +1,13 @@
 //! The devnet's slots and epochs, on the clock of the run.
 
+use super::chain::Chain;
 use crate::oracle::history::Clock;
 use consigner_rules::{Epoch, Slot};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// With shorter slots, Lodestar's sync contributions are late.
-pub(super) const SLOT: Duration = Duration::from_secs(2);
-
-/// From the minimal preset.
-pub(super) const SLOTS_PER_EPOCH: u64 = 8;
-
-/// The first signatures are for phase 0, and the chain forks twice while the faults are played.
-pub(super) const ALTAIR_EPOCH: Epoch = 2;
-pub(super) const BELLATRIX_EPOCH: Epoch = 3;
-
-pub(super) const fn first_slot(epoch: Epoch) -> Slot {
-    epoch * SLOTS_PER_EPOCH
-}
-
-pub(super) const fn epoch_of(slot: Slot) -> Epoch {
-    slot / SLOTS_PER_EPOCH
-}
-
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Calendar {
+    pub chain: Chain,
     clock: Clock,
     /// On `clock`.
     genesis: Duration,
@@ -33,13 +17,14 @@ pub(super) struct Calendar {
 
 impl Calendar {
     /// A chain that starts after about `delay`, on a whole second.
-    pub fn starting_in(delay: Duration) -> Self {
+    pub fn starting_in(chain: Chain, delay: Duration) -> Self {
         let clock = Clock::start();
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let genesis_time = (now + delay).as_secs();
         Self {
+            chain,
             clock,
             genesis: Duration::from_secs(genesis_time).saturating_sub(now),
             genesis_time,
@@ -55,7 +40,7 @@ impl Calendar {
     }
 
     pub fn slot_at(&self, time: Duration) -> Slot {
-        time.saturating_sub(self.genesis).as_secs() / SLOT.as_secs()
+        time.saturating_sub(self.genesis).as_secs() / self.chain.slot.as_secs()
     }
 
     pub fn slot(&self) -> Slot {
@@ -63,11 +48,11 @@ impl Calendar {
     }
 
     pub fn epoch(&self) -> Epoch {
-        epoch_of(self.slot())
+        self.chain.epoch_of(self.slot())
     }
 
     pub fn start_of(&self, slot: Slot) -> Duration {
-        self.genesis + Duration::from_secs(slot * SLOT.as_secs())
+        self.genesis + self.chain.length_of(slot)
     }
 
     pub async fn sleep_until(&self, time: Duration) {

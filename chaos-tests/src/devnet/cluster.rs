@@ -1,12 +1,13 @@
 //! Three nodes as `consigner init` writes them, each in a network namespace, and the operator's
 //! commands for them.
 
-use super::lodestar::{VALIDATORS, network_file};
+use super::machines::machine_dir;
+use super::software::Role;
 use super::{Error, Options};
 use crate::archive::database::Database;
 use crate::fleet::interop_key_files;
 use crate::fleet::process::signal;
-use crate::namespaces::network::{self, Link, Links, Network};
+use crate::namespaces::network::{self, CLIENTS};
 use crate::namespaces::process::{run, spawn};
 use crate::perimeter::credentials::lay;
 use consigner_testkit::process::async_command;
@@ -40,27 +41,14 @@ pub(super) struct Cluster {
     installed: BTreeMap<u64, PathBuf>,
     processes: BTreeMap<u64, Child>,
     pids: watch::Sender<BTreeMap<u64, u32>>,
-    network: Network,
+    /// The names of the validator clients, with commas between them.
+    clients: String,
 }
 
 impl Cluster {
-    /// Creates the machines without starting anything.
-    pub async fn new(options: &Options, dir: &Path) -> io::Result<Self> {
-        let machines = NODES.map(|node| (node, machine_dir(dir, node)));
-        for (_, machine) in &machines {
-            std::fs::create_dir(machine)?;
-        }
-
-        // No link loses packets at random, so the seed has no effect.
-        let network = Network::new(
-            0,
-            machines
-                .iter()
-                .map(|(node, machine)| (*node, machine.as_path())),
-        )
-        .await?;
-
-        Ok(Self {
+    pub fn new(options: &Options, dir: &Path) -> Self {
+        let clients = Vec::from_iter(options.roles().iter().copied().map(Role::name));
+        Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
             installed: NODES
@@ -68,23 +56,24 @@ impl Cluster {
                 .into(),
             processes: BTreeMap::new(),
             pids: watch::Sender::default(),
-            network,
-        })
+            clients: clients.join(","),
+        }
     }
 
     /// Runs `init`, and adds `settings` for all nodes.
     pub async fn configure(
         &self,
+        network_file: &str,
         genesis_time: u64,
         validators_root: &str,
         settings: &str,
     ) -> io::Result<()> {
-        std::fs::write(self.dir.join("network.yaml"), network_file())?;
+        std::fs::write(self.dir.join("network.yaml"), network_file)?;
         let hosts = NODES.map(network::address).join(",");
         let chain =
             format!("--genesis-time {genesis_time} --genesis-validators-root {validators_root}");
         run(&mut self.consigner(&format!(
-            "init --to cluster --host {hosts} --network network.yaml {chain}"
+            "init --to cluster --host {hosts} --network network.yaml {chain} --client {} --metrics-from {}", self.clients, network::address(CLIENTS)
         )))
         .await?;
 
@@ -93,14 +82,14 @@ impl Cluster {
     }
 
     /// Starts the nodes, forms the cluster and imports the keys.
-    pub async fn form(&mut self, database: &Database) -> io::Result<()> {
+    pub async fn form(&mut self, database: &Database, validators: u64) -> io::Result<()> {
         run(self.consigner("archive migrate").args(database.migrating())).await?;
         for node in NODES {
             self.start(node)?;
         }
         self.operate("cluster init --wait 1m").await?;
 
-        lay(&self.dir, &Vec::from_iter(interop_key_files(VALIDATORS))).map_err(io::Error::other)?;
+        lay(&self.dir, &Vec::from_iter(interop_key_files(validators))).map_err(io::Error::other)?;
         self.operate("keys import --web3signer-config keys").await
     }
 
@@ -170,7 +159,7 @@ impl Cluster {
         command.arg("--node-data-dir").arg(machine.join("data"));
         if self.installed[&node] != self.binary {
             // `init` writes `@policy` here, which earlier releases take for a name.
-            command.args(["--api-clients", "validator"]);
+            command.args(["--api-clients", &self.clients]);
         }
 
         let process = spawn(&mut command, &self.dir.join(format!("node{node}.log")))?;
@@ -209,22 +198,16 @@ impl Cluster {
         Ok(())
     }
 
-    /// Drops all packets between this node and its peers. Clients still reach it.
-    pub fn isolate(&self, node: u64) {
-        let cut = Link {
-            is_cut: true,
-            ..Link::default()
-        };
-        let peers = NODES.into_iter().filter(|peer| *peer != node);
-        self.network.set(
-            &peers
-                .flat_map(|peer| [((node, peer), cut), ((peer, node), cut)])
-                .collect(),
-        );
-    }
-
-    pub fn reconnect(&self) {
-        self.network.set(&Links::new());
+    /// The keyholder that this node has connected to last.
+    pub fn keyholder(&self, node: u64) -> Result<u32, Error> {
+        let log = std::fs::read_to_string(self.dir.join(format!("node{node}.log")))?;
+        let connected = log
+            .lines()
+            .rfind(|line| line.contains("keyholder connected"));
+        let mut words = connected.unwrap_or_default().split_whitespace();
+        words
+            .find_map(|word| word.strip_prefix("pid=")?.parse().ok())
+            .ok_or_else(|| Error::Failed(format!("node {node} has logged no keyholder")))
     }
 
     /// The process that each node started last.
@@ -237,8 +220,4 @@ impl Cluster {
             .map(|node| (node, machine_dir(&self.dir, node).join("data")))
             .into()
     }
-}
-
-fn machine_dir(dir: &Path, node: u64) -> PathBuf {
-    dir.join(format!("machine{node}"))
 }

@@ -1,12 +1,12 @@
 //! What happens to the cluster while the validators perform their duties.
 
 use super::Error;
-use super::calendar::{SLOT, SLOTS_PER_EPOCH, first_slot};
 use super::cluster::{Leader, NODES};
-use super::lodestar::{BEACON_URL, VALIDATORS};
 use super::site::Site;
+use super::software::Role;
+use crate::fleet::process::signal;
 use crate::namespaces::process::run;
-use crate::oracle::Content;
+use crate::oracle::{Content, Exchange};
 use clap::ValueEnum as _;
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, Slot};
@@ -15,6 +15,7 @@ use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
+use std::time::Duration;
 
 const EXIT_RUNBOOK: &str = include_str!("../../../docs/runbooks/voluntary-exit.md");
 
@@ -34,10 +35,17 @@ pub enum Fault {
     Upgrade,
     /// The leader gets SIGKILL, and starts again four slots later
     KillLeader,
+    /// The leader's keyholder gets SIGKILL, and the node replaces it
+    KillKeyholder,
     /// The leader is cut off from its peers for four slots
     Partition,
     /// A second validator client runs the same keys, and makes other blocks
     TwoClients,
+    /// The clients' beacon nodes lose each other for most of an epoch, and the standby is the
+    /// faster client (needs --standby and Prysm)
+    Split,
+    /// The preferred client gets SIGKILL, and starts again half an epoch later (needs --standby)
+    KillPreferred,
     /// A validator exits by the runbook
     Exit,
     /// All nodes get SIGKILL and stay down for an epoch, which stalls the chain
@@ -57,6 +65,12 @@ impl Fault {
     pub fn all() -> Vec<Self> {
         Self::value_variants().into()
     }
+
+    /// Whether later rounds play it again. A keyholder that dies every few minutes is a reason to
+    /// page.
+    pub(super) const fn is_repeated(self) -> bool {
+        !matches!(self, Self::Exit | Self::KillKeyholder)
+    }
 }
 
 /// As on the command line.
@@ -70,7 +84,10 @@ impl fmt::Display for Fault {
 impl Site {
     /// Plays a fault that begins in this epoch, and returns once the cluster has recovered.
     pub async fn play(&mut self, fault: Fault, epoch: Epoch) -> Result<(), Error> {
-        self.calendar.sleep_until_slot(first_slot(epoch)).await;
+        let chain = self.calendar.chain;
+        self.calendar
+            .sleep_until_slot(chain.first_slot(epoch))
+            .await;
         let leader = self.leader().await?;
 
         // The start of a slot is the worst moment: its block is about to be signed.
@@ -79,9 +96,12 @@ impl Site {
             Fault::None => Ok(()),
             Fault::Upgrade => self.upgrade().await,
             Fault::KillLeader => self.kill(leader.node).await,
+            Fault::KillKeyholder => self.kill_keyholder(leader.node).await,
             Fault::Partition => self.partition(leader).await,
             Fault::TwoClients => self.run_second_client().await,
-            Fault::Exit => self.exit(VALIDATORS - 1).await,
+            Fault::Split => self.split_beacon_nodes().await,
+            Fault::KillPreferred => self.kill_preferred_client().await,
+            Fault::Exit => self.exit(chain.validators - 1).await,
             Fault::PowerCut => self.cut_power().await,
         }
     }
@@ -104,10 +124,19 @@ impl Site {
         self.wait_until_healthy().await
     }
 
+    async fn kill_keyholder(&self, node: u64) -> Result<(), Error> {
+        let killed = self.cluster.keyholder(node)?;
+        signal(killed, &self.dir, Signal::KILL).map_err(std::io::Error::other)?;
+
+        let is_replaced = async || self.cluster.keyholder(node).is_ok_and(|pid| pid != killed);
+        self.wait_for("a new keyholder", is_replaced).await?;
+        self.wait_until_healthy().await
+    }
+
     async fn partition(&self, leader: Leader) -> Result<(), Error> {
-        self.cluster.isolate(leader.node);
+        self.machines.cut(leader.node, &NODES);
         self.calendar.sleep_slots(OUTAGE_SLOTS).await;
-        self.cluster.reconnect();
+        self.machines.reconnect();
         self.wait_until_healthy().await?;
 
         if self.leader().await?.term == leader.term {
@@ -129,7 +158,9 @@ impl Site {
 
     async fn run_second_client(&self) -> Result<(), Error> {
         let first_slot = self.calendar.slot();
-        let mut client = self.lodestar.start_client("second-client", &self.tap.url)?;
+        let mut client =
+            self.software
+                .start_client("second-client", Role::Primary, &self.primary.tap.url)?;
 
         let has_rivals = async || self.contested_slots(first_slot) >= CONTESTED_SLOTS_MIN;
         let rivals = self.wait_for("rival blocks of the two clients", has_rivals);
@@ -140,16 +171,22 @@ impl Site {
             }
         }
 
-        // It is killed at the end of a slot, when it has published what it got signed.
-        let end_of_next_slot = self.calendar.start_of(self.calendar.slot() + 2) - SLOT / 10;
-        self.calendar.sleep_until(end_of_next_slot).await;
+        self.sleep_until_end_of_next_slot().await;
         client.kill().await?;
         Ok(())
     }
 
+    /// By then, a client has published what it got signed.
+    async fn sleep_until_end_of_next_slot(&self) {
+        let end = self.calendar.start_of(self.calendar.slot() + 2);
+        self.calendar
+            .sleep_until(end - self.calendar.chain.slot / 10)
+            .await;
+    }
+
     fn contested_slots(&self, first_slot: Slot) -> usize {
         let mut roots: BTreeMap<Slot, BTreeSet<_>> = BTreeMap::new();
-        for exchange in self.tap.exchanges() {
+        for exchange in self.primary.tap.slashable_exchanges() {
             if let Content::Block { slot } = exchange.message.content {
                 roots.entry(slot).or_default().insert(exchange.message.root);
             }
@@ -159,6 +196,58 @@ impl Site {
             .range(first_slot..)
             .filter(|(_, roots)| roots.len() > 1)
             .count()
+    }
+
+    async fn split_beacon_nodes(&self) -> Result<(), Error> {
+        let chain = self.calendar.chain;
+        let standby = self.standby()?;
+        let have_one_head = async || {
+            let heads =
+                tokio::try_join!(self.primary.beacon.head_root(), standby.beacon.head_root());
+            heads.map(|(primary, standby)| primary == standby)
+        };
+        let agree = async || have_one_head().await.unwrap_or(false);
+        self.wait_for("the beacon nodes to agree", agree).await?;
+
+        // Unless the cluster prefers the other client, the faster one takes the duties to its fork.
+        self.machines
+            .cut(Role::Primary.host(), &[Role::Standby.host()]);
+        self.primary.tap.set_delay(chain.slot / 24);
+        self.calendar
+            .sleep_slots(chain.slots_per_epoch * 3 / 4)
+            .await;
+        let has_split = !have_one_head().await?;
+        self.primary.tap.set_delay(Duration::ZERO);
+        self.machines.reconnect();
+
+        if !has_split {
+            return Err(Error::Failed("the beacon nodes have not split".to_owned()));
+        }
+        self.wait_for("the beacon nodes to agree again", agree)
+            .await
+    }
+
+    async fn kill_preferred_client(&mut self) -> Result<(), Error> {
+        // The worst moment for the standby: at the next block, the cluster has just heard from the
+        // dead client.
+        self.sleep_until_end_of_next_slot().await;
+        self.primary.stop().await?;
+        self.calendar
+            .sleep_slots(self.calendar.chain.slots_per_epoch / 2)
+            .await;
+
+        let restart = self.calendar.now();
+        self.primary.start(&self.software)?;
+        let is_new_signature = |exchange: &Exchange| exchange.is_ok() && exchange.sent_at > restart;
+        let is_back = async || {
+            self.primary
+                .tap
+                .slashable_exchanges()
+                .iter()
+                .any(is_new_signature)
+        };
+        self.wait_for("the preferred client to sign again", is_back)
+            .await
     }
 
     async fn exit(&self, index: u64) -> Result<(), Error> {
@@ -177,11 +266,12 @@ impl Site {
             .current_dir(&self.dir);
         shell
             .env("BINARY", self.cluster.binary())
-            .env("BEACON", BEACON_URL);
+            .env("BEACON", &self.primary.beacon.url);
         run(shell.env("PUBKEY", interop_secret(index).public_key().to_string())).await?;
 
         let is_exiting = async || {
-            self.beacon
+            self.primary
+                .beacon
                 .validator_status(index)
                 .await
                 .is_ok_and(|status| status == "active_exiting")
@@ -192,7 +282,9 @@ impl Site {
 
     async fn cut_power(&mut self) -> Result<(), Error> {
         self.cluster.end(&NODES, Signal::KILL).await?;
-        self.calendar.sleep_slots(SLOTS_PER_EPOCH).await;
+        self.calendar
+            .sleep_slots(self.calendar.chain.slots_per_epoch)
+            .await;
         for node in NODES {
             self.cluster.start(node)?;
         }

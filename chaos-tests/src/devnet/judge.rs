@@ -1,8 +1,15 @@
 //! Counts the duties of each epoch, and checks what a run has observed.
 
+mod alerts;
+mod standby;
+
+pub(super) use alerts::NAMED_ALERTS;
+pub(super) use standby::{Contest, StandbyTally};
+
 use super::beacon::ChainRecord;
-use super::calendar::{ALTAIR_EPOCH, Calendar, epoch_of, first_slot};
+use super::calendar::Calendar;
 use super::faults::{Fault, Period};
+use super::prometheus::Alert;
 use crate::archive::judge::{ArchiveEvidence, rows_match_requests};
 use crate::archive::rows::Row;
 use crate::invariants::{Violation, genuine, s1};
@@ -19,9 +26,6 @@ use std::time::Duration;
 const RECOVERS: &str = "recovers";
 const SERVED: &str = "served";
 const INCLUDED: &str = "included";
-
-/// From the minimal preset.
-const SYNC_COMMITTEE_SEATS: usize = 32;
 
 /// The share of blocks and attestations that the chain must include. On a busy machine, Lodestar is
 /// late with some.
@@ -43,6 +47,9 @@ pub(super) struct Observations {
     pub failure: Option<String>,
     pub chain: ChainRecord,
     pub exchanges: Vec<Exchange>,
+    /// Empty without a standby.
+    pub contest: Contest,
+    pub alerts: Vec<Alert>,
     pub archived: Vec<Row>,
     pub refusals: Vec<Row>,
     /// When the host kept this program from running.
@@ -135,14 +142,32 @@ impl Observations {
         tallies
     }
 
+    /// For each fault that was played with a standby.
+    pub fn standby_tallies(&self) -> BTreeMap<Fault, StandbyTally> {
+        if self.contest.standby.is_empty() {
+            return BTreeMap::new();
+        }
+
+        let tally = |fault| {
+            let is_counted =
+                |exchange: &Exchange| self.fault_in(self.epoch_sent(exchange)) == Some(fault);
+            (fault, self.contest.tally(is_counted))
+        };
+        self.periods
+            .iter()
+            .map(|period| tally(period.fault))
+            .collect()
+    }
+
     fn tally(&self, epoch: Epoch, requests: &[&Exchange]) -> Tally {
         let chain = &self.chain;
-        let slots = first_slot(epoch)..first_slot(epoch + 1);
+        let constants = &self.calendar.chain;
+        let slots = constants.first_slot(epoch)..constants.first_slot(epoch + 1);
         let blocks = chain.blocks.range(slots.clone());
         // The first block of Altair has no messages to include.
         let sync_slots = slots
             .clone()
-            .filter(|slot| *slot > first_slot(ALTAIR_EPOCH));
+            .filter(|slot| *slot > constants.first_slot(constants.altair_epoch));
 
         let mut signed_blocks = BTreeSet::new();
         let mut signed_attestations = BTreeSet::new();
@@ -183,7 +208,7 @@ impl Observations {
             },
             signed_blocks: signed_blocks.len(),
             sync_messages: Duties {
-                due: sync_slots.count() * SYNC_COMMITTEE_SEATS,
+                due: sync_slots.count() * constants.sync_committee_seats,
                 included: blocks.map(|(_, sync_seats)| sync_seats).sum(),
             },
             requests: requests.len(),
@@ -204,6 +229,8 @@ impl Observations {
         );
         violations.extend(self.unserved_requests());
         violations.extend(self.missed_duties());
+        violations.extend(self.duties_lost_to_the_standby());
+        violations.extend(self.false_alarms());
 
         let is_verified = |(index, exchange): &(usize, &Exchange)| {
             exchange.message.content.is_slashable() || index % VERIFIED_ONE_IN == 0
@@ -253,15 +280,20 @@ impl Observations {
         (!unserved.is_empty()).then(|| Violation::new(SERVED, what, examples))
     }
 
-    fn is_unserved(&self, exchange: &Exchange) -> bool {
-        let epoch = self.epoch_sent(exchange);
-        let period = self
-            .periods
-            .iter()
-            .find(|period| period.epochs.contains(&epoch));
-        // Before the first period, the import has set a floor.
-        let must_sign = period.is_some_and(|period| period.fault != Fault::PowerCut);
+    fn fault_in(&self, epoch: Epoch) -> Option<Fault> {
+        let mut periods = self.periods.iter();
+        let period = periods.find(|period| period.epochs.contains(&epoch));
+        period.map(|period| period.fault)
+    }
 
+    fn must_sign(&self, exchange: &Exchange) -> bool {
+        // Before the first period, the import may have set a floor.
+        self.fault_in(self.epoch_sent(exchange))
+            .is_some_and(|fault| fault != Fault::PowerCut)
+    }
+
+    fn is_unserved(&self, exchange: &Exchange) -> bool {
+        let must_sign = self.must_sign(exchange);
         match exchange.status() {
             Some(200) => false,
             Some(412) => must_sign && !self.has_signed_rival(&exchange.message),
@@ -297,8 +329,12 @@ impl Observations {
     fn missed_duties(&self) -> Vec<Violation> {
         // The start of a second client takes the processor from the first.
         let is_judged = |epoch: Epoch, fault| {
-            let time = self.calendar.start_of(first_slot(epoch))
-                ..self.calendar.start_of(first_slot(epoch + 1));
+            let time = self
+                .calendar
+                .start_of(self.calendar.chain.first_slot(epoch))
+                ..self
+                    .calendar
+                    .start_of(self.calendar.chain.first_slot(epoch + 1));
             !matches!(fault, Fault::PowerCut | Fault::TwoClients) && !self.has_stalled(time)
         };
         let judged = self
@@ -324,7 +360,9 @@ impl Observations {
     }
 
     fn epoch_sent(&self, exchange: &Exchange) -> Epoch {
-        epoch_of(self.calendar.slot_at(exchange.sent_at))
+        self.calendar
+            .chain
+            .epoch_of(self.calendar.slot_at(exchange.sent_at))
     }
 }
 

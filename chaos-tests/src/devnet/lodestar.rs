@@ -1,23 +1,35 @@
 //! Lodestar's beacon node and validator client.
 
 use super::Error;
-use super::calendar::{ALTAIR_EPOCH, BELLATRIX_EPOCH, SLOT};
+use super::chain::Chain;
+use super::software::FEE_RECIPIENT;
 use crate::namespaces::process::spawn;
-use consigner_testkit::need::components;
+use consigner_rules::Epoch;
+use consigner_testkit::need::{components, find_program};
 use consigner_testkit::process::async_command;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::process::{Child, Command};
 
-/// The chain's validators. They have the interop keys, and the cluster holds all of them.
-pub(super) const VALIDATORS: u64 = 16;
+/// The minimal preset. The first signatures are for phase 0, and the chain forks twice while the
+/// faults are played.
+pub(super) const CHAIN: Chain = Chain {
+    // With shorter slots, Lodestar's sync contributions are late.
+    slot: Duration::from_secs(2),
+    slots_per_epoch: 8,
+    sync_committee_seats: 32,
+    altair_epoch: 2,
+    validators: 16,
+    genesis_delay: Duration::from_secs(20),
+};
+
+const BELLATRIX_EPOCH: Epoch = 3;
 
 /// Lodestar's default.
 pub(super) const BEACON_URL: &str = "http://127.0.0.1:9596";
 
-const FEE_RECIPIENT: &str = "0x00000000000000000000000000000000000000aa";
-
-/// The chain as a network file. Its fork versions are those of Lodestar's network `dev`.
+/// The fork versions are those of Lodestar's network `dev`.
 pub(super) fn network_file() -> String {
     let overrides = overrides()
         .map(|(name, value)| format!("{name}: {value}\n"))
@@ -30,8 +42,8 @@ pub(super) fn network_file() -> String {
 
 fn overrides() -> [(&'static str, u64); 4] {
     [
-        ("SECONDS_PER_SLOT", SLOT.as_secs()),
-        ("ALTAIR_FORK_EPOCH", ALTAIR_EPOCH),
+        ("SECONDS_PER_SLOT", CHAIN.slot.as_secs()),
+        ("ALTAIR_FORK_EPOCH", CHAIN.altair_epoch),
         ("BELLATRIX_FORK_EPOCH", BELLATRIX_EPOCH),
         // Lets a validator exit at once.
         ("SHARD_COMMITTEE_PERIOD", 0),
@@ -40,6 +52,12 @@ fn overrides() -> [(&'static str, u64); 4] {
 
 /// The installed npm packages.
 pub(super) fn packages() -> Result<PathBuf, Error> {
+    if find_program("node").is_none() {
+        return Err(Error::Skipped(
+            "`node` is not in PATH; install nodejs".to_owned(),
+        ));
+    }
+
     let packages = components().join("lodestar/node_modules");
     if !packages.join("@chainsafe/lodestar").is_dir() {
         return Err(Error::Skipped(
@@ -70,7 +88,7 @@ impl Lodestar {
         let mut command = self.command("dev", "beacon");
         command.args([
             "--genesisValidators",
-            &VALIDATORS.to_string(),
+            &CHAIN.validators.to_string(),
             "--genesisTime",
             &genesis_time.to_string(),
         ]);
@@ -80,8 +98,6 @@ impl Lodestar {
         spawn(&mut command, &self.dir.join("beacon.log"))
     }
 
-    /// Starts a client with the flags of docs/getting-started/validator-clients.md. Its name is its
-    /// graffiti, so two clients make rival blocks.
     pub fn start_client(&self, name: &str, signer_url: &str) -> io::Result<Child> {
         let mut command = self.command("validator", name);
         command.args([

@@ -5,31 +5,41 @@
 //! beacon node <- validator client -> tap -> sidecar -> HAProxy -> three nodes -> Postgres
 //! ```
 //!
+//! A standby adds a second line up to HAProxy. Prometheus scrapes the nodes and the sidecars.
+//!
 //! The chain shows which duties were performed. It sees only what is published and has no slasher,
 //! so the tap records every request as well.
 
 mod beacon;
 mod calendar;
+mod chain;
 mod cluster;
 mod faults;
 mod judge;
 mod lodestar;
+mod machines;
 mod page;
+mod prometheus;
+mod prysm;
 mod report;
 mod resources;
 mod site;
+mod software;
 mod tap;
+mod validator_client;
 
 pub use faults::Fault;
 pub use report::Report;
+pub use software::Client;
 
 use crate::fleet;
 use crate::host_load::HostLoad;
 use crate::namespaces;
 use consigner_testkit::need::find_program;
 use faults::Period;
-use judge::Observations;
+use judge::{NAMED_ALERTS, Observations};
 use site::Site;
+use software::Role;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,7 +47,7 @@ use std::time::Duration;
 pub const MINUTES_MAX: u64 = 120;
 
 /// The programs that a run calls, with their Debian packages.
-const TOOLS: [(&str, &str); 3] = [("node", "nodejs"), ("curl", "curl"), ("jq", "jq")];
+const TOOLS: [(&str, &str); 2] = [("curl", "curl"), ("jq", "jq")];
 
 /// What to play.
 #[derive(Debug, Clone)]
@@ -46,6 +56,8 @@ pub struct Options {
     pub binary: PathBuf,
     /// The `consigner` that the nodes run until the first upgrade, as an absolute path.
     pub upgrade_from: PathBuf,
+    /// Whose beacon node and validator client run.
+    pub client: Client,
     /// The faults of one round, in order.
     pub faults: Vec<Fault>,
     /// Rounds are repeated for this long.
@@ -54,6 +66,10 @@ pub struct Options {
     pub uses_balancer: bool,
     /// Whether each node keeps its keys in a keyholder process.
     pub uses_keyholder: bool,
+    /// Whether a second validator client runs throughout.
+    pub has_standby: bool,
+    /// Whether the nodes prefer the first client to the standby.
+    pub uses_preference: bool,
 }
 
 /// Why a run ended early.
@@ -84,26 +100,59 @@ impl Options {
                 "only one validator exits in a run; list the fault `exit` only once".to_owned(),
             ));
         }
+
+        for fault in &self.faults {
+            if let Some(need) = self.unmet_need(*fault) {
+                return Err(Error::Failed(format!("the fault `{fault}` needs {need}")));
+            }
+        }
         Ok(())
+    }
+
+    /// All faults that a run with these options can play, in the order of a round.
+    #[must_use]
+    pub fn playable_faults(&self) -> Vec<Fault> {
+        let mut faults = Fault::all();
+        faults.retain(|fault| self.unmet_need(*fault).is_none());
+        faults
+    }
+
+    fn unmet_need(&self, fault: Fault) -> Option<&'static str> {
+        if fault == Fault::KillKeyholder && !self.uses_keyholder {
+            return Some("a keyholder; leave out --no-keyholder");
+        }
+        if matches!(fault, Fault::Split | Fault::KillPreferred) && !self.has_standby {
+            return Some("--standby");
+        }
+        (fault == Fault::Split && !self.client.can_split()).then_some("--client prysm")
+    }
+
+    const fn roles(&self) -> &'static [Role] {
+        if self.has_standby {
+            &[Role::Primary, Role::Standby]
+        } else {
+            &[Role::Primary]
+        }
     }
 
     /// The command that repeats the run, without the binaries.
     #[must_use]
     pub fn command(&self) -> String {
         let faults: Vec<String> = self.faults.iter().map(Fault::to_string).collect();
-        let balancer = if self.uses_balancer {
-            ""
-        } else {
-            " --no-balancer"
-        };
-        let keyholder = if self.uses_keyholder {
-            ""
-        } else {
-            " --no-keyholder"
-        };
+        let flags = [
+            (!self.uses_balancer, " --no-balancer"),
+            (!self.uses_keyholder, " --no-keyholder"),
+            (self.has_standby, " --standby"),
+            (!self.uses_preference, " --no-preference"),
+        ];
+        let flags: String = flags
+            .into_iter()
+            .filter_map(|(is_set, flag)| is_set.then_some(flag))
+            .collect();
 
         format!(
-            "consigner-chaos devnet --faults {} --minutes {}{balancer}{keyholder}",
+            "consigner-chaos devnet --client {} --faults {} --minutes {}{flags}",
+            self.client,
             faults.join(","),
             self.minutes
         )
@@ -111,12 +160,13 @@ impl Options {
 }
 
 /// Fails if this machine cannot play a run.
-pub async fn check_host() -> Result<(), Error> {
+pub async fn check_host(client: Client) -> Result<(), Error> {
+    client.check_installed()?;
     namespaces::check_host(&TOOLS)
         .await
         .map_err(Error::Skipped)?;
     haproxy()?;
-    lodestar::packages().map(drop)
+    prometheus::program().map(drop)
 }
 
 fn haproxy() -> Result<PathBuf, Error> {
@@ -136,6 +186,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
 
 async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
     let mut site = Site::start(options, dir).await?;
+    let prometheus = site.monitor().await?;
     let host_load = HostLoad::observe();
     let sampler =
         resources::Sampler::start(site.calendar, site.cluster.pids(), site.cluster.data_dirs());
@@ -147,12 +198,17 @@ async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
     // attestations.
     let end = periods.last().map_or(0, |period| period.epochs.end);
     site.calendar
-        .sleep_until_slot(calendar::first_slot(end) + 2)
+        .sleep_until_slot(site.calendar.chain.first_slot(end) + 2)
         .await;
 
-    site.stop_client().await?;
+    // Before the clients stop, which is a reason for alerts.
+    let alerts = prometheus.alerts().await?;
+    let watched = prometheus.check_watching(&NAMED_ALERTS).await;
+    let stopped = site.stop_clients().await;
+    let failure = failure.or(stopped.err()).or(watched.err());
+
     let stalls = host_load.stalls(site.calendar.clock());
-    let exchanges = site.tap.exchanges();
+    let exchanges = site.exchanges();
     let (archived, refusals) = site.archived_rows(&exchanges).await?;
     let observations = Observations {
         calendar: site.calendar,
@@ -160,9 +216,11 @@ async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
         failure: failure.map(|error| error.to_string()),
         // A block that has just been finalized is missing while the beacon node moves it.
         chain: site
-            .retry("the chain", async || site.beacon.read_chain().await)
+            .retry("the chain", async || site.primary.beacon.read_chain().await)
             .await?,
         exchanges,
+        contest: site.contest().unwrap_or_default(),
+        alerts,
         archived,
         refusals,
         stalls,
@@ -183,7 +241,7 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
     let later_rounds = options
         .faults
         .iter()
-        .filter(|fault| **fault != Fault::Exit)
+        .filter(|fault| fault.is_repeated())
         .cycle();
     let calendar = site.calendar;
     let later_rounds = later_rounds.take_while(|_| calendar.now() < end);

@@ -1,6 +1,5 @@
 //! The report as one HTML page, with plots of the missed duties and of the nodes' resources.
 
-use super::calendar::{SLOT, SLOTS_PER_EPOCH, first_slot};
 use super::cluster::NODES;
 use super::faults::Fault;
 use super::report::{COLUMNS, Report};
@@ -39,6 +38,9 @@ impl Report {
             writeln!(f, "<tr><td>{}", cells.join("<td>"))?;
         }
         writeln!(f, "</table>")?;
+        for note in self.notes() {
+            writeln!(f, "<p>{}</p>", escape(&note))?;
+        }
 
         self.plot(f, "Duties missed in each epoch, %", &self.missed_duties())?;
         self.plot(
@@ -64,7 +66,10 @@ impl Report {
             for ((name, points), (kind, duties)) in all_series.iter_mut().zip(tally.duties()) {
                 kind.clone_into(name);
                 let percent = 100.0 * duties.missed() as f64 / duties.due.max(1) as f64;
-                points.push((first_slot(*epoch)..first_slot(epoch + 1), percent));
+                points.push((
+                    self.chain.first_slot(*epoch)..self.chain.first_slot(epoch + 1),
+                    percent,
+                ));
             }
         }
         all_series
@@ -86,7 +91,9 @@ impl Report {
         let slots = self
             .periods
             .last()
-            .map_or(SLOTS_PER_EPOCH, |period| first_slot(period.epochs.end));
+            .map_or(self.chain.slots_per_epoch, |period| {
+                self.chain.first_slot(period.epochs.end)
+            });
         let values = all_series
             .iter()
             .flat_map(|(_, points)| points)
@@ -121,7 +128,8 @@ impl Report {
             } else {
                 "fault"
             };
-            let across = x(first_slot(period.epochs.start))..x(first_slot(period.epochs.end)) - 1.0;
+            let across = x(self.chain.first_slot(period.epochs.start))
+                ..x(self.chain.first_slot(period.epochs.end)) - 1.0;
             let tooltip = format!("{}, from epoch {}", period.fault, period.epochs.start);
             shape(f, class, &rectangle(across, DOWN), &tooltip)?;
         }
@@ -142,7 +150,7 @@ impl Report {
                 &mark.to_string(),
             )?;
         }
-        let slots_per_minute = 60 / SLOT.as_secs();
+        let slots_per_minute = 60 / self.chain.slot.as_secs();
         let minutes = slots / slots_per_minute;
         for minute in (0..=minutes).step_by(minutes as usize / 12 + 1) {
             label(

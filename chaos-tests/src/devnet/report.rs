@@ -1,7 +1,9 @@
 //! The result of a run, as text and as JSON.
 
+use super::chain::Chain;
 use super::faults::{Fault, Period};
-use super::judge::{Observations, Tally};
+use super::judge::{Observations, StandbyTally, Tally};
+use super::prometheus::Alert;
 use super::resources::Sample;
 use crate::invariants::Violation;
 use consigner_rules::Epoch;
@@ -28,9 +30,15 @@ pub(super) const COLUMNS: [&str; 8] = [
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub(super) command: String,
+    #[serde(skip)]
+    pub(super) chain: Chain,
     pub(super) periods: Vec<Period>,
     pub(super) faults: BTreeMap<Fault, Tally>,
     pub(super) epochs: BTreeMap<Epoch, Tally>,
+    standby: BTreeMap<Fault, StandbyTally>,
+    alerts: Vec<Alert>,
+    /// How often the host kept this program from running.
+    stalls: usize,
     pub(super) resources: Vec<Sample>,
     finalized_epoch: Epoch,
     archived_signatures: usize,
@@ -60,6 +68,7 @@ impl Report {
 
         Self {
             command,
+            chain: observations.calendar.chain,
             periods: observations.periods.clone(),
             faults: observations
                 .periods
@@ -70,6 +79,9 @@ impl Report {
                 .iter()
                 .map(|(epoch, (_, tally))| (*epoch, *tally))
                 .collect(),
+            standby: observations.standby_tallies(),
+            alerts: observations.alerts.clone(),
+            stalls: observations.stalls.len(),
             resources,
             finalized_epoch: observations.chain.finalized,
             archived_signatures: observations.archived.len(),
@@ -120,6 +132,24 @@ impl Report {
         })
     }
 
+    /// What the standby did in each fault, and the alerts.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let standby = self.standby.iter().map(|(fault, tally)| {
+            format!(
+                "standby in {fault}: sent {} rivals, {} of them first, and won {}; performed {} duties alone",
+                tally.rivals, tally.sent_first, tally.won, tally.covered
+            )
+        });
+        let alerts = self.alerts.iter().map(|alert| format!("alert: {alert}"));
+        let stalls = (self.stalls > 0).then(|| {
+            format!(
+                "The machine stalled {} times, which excuses the duties that it met.",
+                self.stalls
+            )
+        });
+        standby.chain(alerts).chain(stalls).collect()
+    }
+
     pub(super) fn summary(&self) -> String {
         format!(
             "The chain has finalized epoch {}, and the archive holds {} signatures. A duty is missed if the chain does \
@@ -132,13 +162,16 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for [fault, cells @ ..] in [COLUMNS.map(str::to_owned)].into_iter().chain(self.rows()) {
-            write!(f, "{fault:11}")?;
+            write!(f, "{fault:14}")?;
             for (cell, column) in cells.iter().zip(&COLUMNS[1..]) {
                 write!(f, "  {cell:>0$}", column.len())?;
             }
             writeln!(f)?;
         }
         writeln!(f, "\n{}", self.summary())?;
+        for note in self.notes() {
+            writeln!(f, "{note}")?;
+        }
 
         for violation in &self.violations {
             writeln!(f, "VIOLATED {violation}")?;

@@ -1,10 +1,12 @@
 //! Starts all parts of the devnet, and waits for them.
 
-use super::beacon::Beacon;
-use super::calendar::{Calendar, SLOT, SLOTS_PER_EPOCH};
+use super::calendar::Calendar;
 use super::cluster::{Cluster, NODES};
-use super::lodestar::Lodestar;
-use super::tap::Tap;
+use super::judge::{Contest, NAMED_ALERTS};
+use super::machines::Machines;
+use super::prometheus::Prometheus;
+use super::software::{Client, Role, Software};
+use super::validator_client::ValidatorClient;
 use super::{Error, Options, haproxy, progress};
 use crate::archive::ConnectionMode;
 use crate::archive::database::Database;
@@ -17,16 +19,16 @@ use consigner_testkit::process::async_command;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
+use std::iter::once;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// Usually enough to start everything before the chain does. A later start only delays the first
-/// fault.
-const GENESIS_DELAY: Duration = Duration::from_secs(15);
+/// How long any wait may take. After a stall, finality takes about four epochs.
+const WAIT_EPOCHS_MAX: u64 = 10;
 
-/// Ten epochs. After a stall, finality takes about four.
-const WAIT_MAX: Duration = Duration::from_secs(10 * SLOTS_PER_EPOCH * SLOT.as_secs());
+/// How long a program may take to start.
+const START_MAX: Duration = Duration::from_secs(160);
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -34,64 +36,107 @@ pub(super) struct Site {
     /// The operator's working directory.
     pub dir: PathBuf,
     pub calendar: Calendar,
-    pub beacon: Beacon,
-    pub lodestar: Lodestar,
-    pub tap: Tap,
+    client: Client,
+    pub software: Software,
+    pub primary: ValidatorClient,
+    standby: Option<ValidatorClient>,
+    pub machines: Machines,
     pub cluster: Cluster,
     database: Database,
-    /// The beacon node, HAProxy and the sidecar, which are killed when this is dropped.
+    /// The chain's programs, HAProxy and the sidecars, which are killed when this is dropped.
     services: Vec<Child>,
-    client: Option<Child>,
 }
 
 impl Site {
     pub async fn start(options: &Options, dir: &Path) -> Result<Self, Error> {
-        let cluster = Cluster::new(options, dir).await?;
+        let mut site = Self::start_chain(options, dir).await?;
+        site.start_cluster(options).await?;
+
+        site.start_balancer().await?;
+        for role in options.roles() {
+            site.start_sidecar(*role, options.uses_balancer)?;
+        }
+        for client in site.clients() {
+            let lists_keys = async || {
+                client
+                    .tap
+                    .can_list_keys()
+                    .await
+                    .then_some(())
+                    .ok_or("it lists no keys")
+            };
+            site.retry_for(START_MAX, "the sidecar", lists_keys).await?;
+        }
+
+        for client in once(&mut site.primary).chain(&mut site.standby) {
+            client.start(&site.software)?;
+        }
+        Ok(site)
+    }
+
+    async fn start_chain(options: &Options, dir: &Path) -> Result<Self, Error> {
+        let machines = Machines::new(dir, options.roles()).await?;
         let no_postgres =
             || Error::Skipped("Postgres is not installed; install postgresql".to_owned());
         let mut database = Database::start(ConnectionMode::Direct)?.ok_or_else(no_postgres)?;
         database.serve_on(&network::address(CLIENTS));
 
-        let calendar = Calendar::starting_in(GENESIS_DELAY);
-        let lodestar = Lodestar::new(dir)?;
-        let mut site = Self {
-            dir: dir.to_owned(),
-            calendar,
-            beacon: Beacon::new()?,
-            services: vec![lodestar.start_beacon_node(calendar.genesis_time)?],
-            lodestar,
-            tap: Tap::start(*calendar.clock()).await?,
-            cluster,
-            database,
-            client: None,
+        let chain = options.client.chain();
+        let calendar = Calendar::starting_in(chain, chain.genesis_delay);
+        let software = Software::new(options.client, dir)?;
+        let client = |role| ValidatorClient::new(options.client, role, *calendar.clock());
+        let standby = if options.has_standby {
+            Some(client(Role::Standby).await?)
+        } else {
+            None
         };
 
-        let validators_root = site
-            .retry("the beacon node", async || {
-                site.beacon.genesis_validators_root().await
+        Ok(Self {
+            dir: dir.to_owned(),
+            calendar,
+            client: options.client,
+            services: software
+                .start_chain(calendar.genesis_time, options.roles())
+                .await?,
+            software,
+            primary: client(Role::Primary).await?,
+            standby,
+            machines,
+            cluster: Cluster::new(options, dir),
+            database,
+        })
+    }
+
+    async fn start_cluster(&mut self, options: &Options) -> Result<(), Error> {
+        let validators_root = self
+            .retry_for(START_MAX, "the beacon node", async || {
+                self.primary.beacon.genesis_validators_root().await
             })
             .await?;
 
-        let keyholder = if options.uses_keyholder {
-            ""
-        } else {
-            "keys: {keyholder: {address: null}}\n"
-        };
-        site.cluster
+        let mut settings = vec![self.database.overlay()];
+        if !options.uses_keyholder {
+            settings.push("keys: {keyholder: {address: null}}\n".to_owned());
+        }
+        if options.has_standby && options.uses_preference {
+            settings.push(format!(
+                "api: {{preferred-client: {}}}\n",
+                Role::Primary.name()
+            ));
+        }
+
+        self.cluster
             .configure(
-                calendar.genesis_time,
+                &options.client.network_file(),
+                self.calendar.genesis_time,
                 &validators_root,
-                &(site.database.overlay() + keyholder),
+                &settings.concat(),
             )
             .await?;
-        site.cluster.form(&site.database).await?;
-
-        site.start_balancer().await?;
-        site.start_sidecar(options.uses_balancer)?;
-        site.wait_for("the sidecar", async || site.tap.can_list_keys().await)
-            .await?;
-        site.client = Some(site.lodestar.start_client("client", &site.tap.url)?);
-        Ok(site)
+        Ok(self
+            .cluster
+            .form(&self.database, self.calendar.chain.validators)
+            .await?)
     }
 
     async fn start_balancer(&mut self) -> Result<(), Error> {
@@ -111,7 +156,7 @@ impl Site {
         Ok(())
     }
 
-    fn start_sidecar(&mut self, uses_balancer: bool) -> io::Result<()> {
+    fn start_sidecar(&mut self, role: Role, uses_balancer: bool) -> io::Result<()> {
         let hosts = if uses_balancer {
             vec!["localhost".to_owned()]
         } else {
@@ -121,18 +166,56 @@ impl Site {
             .iter()
             .map(|host| format!("https://{host}:9000"))
             .collect();
-        let files = "cluster/clients/validator";
+        let files = format!("cluster/clients/{}", role.name());
 
         let mut sidecar = self.cluster.consigner(&format!(
             "connect --endpoint {} --ca {files}/ca.pem --cert {files}/cert.pem --key {files}/key.pem",
             endpoints.join(",")
         ));
-        self.services
-            .push(spawn(&mut sidecar, &self.dir.join("sidecar.log"))?);
+        sidecar.args(["--listen", role.sidecar_address()]);
+        sidecar.args(["--metrics-listen", role.sidecar_metrics_address()]);
+
+        let log = self.dir.join(format!("sidecar-{}.log", role.name()));
+        self.services.push(spawn(&mut sidecar, &log)?);
         Ok(())
     }
 
-    /// The first epoch in which the client runs throughout and the floor of the import has passed.
+    /// Starts Prometheus, and waits until it would notice trouble.
+    pub async fn monitor(&self) -> Result<Prometheus, Error> {
+        let roles = Vec::from_iter(self.clients().map(|client| client.role));
+        let prometheus = Prometheus::start(&self.dir, self.calendar, &roles)?;
+
+        let is_watching = async || prometheus.check_watching(&NAMED_ALERTS).await;
+        self.retry_for(START_MAX, "Prometheus", is_watching).await?;
+        Ok(prometheus)
+    }
+
+    fn clients(&self) -> impl Iterator<Item = &ValidatorClient> {
+        once(&self.primary).chain(&self.standby)
+    }
+
+    pub fn standby(&self) -> Result<&ValidatorClient, Error> {
+        self.standby
+            .as_ref()
+            .ok_or_else(|| Error::Failed("the run has no standby".to_owned()))
+    }
+
+    /// The requests of all clients, in the order of sending.
+    pub fn exchanges(&self) -> Vec<Exchange> {
+        let mut exchanges =
+            Vec::from_iter(self.clients().flat_map(|client| client.tap.exchanges()));
+        exchanges.sort_by_key(|exchange| exchange.sent_at);
+        exchanges
+    }
+
+    pub fn contest(&self) -> Option<Contest> {
+        Some(Contest {
+            standby: self.standby.as_ref()?.tap.slashable_exchanges(),
+            primary: self.primary.tap.slashable_exchanges(),
+        })
+    }
+
+    /// The first epoch in which the clients run throughout and the floor of the import has passed.
     pub async fn first_full_epoch(&self) -> Result<Epoch, Error> {
         let is_signed_attestation = |exchange: &Exchange| {
             exchange.is_ok() && matches!(exchange.message.content, Content::Attestation { .. })
@@ -142,7 +225,8 @@ impl Site {
             if self.calendar.epoch() > 1 {
                 self.correct_floor_if_asked().await;
             }
-            self.tap.exchanges().iter().any(is_signed_attestation)
+            self.clients()
+                .all(|client| client.tap.exchanges().iter().any(is_signed_attestation))
         };
 
         self.wait_for("the first attestation", attests).await?;
@@ -161,10 +245,14 @@ impl Site {
             return false;
         }
 
-        let Ok(chain) = self.beacon.checkpoints().await else {
-            return false;
-        };
-        let resume = format!("cluster resume --justified-epoch {}", chain.justified);
+        let urls = BTreeSet::from_iter(self.clients().map(|client| client.beacon.url.as_str()));
+        let mut resume = format!(
+            "cluster resume --beacon-url {}",
+            Vec::from_iter(urls).join(",")
+        );
+        if !self.client.reports_liveness() {
+            resume.push_str(" --allow-live-keys");
+        }
         let outcome = self.cluster.operate(&resume).await;
         progress(
             &outcome
@@ -174,12 +262,16 @@ impl Site {
         outcome.is_ok()
     }
 
-    pub async fn stop_client(&mut self) -> Result<(), Error> {
-        if let Some(mut client) = self.client.take() {
-            client.kill().await?;
-        }
-        self.wait_for("the last answers", async || self.tap.is_answered())
-            .await
+    pub async fn stop_clients(&mut self) -> Result<(), Error> {
+        let primary = self.primary.stop().await;
+        let standby = match &mut self.standby {
+            Some(standby) => standby.stop().await,
+            None => Ok(()),
+        };
+
+        let is_answered = async || self.clients().all(|client| client.tap.is_answered());
+        self.wait_for("the last answers", is_answered).await?;
+        primary.and(standby)
     }
 
     /// The rows of signatures and of refusals, once the archive has had time for all of these
@@ -211,10 +303,11 @@ impl Site {
     }
 
     pub async fn is_finalized(&self, epoch: Epoch) -> bool {
-        self.beacon
-            .checkpoints()
+        self.primary
+            .beacon
+            .finalized_epoch()
             .await
-            .is_ok_and(|chain| chain.finalized >= epoch)
+            .is_ok_and(|finalized| finalized >= epoch)
     }
 
     pub async fn wait_for(
@@ -234,15 +327,26 @@ impl Site {
     pub async fn retry<T, E: Display>(
         &self,
         what: &str,
+        attempt: impl AsyncFnMut() -> Result<T, E>,
+    ) -> Result<T, Error> {
+        let chain = self.calendar.chain;
+        let limit = chain.length_of(chain.first_slot(WAIT_EPOCHS_MAX));
+        self.retry_for(limit, what, attempt).await
+    }
+
+    async fn retry_for<T, E: Display>(
+        &self,
+        limit: Duration,
+        what: &str,
         mut attempt: impl AsyncFnMut() -> Result<T, E>,
     ) -> Result<T, Error> {
-        let deadline = self.calendar.now() + WAIT_MAX;
+        let deadline = self.calendar.now() + limit;
         loop {
             match attempt().await {
                 Ok(value) => return Ok(value),
                 Err(error) if self.calendar.now() > deadline => {
                     return Err(Error::Failed(format!(
-                        "waited {WAIT_MAX:?} for {what}: {error}"
+                        "waited {limit:?} for {what}: {error}"
                     )));
                 }
                 // The other programs send no events.

@@ -1,4 +1,4 @@
-//! A proxy between the validator clients and the sidecar that records every sign request and its
+//! A proxy between a validator client and its sidecar that records every sign request and its
 //! answer.
 
 use crate::oracle::history::Clock;
@@ -11,6 +11,7 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::convert::Infallible;
 use std::io;
@@ -18,9 +19,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-
-/// The default address of `consigner connect`.
-pub(super) const SIDECAR_URL: &str = "http://127.0.0.1:9900";
 
 /// Far above the sidecar's own.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -35,11 +33,14 @@ pub(super) struct Tap {
 
 struct Proxy {
     client: HttpsClient,
+    sidecar_url: String,
     history: History,
+    /// How long blocks and attestations are held back.
+    delay: Mutex<Duration>,
 }
 
 impl Tap {
-    pub async fn start(clock: Clock) -> io::Result<Self> {
+    pub async fn start(clock: Clock, sidecar_address: &str) -> io::Result<Self> {
         let addr = (Ipv4Addr::LOCALHOST, 0).into();
         let options = ListenerOptions {
             name: "tap".to_owned(),
@@ -54,7 +55,9 @@ impl Tap {
         let client = HttpsClient::plain(IDLE_CONNECTIONS_MAX).map_err(io::Error::other)?;
         let proxy = Arc::new(Proxy {
             client,
+            sidecar_url: format!("http://{sidecar_address}"),
             history: History::new(clock),
+            delay: Mutex::default(),
         });
         let tap = Self {
             url: format!("http://{}", listener.local_addr()),
@@ -80,13 +83,25 @@ impl Tap {
         self.proxy.history.exchanges()
     }
 
+    /// The requests for blocks and attestations.
+    pub fn slashable_exchanges(&self) -> Vec<Exchange> {
+        let mut exchanges = self.exchanges();
+        exchanges.retain(|exchange| exchange.message.content.is_slashable());
+        exchanges
+    }
+
+    /// Makes the client seem slower with its blocks and attestations.
+    pub fn set_delay(&self, delay: Duration) {
+        *self.proxy.delay.lock() = delay;
+    }
+
     pub fn is_answered(&self) -> bool {
         self.proxy.history.is_answered()
     }
 
     /// Whether the sidecar reaches the cluster.
     pub async fn can_list_keys(&self) -> bool {
-        let url = format!("{SIDECAR_URL}/api/v1/eth2/publicKeys");
+        let url = format!("{}/api/v1/eth2/publicKeys", self.proxy.sidecar_url);
         let response = self
             .proxy
             .client
@@ -106,17 +121,27 @@ impl Proxy {
 
         let mut exchange = None;
         if let Some(key) = head.uri.path().strip_prefix("/api/v1/eth2/sign/") {
+            let message = message(key, &body);
+            let delay = *self.delay.lock();
+            if !delay.is_zero()
+                && message
+                    .as_ref()
+                    .is_some_and(|message| message.content.is_slashable())
+            {
+                tokio::time::sleep(delay).await;
+            }
+
             let record = |message| {
                 self.history
                     .sending(0, Phase::Storm, &Arc::new(message), false)
             };
-            exchange = message(key, &body).and_then(record);
+            exchange = message.and_then(record);
             if exchange.is_none() {
                 return bad_gateway("the tap cannot record this sign request".to_owned());
             }
         }
 
-        let url = format!("{SIDECAR_URL}{}", head.uri.path());
+        let url = format!("{}{}", self.sidecar_url, head.uri.path());
         let header = |name| head.headers.get(&name).cloned().map(|value| (name, value));
         let headers: Vec<_> = [ACCEPT, CONTENT_TYPE]
             .into_iter()

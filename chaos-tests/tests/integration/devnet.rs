@@ -1,10 +1,10 @@
 //! `consigner-chaos devnet` from the command line.
 
 use consigner_chaos::binary;
-use consigner_chaos::devnet::Fault;
+use consigner_chaos::devnet::Client;
 use consigner_testkit::need;
 use consigner_testkit::process::async_command;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::path::Path;
 use tokio::process::Command;
 
@@ -17,20 +17,9 @@ fn devnet(dir: &Path) -> Command {
     command
 }
 
-#[tokio::test]
-#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, curl and jq; runs alone"]
-async fn lodestar_finalizes_its_chain_through_every_fault() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut command = devnet(dir.path());
-    command
-        .arg("--json")
-        .arg("--upgrade-from")
-        .arg(binary::under_test().unwrap().canonicalize().unwrap());
-    command
-        .arg("--binary")
-        .arg(binary::next_release(dir.path()).unwrap());
-
-    let output = command.output().await.unwrap();
+/// Plays a run that must pass, and returns its report.
+async fn play(command: &mut Command) -> Value {
+    let output = command.arg("--json").output().await.unwrap();
 
     let journal = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(2) && journal.starts_with("SKIPPED") {
@@ -45,16 +34,42 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
         report["faults"],
         report["kept"]
     );
+    report
+}
 
-    let played: Vec<&Value> = report["periods"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|period| &period["fault"])
-        .collect();
+/// This field of each element of a list.
+fn column(list: &Value, field: &str) -> Vec<String> {
+    let rows = list.as_array().unwrap().iter();
+    rows.map(|row| row[field].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[tokio::test]
+#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq; runs alone"]
+async fn lodestar_finalizes_its_chain_through_every_fault() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = devnet(dir.path());
+    command
+        .args(["--client", "lodestar", "--upgrade-from"])
+        .arg(binary::under_test().unwrap().canonicalize().unwrap());
+    command
+        .arg("--binary")
+        .arg(binary::next_release(dir.path()).unwrap());
+
+    let report = play(&mut command).await;
+
     assert_eq!(
-        json!(played),
-        json!([Fault::all(), vec![Fault::None]].concat())
+        column(&report["periods"], "fault").join(","),
+        "none,upgrade,kill-leader,kill-keyholder,partition,two-clients,exit,power-cut,none"
+    );
+
+    // The rules saw the nodes' metrics.
+    let alerts = column(&report["alerts"], "name");
+    assert!(
+        alerts
+            .iter()
+            .any(|name| name == "ConsignerExitOrDepositSigned"),
+        "{alerts:?}"
     );
 
     // The faults were real.
@@ -78,11 +93,61 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq; runs alone"]
+async fn a_standby_performs_the_duties_of_a_killed_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let arguments = "--client lodestar --standby --faults none,kill-preferred,none";
+
+    let report = play(devnet(dir.path()).args(arguments.split(' '))).await;
+
+    let standby = &report["standby"];
+    assert!(standby["none"]["rivals"].as_u64() > Some(0), "{standby}");
+    assert!(
+        standby["kill-preferred"]["covered"].as_u64() > Some(0),
+        "{standby}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres, Prometheus, curl and jq; runs alone; takes half an hour"]
+async fn two_prysm_clients_lose_no_duty_to_each_other() {
+    if Client::detect().await.unwrap() == Client::Lodestar {
+        need::missing(
+            "prysm",
+            "put the releases of Prysm and geth on PATH; see docs/reference/devnet.md",
+        );
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let arguments = "--standby --faults kill-leader,split,kill-preferred";
+
+    let report = play(devnet(dir.path()).args(arguments.split(' '))).await;
+
+    // The faults were real.
+    let standby = &report["standby"];
+    assert!(
+        standby["split"]["sent_first"].as_u64() > Some(0),
+        "{standby}"
+    );
+    assert!(
+        standby["kill-preferred"]["covered"].as_u64() > Some(0),
+        "{standby}"
+    );
+}
+
+#[tokio::test]
 async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     for (arguments, reason) in [
         ("--faults meteor", "possible values: none, upgrade"),
         ("--faults exit,none,exit", "only one validator exits"),
+        ("--faults kill-preferred", "needs --standby"),
+        ("--standby --faults split", "needs --client prysm"),
+        (
+            "--no-keyholder --faults kill-keyholder",
+            "needs a keyholder",
+        ),
+        ("--no-preference", "--standby"),
+        ("--client prysm", "SKIPPED: `beacon-chain` is not in PATH"),
         ("--minutes 121", "0..=120"),
         ("--upgrade-from nowhere", "nowhere is not there"),
         ("--inside .", "leave it out"),

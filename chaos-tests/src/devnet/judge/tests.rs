@@ -1,24 +1,25 @@
 use super::*;
-use crate::invariants::fixture::{block, exchange};
+use crate::devnet::lodestar::CHAIN;
+use crate::invariants::fixture::{block, exchange, vote};
 use crate::oracle::Phase;
 
 const EPOCH: Epoch = 4;
-const FIRST_SLOT: u64 = first_slot(EPOCH);
+const FIRST_SLOT: u64 = CHAIN.first_slot(EPOCH);
 
 /// One epoch with this fault, in which the chain includes every duty of eight validators.
 fn observations(fault: Fault) -> Observations {
-    let slots = FIRST_SLOT..first_slot(EPOCH + 1);
+    let slots = FIRST_SLOT..CHAIN.first_slot(EPOCH + 1);
     let chain = ChainRecord {
         blocks: slots
             .clone()
-            .map(|slot| (slot, SYNC_COMMITTEE_SEATS))
+            .map(|slot| (slot, CHAIN.sync_committee_seats))
             .collect(),
         attestations: slots.map(|slot| (slot, 0, 0)).collect(),
         exit_epochs: vec![u64::MAX; 8],
         finalized: 2,
     };
     Observations {
-        calendar: Calendar::starting_in(Duration::ZERO),
+        calendar: Calendar::starting_in(CHAIN, Duration::ZERO),
         periods: vec![Period {
             fault,
             epochs: EPOCH..EPOCH + 1,
@@ -26,6 +27,8 @@ fn observations(fault: Fault) -> Observations {
         failure: None,
         chain,
         exchanges: Vec::new(),
+        contest: Contest::default(),
+        alerts: Vec::new(),
         archived: Vec::new(),
         refusals: Vec::new(),
         stalls: Vec::new(),
@@ -156,4 +159,126 @@ fn a_kind_of_duty_that_the_chain_lacks_fails_the_run() {
             "the chain includes only 0 of 256 sync committee messages"
         ]
     );
+}
+
+fn alert(name: &str, severity: &str, slot: u64) -> Alert {
+    Alert {
+        since: CHAIN.length_of(slot).as_secs().cast_signed(),
+        name: name.to_owned(),
+        severity: severity.to_owned(),
+        labels: BTreeMap::new(),
+    }
+}
+
+#[test]
+fn only_a_fault_that_costs_duties_may_page() {
+    let [refuses, idle, exit_signed] = NAMED_ALERTS;
+    for (fault, alert, is_false) in [
+        (
+            Fault::KillKeyholder,
+            alert("Any", "critical", FIRST_SLOT),
+            true,
+        ),
+        (
+            Fault::KillLeader,
+            alert("Any", "warning", FIRST_SLOT),
+            false,
+        ),
+        (
+            Fault::TwoClients,
+            alert(refuses, "warning", FIRST_SLOT),
+            true,
+        ),
+        (Fault::None, alert(idle, "warning", 0), true),
+        (
+            Fault::None,
+            alert(exit_signed, "critical", FIRST_SLOT),
+            true,
+        ),
+        (
+            Fault::Exit,
+            alert(exit_signed, "critical", FIRST_SLOT),
+            false,
+        ),
+        (Fault::Exit, alert("Any", "critical", FIRST_SLOT), true),
+        (Fault::PowerCut, alert("Any", "critical", FIRST_SLOT), false),
+        (
+            Fault::PowerCut,
+            alert("Any", "critical", FIRST_SLOT - 1),
+            true,
+        ),
+    ] {
+        let mut observations = observations(fault);
+        observations.alerts.push(alert.clone());
+        assert_eq!(
+            observations.false_alarms().is_some(),
+            is_false,
+            "{fault}: {alert}"
+        );
+    }
+}
+
+#[test]
+fn a_duty_that_nobody_got_signed_is_a_reason_for_an_alert_and_a_rival_is_not() {
+    let mut observations = observations(Fault::None);
+    observations.exchanges = vec![block_request(&observations, 412)];
+
+    observations.alerts = vec![alert("Any", "critical", FIRST_SLOT + 6)];
+    assert!(observations.false_alarms().is_some(), "too long ago");
+
+    observations.alerts = vec![alert("Any", "critical", FIRST_SLOT + 1)];
+    assert_eq!(observations.false_alarms(), None);
+
+    let rival = exchange(0, Phase::Storm, block(FIRST_SLOT), 2, 0, 200);
+    observations.exchanges.push(rival);
+    assert!(observations.false_alarms().is_some());
+}
+
+/// A request in the middle of the epoch's first slot.
+fn request(observations: &Observations, content: Content, root: u8, status: u16) -> Exchange {
+    let seconds = observations.calendar.start_of(FIRST_SLOT).as_secs() + 1;
+    exchange(0, Phase::Storm, content, root, seconds, status)
+}
+
+#[test]
+fn a_duty_that_the_standby_takes_must_reach_the_chain() {
+    for content in [block(FIRST_SLOT), vote(EPOCH - 1, EPOCH)] {
+        let mut observations = observations(Fault::Split);
+        observations.contest = Contest {
+            primary: vec![request(&observations, content, 1, 412)],
+            standby: vec![request(&observations, content, 2, 200)],
+        };
+        assert_eq!(observations.standby_tallies()[&Fault::Split].won, 1);
+        assert_eq!(observations.duties_lost_to_the_standby(), None, "{content}");
+
+        observations.chain.blocks.remove(&FIRST_SLOT);
+        observations.chain.attestations.remove(&(FIRST_SLOT, 0, 0));
+        assert!(
+            observations.duties_lost_to_the_standby().is_some(),
+            "{content}"
+        );
+
+        // The primary client would have lost this one alone as well.
+        let Contest { primary, standby } = &mut observations.contest;
+        std::mem::swap(primary, standby);
+        assert_eq!(observations.duties_lost_to_the_standby(), None, "{content}");
+    }
+}
+
+#[test]
+fn waiting_for_a_dead_client_may_cost_no_duty() {
+    let mut observations = observations(Fault::KillPreferred);
+    observations.chain.blocks.remove(&FIRST_SLOT);
+
+    for (wait, is_lost) in [(Duration::ZERO, false), (CHAIN.slot / 4, true)] {
+        let mut standby = request(&observations, block(FIRST_SLOT), 1, 200);
+        standby.reply.as_mut().unwrap().0 = standby.sent_at + wait;
+        observations.contest.standby = vec![standby];
+
+        assert_eq!(observations.duties_lost_to_the_standby().is_some(), is_lost);
+        assert_eq!(
+            observations.standby_tallies()[&Fault::KillPreferred].covered,
+            1
+        );
+    }
 }
