@@ -1,0 +1,51 @@
+name: Devnet
+
+on:
+  schedule:
+    - cron: "37 4 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  PRYSM: v7.1.6
+  GETH: v1.17.10
+
+jobs:
+  prysm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        run:
+          - .ci/full-suite devnet::two_prysm_clients
+          - target/release/consigner-chaos devnet --client prysm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Make room, as nodes stop signing on a disk that is 95 % full
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      # The test skips without these programs, so this step fails unless each of them runs.
+      - name: Download the releases of Prysm and geth
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          mkdir "$RUNNER_TEMP/clients" && cd "$RUNNER_TEMP/clients"
+          for program in beacon-chain validator prysmctl; do
+            gh release download "$PRYSM" --repo OffchainLabs/prysm --pattern "$program-$PRYSM-linux-amd64" --output "$program"
+            chmod +x "$program"
+            "./$program" --help >/dev/null
+          done
+          docker cp "$(docker create "ethereum/client-go:$GETH"):/usr/local/bin/geth" geth
+          ./geth version
+      # Privileged, because the devnet makes namespaces.
+      - name: Run ${{ matrix.run }} on Debian
+        run: >-
+          docker run --rm --init --privileged --volume /tmp --volume "$RUNNER_TEMP/clients:/opt/clients:ro"
+          --env CI --env CONSIGNER_BIN=/source/target/release/consigner
+          --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
+          sh -c 'git config --global safe.directory /source && export PATH="$PATH:/opt/clients"
+          && .ci/install haproxy iproute2 jq postgres prometheus && cargo build --release --locked && ${{ matrix.run }}'
