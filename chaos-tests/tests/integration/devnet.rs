@@ -110,7 +110,7 @@ async fn a_standby_performs_the_duties_of_a_killed_client() {
 
 #[tokio::test]
 #[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres, Prometheus, curl and jq; runs alone; takes half an hour"]
-async fn two_prysm_clients_lose_no_duty_to_each_other() {
+async fn two_prysm_clients_cost_each_other_no_block_or_attestation() {
     if Client::detect().await.unwrap() == Client::Lodestar {
         need::missing(
             "prysm",
@@ -118,7 +118,7 @@ async fn two_prysm_clients_lose_no_duty_to_each_other() {
         );
     }
     let dir = tempfile::tempdir().unwrap();
-    let arguments = "--standby --faults kill-leader,split,kill-preferred";
+    let arguments = "--standby --no-balancer --faults kill-leader,split,kill-preferred";
 
     let report = play(devnet(dir.path()).args(arguments.split(' '))).await;
 

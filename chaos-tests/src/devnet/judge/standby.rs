@@ -1,11 +1,12 @@
-//! Checks that a standby client costs no duty.
+//! Checks that a standby client costs no block or attestation.
 
 use super::Observations;
+use crate::devnet::faults::Fault;
 use crate::invariants::Violation;
 use crate::oracle::{Content, Exchange};
 use consigner_rules::Slot;
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const KEPT: &str = "kept";
 
@@ -33,6 +34,10 @@ pub(in crate::devnet) struct StandbyTally {
 }
 
 impl Contest {
+    fn requests(&self) -> impl Iterator<Item = &Exchange> {
+        self.primary.iter().chain(&self.standby)
+    }
+
     /// The primary client's request for the same duty.
     fn counterpart(&self, standby: &Exchange) -> Option<&Exchange> {
         self.primary.iter().find(|primary| {
@@ -60,33 +65,47 @@ impl Contest {
 
 impl Observations {
     pub(super) fn duties_lost_to_the_standby(&self) -> Option<Violation> {
-        let lost: Vec<String> = self
-            .contest
-            .standby
+        let standby = &self.contest.standby;
+        let taken = standby
             .iter()
-            .filter(|standby| self.has_cost_its_duty(standby))
-            .map(ToString::to_string)
+            .filter(|request| self.is_taken_or_delayed(request));
+        // A client alone would have had no second fork. With two, the standby can also orphan the
+        // primary client's blocks, by giving its own fork the votes.
+        let in_split = self
+            .contest
+            .requests()
+            .filter(|request| self.fault_in(self.epoch_sent(request)) == Some(Fault::Split));
+
+        // Two clients can get the same message signed.
+        let lost: BTreeMap<_, _> = taken
+            .chain(in_split)
+            .filter(|request| self.is_lost(request))
+            .map(|request| {
+                (
+                    (request.message.content, request.message.validator),
+                    request.to_string(),
+                )
+            })
             .collect();
 
         let what = format!(
             "the chain lacks {} duties that one client alone would have kept",
             lost.len()
         );
-        (!lost.is_empty()).then(|| Violation::new(KEPT, what, lost))
+        (!lost.is_empty()).then(|| Violation::new(KEPT, what, lost.into_values().collect()))
     }
 
-    /// Whether the chain lacks a duty that the standby took from the primary client, or for which
-    /// the standby was kept waiting in vain.
-    fn has_cost_its_duty(&self, standby: &Exchange) -> bool {
-        let slot = self.calendar.slot_at(standby.sent_at);
-        if !standby.is_ok()
-            || self.is_included(standby, slot)
-            || !self.must_sign(standby)
-            || self.has_stalled(self.calendar.start_of(slot)..self.calendar.start_of(slot + 1))
-        {
-            return false;
-        }
+    /// Whether the request was signed, and the chain lacks its duty without an excuse.
+    fn is_lost(&self, request: &Exchange) -> bool {
+        let slot = self.calendar.slot_at(request.sent_at);
+        request.is_ok()
+            && self.must_sign(request)
+            && !self.is_included(request, slot)
+            && !self.has_stalled(self.calendar.start_of(slot)..self.calendar.start_of(slot + 1))
+    }
 
+    /// Whether the standby took the duty from the primary client, or was kept waiting in vain.
+    fn is_taken_or_delayed(&self, standby: &Exchange) -> bool {
         let Some(primary) = self.contest.counterpart(standby) else {
             let waited = standby.sent_at + self.calendar.chain.slot / WAITED_ONE_IN;
             return standby.answered_at() > Some(waited);
@@ -102,8 +121,7 @@ impl Observations {
         // The chain names attesters by their place in a committee, so the slot is judged as a whole.
         let attesters: BTreeSet<_> = self
             .contest
-            .standby
-            .iter()
+            .requests()
             .filter(|other| matches!(other.message.content, Content::Attestation { .. }))
             .filter(|other| self.calendar.slot_at(other.sent_at) == slot)
             .map(|other| other.message.validator)

@@ -243,12 +243,12 @@ fn request(observations: &Observations, content: Content, root: u8, status: u16)
 #[test]
 fn a_duty_that_the_standby_takes_must_reach_the_chain() {
     for content in [block(FIRST_SLOT), vote(EPOCH - 1, EPOCH)] {
-        let mut observations = observations(Fault::Split);
+        let mut observations = observations(Fault::None);
         observations.contest = Contest {
             primary: vec![request(&observations, content, 1, 412)],
             standby: vec![request(&observations, content, 2, 200)],
         };
-        assert_eq!(observations.standby_tallies()[&Fault::Split].won, 1);
+        assert_eq!(observations.standby_tallies()[&Fault::None].won, 1);
         assert_eq!(observations.duties_lost_to_the_standby(), None, "{content}");
 
         observations.chain.blocks.remove(&FIRST_SLOT);
@@ -263,6 +263,19 @@ fn a_duty_that_the_standby_takes_must_reach_the_chain() {
         std::mem::swap(primary, standby);
         assert_eq!(observations.duties_lost_to_the_standby(), None, "{content}");
     }
+}
+
+#[test]
+fn a_split_may_orphan_no_block_even_of_the_primary_client() {
+    let mut observations = observations(Fault::Split);
+    observations.contest = Contest {
+        primary: vec![request(&observations, block(FIRST_SLOT), 1, 200)],
+        standby: vec![request(&observations, block(FIRST_SLOT), 2, 412)],
+    };
+    assert_eq!(observations.duties_lost_to_the_standby(), None);
+
+    observations.chain.blocks.remove(&FIRST_SLOT);
+    assert!(observations.duties_lost_to_the_standby().is_some());
 }
 
 #[test]
