@@ -48,7 +48,7 @@ pub struct App {
     pub unsigned_duties: Arc<UnsignedDuties>,
     /// The client whose blocks and votes go first.
     pub preferred_client: Option<Arc<PreferredClient>>,
-    /// Whether the clock may refuse a request: a registration from the future, or an outdated exit.
+    /// Whether requests are judged by the clock: the date of a registration, and an exit's domain.
     pub has_clock_protection: bool,
     /// What a follower does with a request that only the leader can order.
     pub follower_requests: FollowerRequests,

@@ -35,11 +35,11 @@ pub(crate) async fn post(
 
     let has_clock = shared.app.has_clock_protection && shared.app.key_floor.clock.is_some();
     let parse = move |body: &[u8], network: &Network| {
-        let request = SignRequest::parse(key, body, network)?;
         if has_clock {
-            request.check_exit_domain(network, now_ms())?;
+            SignRequest::parse_at(key, body, network, now_ms())
+        } else {
+            SignRequest::parse(key, body, network)
         }
-        Ok(request)
     };
     let signature = steps::sign_one(&client, Some(key), request, parse, routing).await;
     let signature = signature.map_err(|error| error.with_redirect_target(target))?;

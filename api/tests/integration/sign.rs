@@ -406,7 +406,7 @@ async fn a_registration_from_the_future_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_deneb_an_exit_is_signed_in_the_capella_domain_or_refused() {
+async fn after_deneb_an_exit_is_signed_only_in_the_capella_domain() {
     let (network, root) = mainnet();
     let secret = interop_secret(0);
     let path = sign_path(&secret.public_key());
@@ -418,22 +418,27 @@ async fn after_deneb_an_exit_is_signed_in_the_capella_domain_or_refused() {
             archive: None,
         });
     }));
-    let exit = async |fork: u8| {
+    let exit = |fork: u8| {
         let version = format!("0x{fork:02}000000");
-        let body = json!({"type": "VOLUNTARY_EXIT", "voluntary_exit": {"epoch": "0", "validator_index": "1"},
+        json!({"type": "VOLUNTARY_EXIT", "voluntary_exit": {"epoch": "0", "validator_index": "1"},
             "fork_info": {"genesis_validators_root": root,
-                "fork": {"previous_version": version, "current_version": version, "epoch": "0"}}});
-        post(&path, body.to_string()).through(&api).await
+                "fork": {"previous_version": version, "current_version": version, "epoch": "0"}}})
     };
+    let ask = async |body: &serde_json::Value| post(&path, body.to_string()).through(&api).await;
 
-    let valid = exit(3).await;
+    let valid = ask(&exit(3)).await;
     assert_eq!(valid.status, 200, "{}", valid.body);
-    for fork in 4..=6 {
-        assert_eq!(exit(fork).await.body, valid.body);
+    for fork in 0..=6 {
+        assert_eq!(ask(&exit(fork)).await.body, valid.body);
     }
-    for fork in 0..=2 {
-        let answer = exit(fork).await;
-        assert_eq!(answer.status, 400);
-        assert!(answer.error().contains("0x03000000"), "{}", answer.body);
-    }
+
+    // A client that has computed the root of an earlier domain must not get another signature.
+    let mut body = exit(0);
+    let key = interop_secret(0).public_key();
+    let text = body.to_string();
+    let outdated = consigner_rules::SignRequest::parse(key, text.as_bytes(), &node.app.network);
+    body["signingRoot"] = json!(outdated.unwrap().signing_root);
+    let answer = ask(&body).await;
+    assert_eq!(answer.status, 400);
+    assert!(answer.error().contains("0x03000000"), "{}", answer.body);
 }

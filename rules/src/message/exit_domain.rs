@@ -1,36 +1,50 @@
-//! The one check of an exit that depends on the clock.
+//! The domain of an exit, as far as it depends on the clock.
 
+use super::cursor::Cursor;
 use super::domain::compute_domain;
 use super::error::ParseError;
-use super::request::SignRequest;
+use super::json::Json;
+use super::request::{SignRequest, check_claimed_root};
 use super::signable::{DOMAIN_VOLUNTARY_EXIT, SignedObject};
 use crate::network::{Fork, Network};
+use crate::primitives::{PublicKey, Root};
 
 impl SignRequest {
-    /// Refuses an exit that the chain would reject at this time, because it has reached Deneb and the
-    /// request names only earlier forks. An exit is often stored, and found useless years later.
-    pub fn check_exit_domain(&self, network: &Network, now_ms: u64) -> Result<(), ParseError> {
+    /// Like [`Self::parse`], but once the chain has reached Deneb, an exit gets the Capella domain
+    /// even if the request names only earlier forks. An exit is often stored, and one that the chain
+    /// rejects is found useless years later.
+    pub fn parse_at(
+        public_key: PublicKey,
+        body: &[u8],
+        network: &Network,
+        now_ms: u64,
+    ) -> Result<Self, ParseError> {
+        let json = Json::read(body)?;
+        let body = Cursor::root(&json)?;
+        let mut request = Self::read(public_key, &body, network)?;
+
         let (SignedObject::Exit { .. }, Some(chain), Some(capella), Some(epoch)) = (
-            self.signable.object,
-            self.genesis_validators_root,
+            request.signable.object,
+            request.genesis_validators_root,
             network.fork_version(Fork::Capella),
             network.epoch_at_time(now_ms),
         ) else {
-            return Ok(());
+            return Ok(request);
         };
-
-        let valid_domain = compute_domain(DOMAIN_VOLUNTARY_EXIT, capella, &chain);
-        if network.fork_at_epoch(epoch) < Fork::Deneb || self.signable.domain.0 == valid_domain {
-            return Ok(());
+        if network.fork_at_epoch(epoch) < Fork::Deneb {
+            return Ok(request);
         }
 
-        Err(ParseError::Field {
+        request.signable.domain = Root(compute_domain(DOMAIN_VOLUNTARY_EXIT, capella, &chain));
+        request.signing_root = request.signable.signing_root();
+        check_claimed_root(&body, request.signing_root, None).map_err(|_| ParseError::Field {
             path: "fork_info.fork".to_owned(),
             problem: format!(
-                "network {} has reached Deneb, and takes only exits in the Capella domain: name \
-                 its current fork, or version {capella}",
+                "network {} has reached Deneb, and takes only exits in the Capella domain, which \
+                 the signing root is not in: name its current fork, or version {capella}",
                 network.name()
             ),
-        })
+        })?;
+        Ok(request)
     }
 }

@@ -148,7 +148,7 @@ pub(super) fn read_signing_type(type_field: &Cursor<'_, '_>) -> Result<SigningTy
 
 /// Compares the client's root, under either field name, with the computed one. Returns `false` if
 /// it sent none. `network` is given if the root may depend on it.
-fn check_claimed_root(
+pub(super) fn check_claimed_root(
     body: &Cursor<'_, '_>,
     computed: Root,
     network: Option<&Network>,

@@ -4,7 +4,7 @@
 //! This applies if the exit's epoch is at or after Deneb in the network's schedule. It also applies
 //! if `fork_info` names this network's version of Deneb or a later fork, because an exit may name
 //! an epoch long past. Whether the chain has left any other domain behind depends on the clock,
-//! so [`crate::SignRequest::check_exit_domain`] decides that.
+//! so [`crate::SignRequest::parse_at`] decides that.
 
 use crate::message::cursor::Cursor;
 use crate::message::domain::ForkInfo;
