@@ -1,8 +1,8 @@
 //! Three nodes as `consigner init` writes them, each in a network namespace, and the operator's
 //! commands for them.
 
-use super::machines::machine_dir;
-use super::software::Role;
+use super::machines::{NODES, machine_dir};
+use super::role::Role;
 use super::{Error, Options};
 use crate::archive::database::Database;
 use crate::fleet::interop_key_files;
@@ -20,8 +20,6 @@ use std::process::Output;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
-
-pub(super) const NODES: [u64; 3] = [1, 2, 3];
 
 /// Twice what the manual promises.
 const STOP_MAX: Duration = Duration::from_secs(20);

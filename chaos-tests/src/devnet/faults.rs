@@ -1,9 +1,10 @@
 //! What happens to the cluster while the validators perform their duties.
 
 use super::Error;
-use super::cluster::{Leader, NODES};
+use super::cluster::Leader;
+use super::machines::NODES;
+use super::role::Role;
 use super::site::Site;
-use super::software::Role;
 use crate::fleet::process::signal;
 use crate::namespaces::process::run;
 use crate::oracle::{Content, Exchange};

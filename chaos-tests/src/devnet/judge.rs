@@ -3,11 +3,9 @@
 mod alerts;
 mod standby;
 
-pub(super) use alerts::NAMED_ALERTS;
-pub(super) use standby::{Contest, StandbyTally};
-
 use super::beacon::ChainRecord;
 use super::calendar::Calendar;
+use super::contest::{Contest, StandbyTally};
 use super::faults::{Fault, Period};
 use super::prometheus::Alert;
 use crate::archive::judge::{ArchiveEvidence, rows_match_requests};

@@ -2,7 +2,7 @@
 
 use super::Error;
 use super::chain::Chain;
-use super::software::FEE_RECIPIENT;
+use super::role::FEE_RECIPIENT;
 use crate::namespaces::process::spawn;
 use consigner_rules::Epoch;
 use consigner_testkit::need::{components, find_program};

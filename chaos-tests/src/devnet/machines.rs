@@ -1,10 +1,11 @@
 //! The machines of the nodes and of the beacon nodes, and the links between them.
 
-use super::cluster::NODES;
-use super::software::Role;
+use super::role::Role;
 use crate::namespaces::network::{Link, Links, Network};
 use std::io;
 use std::path::{Path, PathBuf};
+
+pub(super) const NODES: [u64; 3] = [1, 2, 3];
 
 pub(super) struct Machines {
     network: Network,

@@ -1,7 +1,7 @@
 //! The report as one HTML page, with plots of the missed duties and of the nodes' resources.
 
-use super::cluster::NODES;
 use super::faults::Fault;
+use super::machines::NODES;
 use super::report::{COLUMNS, Report};
 use super::resources::Sample;
 use crate::report::html::{escape, head, label, legend, rectangle, shape};

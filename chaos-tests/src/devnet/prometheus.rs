@@ -2,8 +2,8 @@
 
 use super::Error;
 use super::calendar::Calendar;
-use super::cluster::NODES;
-use super::software::Role;
+use super::machines::NODES;
+use super::role::Role;
 use crate::namespaces::network;
 use crate::namespaces::process::spawn;
 use bytes::Bytes;
@@ -19,6 +19,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
+
+pub(super) const REFUSES: &str = "ConsignerSlashingProtectionRefuses";
+pub(super) const IDLE: &str = "ConsignerValidatorsIdle";
+pub(super) const EXIT_SIGNED: &str = "ConsignerExitOrDepositSigned";
+
+/// The alerts that the judge knows by name.
+pub(super) const NAMED_ALERTS: [&str; 3] = [REFUSES, IDLE, EXIT_SIGNED];
 
 const ADDRESS: &str = "127.0.0.1:9090";
 

@@ -6,7 +6,7 @@
 use super::Error;
 use super::chain::Chain;
 use super::machines::machine_dir;
-use super::software::{FEE_RECIPIENT, Role};
+use super::role::{FEE_RECIPIENT, Role};
 use crate::fleet::random_hex;
 use crate::namespaces::network;
 use crate::namespaces::process::{run, spawn};

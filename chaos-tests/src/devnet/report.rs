@@ -1,8 +1,9 @@
 //! The result of a run, as text and as JSON.
 
 use super::chain::Chain;
+use super::contest::StandbyTally;
 use super::faults::{Fault, Period};
-use super::judge::{Observations, StandbyTally, Tally};
+use super::judge::{Observations, Tally};
 use super::prometheus::Alert;
 use super::resources::Sample;
 use crate::invariants::Violation;

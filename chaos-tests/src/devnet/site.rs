@@ -1,11 +1,12 @@
 //! Starts all parts of the devnet, and waits for them.
 
 use super::calendar::Calendar;
-use super::cluster::{Cluster, NODES};
-use super::judge::{Contest, NAMED_ALERTS};
-use super::machines::Machines;
-use super::prometheus::Prometheus;
-use super::software::{Client, Role, Software};
+use super::cluster::Cluster;
+use super::contest::Contest;
+use super::machines::{Machines, NODES};
+use super::prometheus::{NAMED_ALERTS, Prometheus};
+use super::role::Role;
+use super::software::{Client, Software};
 use super::validator_client::ValidatorClient;
 use super::{Error, Options, haproxy, progress};
 use crate::archive::ConnectionMode;

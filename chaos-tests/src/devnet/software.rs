@@ -4,13 +4,11 @@ use super::Error;
 use super::chain::Chain;
 use super::lodestar::{self, Lodestar};
 use super::prysm::{self, Preset, Prysm};
+use super::role::Role;
 use clap::ValueEnum as _;
 use std::path::Path;
 use std::{fmt, io};
 use tokio::process::Child;
-
-/// Where the validator clients send the fees of their blocks.
-pub(super) const FEE_RECIPIENT: &str = "0x00000000000000000000000000000000000000aa";
 
 /// Whose beacon node and validator client a run uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -21,13 +19,6 @@ pub enum Client {
     Prysm,
     /// The same with a Prysm for the minimal preset; an epoch takes 96 s
     PrysmMinimal,
-}
-
-/// One of the two validator clients that can run throughout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    Primary,
-    Standby,
 }
 
 pub(super) enum Software {
@@ -96,38 +87,6 @@ impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_possible_value()
             .map_or(Ok(()), |value| f.pad(value.get_name()))
-    }
-}
-
-impl Role {
-    /// The client's name in its certificate and in the policy.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Primary => "validator",
-            Self::Standby => "standby",
-        }
-    }
-
-    /// The machine for this client's beacon node, in the network of the run.
-    pub const fn host(self) -> u64 {
-        match self {
-            Self::Primary => 11,
-            Self::Standby => 12,
-        }
-    }
-
-    pub const fn sidecar_address(self) -> &'static str {
-        match self {
-            Self::Primary => "127.0.0.1:9900",
-            Self::Standby => "127.0.0.1:9910",
-        }
-    }
-
-    pub const fn sidecar_metrics_address(self) -> &'static str {
-        match self {
-            Self::Primary => "127.0.0.1:9901",
-            Self::Standby => "127.0.0.1:9911",
-        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::Error;
 use super::beacon::Beacon;
-use super::software::{Client, Role, Software};
+use super::role::Role;
+use super::software::{Client, Software};
 use super::tap::Tap;
 use crate::oracle::history::Clock;
 use std::io;

@@ -2,18 +2,11 @@
 
 use super::Observations;
 use crate::devnet::faults::Fault;
-use crate::devnet::prometheus::Alert;
+use crate::devnet::prometheus::{Alert, EXIT_SIGNED, IDLE, REFUSES};
 use crate::invariants::Violation;
 use std::time::Duration;
 
 const QUIET: &str = "quiet";
-
-const REFUSES: &str = "ConsignerSlashingProtectionRefuses";
-const IDLE: &str = "ConsignerValidatorsIdle";
-const EXIT_SIGNED: &str = "ConsignerExitOrDepositSigned";
-
-/// The alerts that the judge knows by name.
-pub(in crate::devnet) const NAMED_ALERTS: [&str; 3] = [REFUSES, IDLE, EXIT_SIGNED];
 
 /// How many slots an alert's condition may begin after its cause: one to scrape, one to evaluate a
 /// recording rule, and one to evaluate the alert.

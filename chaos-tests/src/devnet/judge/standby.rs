@@ -5,63 +5,12 @@ use crate::devnet::faults::Fault;
 use crate::invariants::Violation;
 use crate::oracle::{Content, Exchange};
 use consigner_rules::Slot;
-use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 const KEPT: &str = "kept";
 
 /// An answer that takes over this fraction of a slot has waited for the preferred client.
 const WAITED_ONE_IN: u32 = 8;
-
-/// The requests for blocks and attestations that each of two clients has sent.
-#[derive(Default)]
-pub(in crate::devnet) struct Contest {
-    pub primary: Vec<Exchange>,
-    pub standby: Vec<Exchange>,
-}
-
-/// What became of the standby's requests for blocks and attestations.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub(in crate::devnet) struct StandbyTally {
-    /// Those that conflict with a request of the primary client.
-    pub rivals: usize,
-    /// Rivals that were sent first.
-    pub sent_first: usize,
-    /// Rivals that were signed.
-    pub won: usize,
-    /// Those that were signed for a duty for which the primary client did not ask.
-    pub covered: usize,
-}
-
-impl Contest {
-    fn requests(&self) -> impl Iterator<Item = &Exchange> {
-        self.primary.iter().chain(&self.standby)
-    }
-
-    /// The primary client's request for the same duty.
-    fn counterpart(&self, standby: &Exchange) -> Option<&Exchange> {
-        self.primary.iter().find(|primary| {
-            primary.message.validator == standby.message.validator
-                && primary.message.content.is_rival_of(standby.message.content)
-        })
-    }
-
-    pub fn tally(&self, is_counted: impl Fn(&Exchange) -> bool) -> StandbyTally {
-        let mut tally = StandbyTally::default();
-        for standby in self.standby.iter().filter(|standby| is_counted(standby)) {
-            let Some(primary) = self.counterpart(standby) else {
-                tally.covered += usize::from(standby.is_ok());
-                continue;
-            };
-            if primary.message.root != standby.message.root {
-                tally.rivals += 1;
-                tally.sent_first += usize::from(standby.sent_at < primary.sent_at);
-                tally.won += usize::from(standby.is_ok());
-            }
-        }
-        tally
-    }
-}
 
 impl Observations {
     pub(super) fn duties_lost_to_the_standby(&self) -> Option<Violation> {

@@ -1,5 +1,6 @@
 use super::*;
 use crate::devnet::lodestar::CHAIN;
+use crate::devnet::prometheus::NAMED_ALERTS;
 use crate::invariants::fixture::{block, exchange, vote};
 use crate::oracle::Phase;
 
