@@ -3,6 +3,9 @@
 //! The first request for a duty wins it, whichever fork its client is on. So the blocks and votes
 //! of other clients wait until the preferred client's *turn* in that slot is over. This only delays
 //! requests: it never decides what is signed.
+//!
+//! A sync committee message is always signed, and a beacon node may keep a validator's last one. So
+//! one that differs from the preferred client's waits until the aggregators have collected that.
 
 use super::standing::Standing;
 use consigner_base::time::now_ms;
@@ -11,16 +14,23 @@ use consigner_raft::Cluster;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::message::{SignPath, SignedObject};
 use consigner_rules::policy::{Caller, CertificateNames, Operation};
-use consigner_rules::{SignRequest, State};
+use consigner_rules::{PublicKey, Root, SignRequest, SigningType, Slot, State};
 use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The seats of a sync committee.
+const SYNC_MESSAGES_MAX: usize = 512;
 
 /// The setting `api.preferred-client`, and whether that client is alive.
 pub struct PreferredClient {
     name: String,
     clock: SlotClock,
     presence: Mutex<Presence>,
+    /// The signing roots of the sync committee messages that the client has asked this node for in
+    /// one slot. They are not in the log, but the sidecars of all clients ask the leader first.
+    sync_messages: Mutex<(Slot, HashMap<PublicKey, Root>)>,
 }
 
 impl PreferredClient {
@@ -31,6 +41,7 @@ impl PreferredClient {
             name,
             clock,
             presence: Mutex::default(),
+            sync_messages: Mutex::default(),
         });
 
         let watched = Arc::clone(&client);
@@ -56,12 +67,15 @@ impl PreferredClient {
         caller: &str,
         requests: &[SignRequest],
     ) -> Option<u64> {
+        let (first, now_ms) = (requests.first()?, now_ms());
+        if first.signing_type == SigningType::SyncCommitteeMessage {
+            return self.sync_wait_ms(caller, requests, now_ms);
+        }
         if caller == self.name {
             return None;
         }
 
-        let now_ms = now_ms();
-        let turn_ends_ms = turn_ends_ms(&requests.first()?.signable.object, self.clock)?;
+        let turn_ends_ms = turn_ends_ms(&first.signable.object, self.clock)?;
         let wait_ms = turn_ends_ms.checked_sub(now_ms)?;
         // A longer wait means that the duty is not of this slot.
         if Duration::from_millis(wait_ms) > WAIT_MAX {
@@ -74,6 +88,31 @@ impl PreferredClient {
                 .any(|request| self.may_yet_ask(state, request))
         };
         (cluster.read(is_awaited) && self.is_alive(turn_ends_ms, now_ms)).then_some(wait_ms)
+    }
+
+    /// Notes the sync committee messages of the preferred client, or says how long those of another
+    /// client have to wait. Aggregators collect them at two thirds of the slot.
+    fn sync_wait_ms(&self, caller: &str, requests: &[SignRequest], now_ms: u64) -> Option<u64> {
+        let slot = self.clock.slot_at(now_ms);
+        let (noted_slot, roots) = &mut *self.sync_messages.lock();
+        if std::mem::replace(noted_slot, slot) != slot {
+            roots.clear();
+        }
+
+        if caller == self.name {
+            let room = SYNC_MESSAGES_MAX.saturating_sub(roots.len());
+            let noted = requests.iter().take(room);
+            roots.extend(noted.map(|request| (request.public_key, request.signing_root)));
+            return None;
+        }
+
+        let differs = requests.iter().any(|request| {
+            let preferred = roots.get(&request.public_key);
+            preferred.is_some_and(|root| *root != request.signing_root)
+        });
+        let turn_ends_ms = self.clock.slot_start_ms(slot) + self.clock.slot_duration_ms() / 4 * 3;
+        let wait = Duration::from_millis(turn_ends_ms.checked_sub(now_ms)?).min(WAIT_MAX);
+        wait.as_millis().try_into().ok().filter(|_| differs)
     }
 
     /// Whether the duty is still open, and its key is not another client's alone.

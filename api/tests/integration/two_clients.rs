@@ -12,7 +12,7 @@ use consigner_rules::PublicKey;
 use consigner_rules::clock::SlotClock;
 use consigner_testkit::wait::until;
 use metrics_exporter_prometheus::PrometheusBuilder;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 const SLOT: u64 = EPOCH * 32;
@@ -110,6 +110,39 @@ async fn only_open_blocks_and_votes_that_the_preferred_client_may_sign_wait_for_
             told_to_wait(&node, "vc-b", || sign(1, &message)).await,
             None
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sync_message_waits_only_if_it_differs_from_the_preferred_clients() {
+    let (network, root) = mainnet();
+    let node = Node::with_keys(network, root, &[0, 1].map(interop_secret)).await;
+    let message = |head: &str| {
+        json!({"type": "SYNC_COMMITTEE_MESSAGE", "fork_info": randao(EPOCH)["fork_info"],
+            "sync_committee_message": {
+                "beacon_block_root": format!("0x{}", head.repeat(32)), "slot": SLOT.to_string()}})
+    };
+
+    // On a slow machine, the turn may end before the last request.
+    loop {
+        let (api, slot_start) = preferring(&node);
+        let mut statuses = Vec::new();
+        for (client, number, head) in [
+            ("vc-b", 0, "22"),
+            ("vc-a", 0, "11"),
+            ("vc-b", 0, "11"),
+            ("vc-b", 1, "22"),
+            ("vc-b", 0, "22"),
+        ] {
+            let request = sign(number, &message(head)).by(client);
+            let answer = request.header(CAN_WAIT_HEADER, "1").through(&api).await;
+            statuses.push(answer.status);
+        }
+
+        if now_ms() < slot_start + 9_000 {
+            assert_eq!(statuses, [200, 200, 200, 200, 425]);
+            return;
+        }
     }
 }
 

@@ -110,8 +110,9 @@ async fn a_standby_performs_the_duties_of_a_killed_client() {
 
 #[tokio::test]
 #[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres, Prometheus, curl and jq; runs alone; takes half an hour"]
-async fn two_prysm_clients_cost_each_other_no_block_or_attestation() {
-    if Client::detect().await.unwrap() == Client::Lodestar {
+async fn two_prysm_clients_cost_each_other_no_duty() {
+    let client = Client::detect().await.unwrap();
+    if client == Client::Lodestar {
         need::missing(
             "prysm",
             "put the releases of Prysm and geth on PATH; see docs/reference/devnet.md",
@@ -121,6 +122,13 @@ async fn two_prysm_clients_cost_each_other_no_block_or_attestation() {
     let arguments = "--standby --no-balancer --faults kill-leader,split,kill-preferred";
 
     let report = play(devnet(dir.path()).args(arguments.split(' '))).await;
+
+    // With the minimal preset, a subcommittee often has no aggregator; see docs/reference/devnet.md.
+    if client == Client::Prysm {
+        let sync_messages = &report["faults"]["split"]["sync_messages"];
+        assert!(sync_messages["due"].as_u64() > Some(0), "{report}");
+        assert_eq!(sync_messages["included"], sync_messages["due"]);
+    }
 
     // The faults were real.
     let standby = &report["standby"];
