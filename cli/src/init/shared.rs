@@ -10,6 +10,7 @@ use consigner_base::error::Result;
 use consigner_node::batch;
 use consigner_node::config::tree::{Tree, Value};
 use consigner_node::config::{self, ConfigError, Problem, Settings};
+use consigner_node::report::no_break_space_hint;
 use std::path::Path;
 
 pub(super) const SETTINGS_FILE: &str = "shared.yaml";
@@ -48,14 +49,16 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         String::new()
     };
 
-    let at_line = |line: usize, what: &str| usage(format!("{}:{line}: {what}", file.display()));
+    let hint = no_break_space_hint(&text);
+    let at_line =
+        |line: usize, what: &str| usage(format!("{}:{line}: {what}{hint}", file.display()));
     let written = Tree::parse(&text).map_err(|error| at_line(error.line, &error.what))?;
 
     // Check the names as they were written: a typing error can leave a name without a value, which
     // the overlay ignores.
     let settings = config::settings_in(&file, written.clone());
     if !settings.problems.is_empty() {
-        return Err(usage(ConfigError(settings.problems)));
+        return Err(usage(format!("{}{hint}", ConfigError(settings.problems))));
     }
 
     let shared = Overlay::new(written);

@@ -2,6 +2,7 @@
 
 use crate::config::keys::Form;
 use crate::config::{Config, Diagnostics, NetworkConfig};
+use crate::report::no_break_space_hint;
 use consigner_base::time;
 use consigner_raft::{TimeSettings, check_noted_network};
 use consigner_rules::Network;
@@ -29,9 +30,11 @@ pub enum ChainError {
         source: std::io::Error,
     },
     /// The network file is no network configuration.
-    #[error("network file {}", path.display())]
+    #[error("network file {}{hint}", path.display())]
     Parse {
         path: PathBuf,
+        /// A likely cause that the parser cannot name.
+        hint: String,
         /// Which key is wrong.
         source: NetworkError,
     },
@@ -241,7 +244,11 @@ pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
         || "custom".to_owned(),
         |stem| stem.to_string_lossy().into_owned(),
     );
-    Network::from_yaml(&text, &name).map_err(|source| ChainError::Parse { path, source })
+    Network::from_yaml(&text, &name).map_err(|source| ChainError::Parse {
+        path,
+        hint: no_break_space_hint(&text),
+        source,
+    })
 }
 
 #[cfg(test)]

@@ -90,6 +90,7 @@ fn a_wrong_setting_is_named_and_changes_nothing() {
             "log: {format: json}\nlog.format: text",
             "shared.yaml:2: log.format disagrees with log.format in line 1",
         ),
+        ("log:\n  format:\u{a0}json", "line 2 has a no-break space"),
         ("[1]", "a mapping"),
         ("a: [", "shared.yaml:"),
     ] {
