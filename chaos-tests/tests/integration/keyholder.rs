@@ -149,6 +149,8 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     let harness = Harness::idle(nodes(1)).await.watched();
     harness.form(|config| config).await;
     let child = keyholder::child(&harness, 1).await;
+    let name = std::fs::read_to_string(format!("/proc/{child}/comm")).unwrap();
+    assert_eq!(name, "consigner-keys\n");
 
     harness.kill(1).await;
     until("the end of the child", async || {

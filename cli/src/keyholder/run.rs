@@ -57,6 +57,9 @@ mod linux {
     use std::path::Path;
 
     pub(super) fn serve(args: &RunArgs) -> CommandResult {
+        // A node starts its keyholder as `/proc/self/exe`, which `top` would show as "exe".
+        let _cosmetic = std::fs::write("/proc/self/comm", "consigner-keys");
+
         // Harden the process before the key file is read. The result can be ignored here, because
         // the sandbox itself requires the hardening.
         let _hardening = consigner_keys::harden_process();
