@@ -409,7 +409,8 @@ impl Steps<'_> {
         if let Some(old) = replaces {
             print_step(
                 &format!(
-                    "Stop node {old} for good. On its machine, move /etc/consigner and the data away."
+                    "Stop node {old} for good, and its keyholder if that has a unit of its own. On its \
+                     machine,\nmove /etc/consigner and the data away."
                 ),
                 [],
             );
@@ -527,9 +528,10 @@ impl Steps<'_> {
         ));
 
         print_step(
-            "Stop every old node for good: two clusters with the same keys get them slashed. On \
-             a host that is used again,\nmove /etc/consigner and the contents of \
-             /var/lib/consigner away. Keep the old disks until the new cluster is signing.",
+            "Stop every old node for good: two clusters with the same keys get them slashed. Also \
+             stop each keyholder that\nhas a unit of its own. On a host that is used again, move \
+             /etc/consigner and the contents of\n/var/lib/consigner away. Keep the old disks \
+             until the new cluster is signing.",
             [],
         );
 
