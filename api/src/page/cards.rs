@@ -46,7 +46,7 @@ pub(super) fn figures(overview: &Overview) -> Markup {
                 dd { (number(overview.validators.attesting)) small { " of " (number(overview.validators.total)) } }
             }
             @for (name, value) in [("Signed", hour.signed), ("Refused", hour.refused), ("Failed", hour.failed)] {
-                div { dt { (name) ", 1 h" } dd { (number(value)) @if is_partial { small { " known" } } } }
+                div { dt { (name) ", 1 h" } dd { (number(value)) @if is_partial { small { " or more" } } } }
             }
         }
     }
