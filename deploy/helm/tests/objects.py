@@ -9,9 +9,11 @@ from pathlib import Path
 
 import yaml
 
-from chart import CHART, DEPLOY, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
+from chart import CHART, DEPLOY, DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
 
 RESTRICTED = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
+# Kubernetes gives each pod of a StatefulSet this label.
+POD_NAME = "statefulset.kubernetes.io/pod-name"
 
 
 def selects(selector, labels):
@@ -82,13 +84,26 @@ class Availability(unittest.TestCase):
         for name, rendered in variants():
             nodes = rendered.spec("StatefulSet")
             selectors = [service["spec"]["selector"] for service in rendered.all("Service").values()]
+            pods = [nodes["template"]["metadata"]["labels"] | {POD_NAME: f"{NAME}-{n}"} for n in range(nodes["replicas"])]
             selectors += [policy["spec"]["podSelector"]["matchLabels"] for policy in rendered.all("NetworkPolicy").values()]
             selectors += [spec["selector"]["matchLabels"] for spec in (nodes, rendered.spec("PodDisruptionBudget"))]
             selectors += [nodes["template"]["spec"]["topologySpreadConstraints"][0]["labelSelector"]["matchLabels"]]
             for selector in selectors:
                 self.assertEqual(selector["app.kubernetes.io/instance"], "signer", name)
-                self.assertTrue(selects(selector, nodes["template"]["metadata"]["labels"]), name)
+                selected = sum(selects(selector, labels) for labels in pods)
+                self.assertEqual(selected, 1 if POD_NAME in selector else len(pods), name)
                 self.assertFalse(selects(selector, rendered.spec("Job")["template"]["metadata"]["labels"]), name)
+
+    def test_each_member_keeps_its_name_and_has_an_address_that_outlives_its_pod(self):
+        for name, rendered in variants():
+            aliases = dict(line.split() for line in rendered.all("ConfigMap")[NAME]["data"]["host-aliases"].splitlines())
+            for ordinal in range(rendered.spec("StatefulSet")["replicas"]):
+                host = f"{NAME}-{ordinal}.{DOMAIN}"
+                self.assertEqual(rendered.config(ordinal)["peer"]["advertise"], f"{host}:9001", name)
+                service = rendered.all("Service")[aliases[host].removesuffix(".staking.svc.cluster.local.")]["spec"]
+                self.assertEqual(service["selector"][POD_NAME], f"{NAME}-{ordinal}", name)
+                self.assertNotIn("clusterIP", service, name)
+                self.assertTrue(service["publishNotReadyAddresses"], name)
 
     def test_prometheus_finds_each_node_once_in_the_job_of_the_rules(self):
         rendered = Rendered(VARIANTS["everything"])

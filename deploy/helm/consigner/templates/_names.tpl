@@ -46,13 +46,14 @@ labels:
 {{ include "consigner.name" . }}-peer.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{/* Pod name, member id and DNS name, as YAML. Takes (list $ ORDINAL). */}}
+{{/* Pod name, member id, DNS name and the pod's own Service, as YAML. Takes (list $ ORDINAL). */}}
 {{- define "consigner.member" -}}
 {{- $ := first . -}}
 {{- $pod := print (include "consigner.name" $) "-" (last .) -}}
 pod: {{ $pod }}
 id: "{{ get $.Values.memberIds (toString (last .)) | default (add1 (last .)) | int64 }}"
 host: {{ $pod }}.{{ include "consigner.podDomain" $ }}
+service: {{ include "consigner.name" $ }}-peer-{{ last . }}
 {{- end -}}
 
 {{/* The enabled listeners for clients and operators, each with its port and Service, as YAML. */}}

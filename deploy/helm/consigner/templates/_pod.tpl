@@ -64,6 +64,8 @@ env:
     valueFrom: {fieldRef: {fieldPath: status.podIP}}
   - name: CONSIGNER_CONFIG
     value: /etc/consigner/config/$(POD_NAME).yaml
+  - name: HOSTALIASES
+    value: /etc/consigner/config/host-aliases
   # Prometheus asks a pod by its address.
   - name: CONSIGNER_METRICS_HOST_ALLOWLIST
     {{- $hosts := list "localhost" "127.0.0.1" "$(POD_IP)" (print "$(POD_NAME)." (include "consigner.podDomain" .)) }}

@@ -8,6 +8,11 @@ data:
   {{ $member.pod }}.yaml: |
     {{- include "consigner.config" (list $ $member) | nindent 4 }}
   {{- end }}
+  host-aliases: |
+    {{- range until (int .Values.replicas) }}
+    {{- $member := include "consigner.member" (list $ .) | fromYaml }}
+    {{ $member.host }} {{ $member.service }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}.
+    {{- end }}
   {{- with .Values.networkFile }}
   network: {{ toJson . }}
   {{- end }}

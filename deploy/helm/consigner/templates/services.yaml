@@ -11,6 +11,25 @@ spec:
   ports:
     - {name: peer, port: 9001, targetPort: peer, appProtocol: tls}
     - {name: metrics, port: 9002, targetPort: metrics, appProtocol: http}
+{{- /*
+A new pod has a new address, and DNS keeps the old one for up to 30 s. A Service's address stays, so the nodes try that first.
+Members and certificates keep the pods' names: host-aliases in the ConfigMap leads from those to these Services.
+*/}}
+{{- range until (int .Values.replicas) }}
+{{- $member := include "consigner.member" (list $ .) | fromYaml }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "consigner.metadata" (list $ $member.service) | nindent 2 }}
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "consigner.nodeLabels" $ | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ $member.pod }}
+  ports:
+    - {name: peer, port: 9001, targetPort: peer, appProtocol: tls}
+{{- end }}
 {{- range $listener, $_ := include "consigner.listeners" . | fromYaml }}
 {{- $service := (get $.Values.listeners $listener).service }}
 ---
