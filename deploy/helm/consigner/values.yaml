@@ -69,9 +69,9 @@ sealer:
     # A Secret with Vault's CA in ca.crt; without it, the image's CAs apply.
     caSecret: ""
 
-# Keeps the keys in a sandboxed child process of each node (docs/concepts/keyholder.md). It needs seccomp, so turn it off on a
-# runtime that lets no process add a filter.
-keyholder: true
+# true keeps the keys in a sandboxed child process of each node (docs/concepts/keyholder.md). That needs seccomp, so choose
+# false on a runtime that lets no process add a filter. With null, a new release has one, and an upgrade changes nothing.
+keyholder: null
 
 # Common names of the certificates that may sign, and of those that may administrate. The Job is the first administrator.
 # Under a policy, a name that you add later also needs `consigner policy apply --grant NAME=validator`, or `=operator`.

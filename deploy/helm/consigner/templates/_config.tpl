@@ -9,11 +9,26 @@
 {{- toJson $kinds -}}
 {{- end -}}
 
+{{/*
+The first node's file in the running release. It is empty at an install, and with `helm template`, which sees no cluster.
+A default that a later chart has added applies only if this is empty or has it too, so that an upgrade turns nothing on.
+*/}}
+{{- define "consigner.installed" -}}
+{{- $name := include "consigner.name" . -}}
+{{- if not (hasKey . "installed") -}}
+{{- $_ := set . "installed" (lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" (print $name "-0.yaml") "") -}}
+{{- end -}}
+{{- .installed -}}
+{{- end -}}
+
 {{/* The chart's settings for one node. Takes (list $ MEMBER). */}}
 {{- define "consigner.settings" -}}
 {{- $ := first . -}}
 {{- $member := last . -}}
 {{- $values := $.Values -}}
+{{- $installed := include "consigner.installed" $ | fromYaml -}}
+{{- $hasKeyholder := or (not $installed) (eq (toString (($installed.keys).keyholder).address) "child") -}}
+{{- if kindIs "bool" $values.keyholder }}{{ $hasKeyholder = $values.keyholder }}{{ end -}}
 node:
   id: {{ $member.id }}
   name: {{ $member.pod }}
@@ -54,7 +69,7 @@ peer:
 metrics:
   listen: "{{ $values.listenAddress }}:9002"
 keys:
-  {{- if $values.keyholder }}
+  {{- if $hasKeyholder }}
   keyholder:
     address: child
   {{- end }}
