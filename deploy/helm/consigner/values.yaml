@@ -111,6 +111,9 @@ tls:
 
 # Each listener has a NetworkPolicy, which admits the peers in `from`; an empty list admits nobody. The peer listener
 # (9001) admits only the nodes. Services pass TLS through: nothing in front of them may end it.
+# Some networks do not enforce NetworkPolicies. So a new release also refuses public IPv4 addresses that no ipBlock in
+# `from` names, unless the listener's Service has another type than ClusterIP or listenAddress is [::].
+# config.LISTENER.ip-allowlist replaces that default.
 listeners:
   # Port 9000, Service NAME.
   api:

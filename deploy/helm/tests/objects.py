@@ -5,6 +5,7 @@ import re
 import subprocess
 import tempfile
 import unittest
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import yaml
@@ -221,6 +222,35 @@ class Security(unittest.TestCase):
             [endpoint] = [word for word in job["spec"]["containers"][0]["args"] if word.startswith("--endpoint")]
             job_port = int(endpoint.rsplit(":", 1)[1])
             self.assertIn({"podSelector": {"matchLabels": job["metadata"]["labels"]}}, admitted[job_port], name)
+
+    def test_listeners_refuse_public_addresses_that_the_values_do_not_admit(self):
+        def admits(section, address):
+            return any(ip_address(address) in ip_network(network) for network in section["ip-allowlist"])
+
+        for listener in ("api", "peer", "metrics"):
+            self.assertTrue(admits(Rendered({}).config(0)[listener], "10.1.2.3"), listener)
+            self.assertFalse(admits(Rendered({}).config(0)[listener], "192.0.2.1"), listener)
+
+        everything = Rendered(VARIANTS["everything"]).config(0)
+        self.assertTrue(admits(everything["token-door"], "192.0.2.1"))
+        self.assertFalse(admits(everything["admin"], "192.0.2.1"))
+        self.assertNotIn("ip-allowlist", everything["api"], "a load balancer's clients")
+        self.assertNotIn("ip-allowlist", Rendered({"listenAddress": "[::]"}).config(0)["api"])
+
+    def test_probes_are_admitted_unless_the_operator_has_written_the_allowlist(self):
+        def variable(values):
+            [container] = Rendered(values).spec("StatefulSet")["template"]["spec"]["containers"]
+            return {found["name"]: found.get("value") for found in container["env"]}.get("CONSIGNER_METRICS_IP_ALLOWLIST")
+
+        self.assertEqual(variable({}).split(","), [*Rendered({}).config(0)["metrics"]["ip-allowlist"], "$(HOST_IP)"])
+        own = {"config": {"metrics": {"ip-allowlist": ["192.0.2.0/24"]}}}
+        self.assertIsNone(variable(own))
+        self.assertEqual(Rendered(own).config(0)["metrics"]["ip-allowlist"], ["192.0.2.0/24"])
+
+    def test_a_rate_of_the_operator_replaces_the_default_as_a_whole(self):
+        self.assertEqual(Rendered({}).config(0)["limits"], {"identity": {"per-second": 5000, "burst": 50000}})
+        own = {"identity": {"per-second": 100}}
+        self.assertEqual(Rendered({"config": {"limits": own}}).config(0)["limits"], own)
 
     def test_the_backup_is_restricted_and_may_call_the_admin_listener(self):
         rendered = Rendered(VARIANTS["everything"])

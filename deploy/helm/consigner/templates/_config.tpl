@@ -21,6 +21,24 @@ A default that a later chart has added applies only if this is empty or has it t
 {{- .installed -}}
 {{- end -}}
 
+{{/*
+A listener's default ip-allowlist as a JSON list, or nothing: all networks that are not public, and those that its
+NetworkPolicy admits. The chart cannot know who calls from outside or over IPv6. Takes (list $ LISTENER).
+*/}}
+{{- define "consigner.allowlist" -}}
+{{- $ := first . -}}
+{{- $listener := get $.Values.listeners (last .) | default dict -}}
+{{- $installed := get (include "consigner.installed" $ | fromYaml) (last .) -}}
+{{- $isInternal := and (eq (dig "service" "type" "ClusterIP" $listener) "ClusterIP") (eq $.Values.listenAddress "0.0.0.0") -}}
+{{- if and $isInternal (or (not $installed) (hasKey $installed "ip-allowlist")) -}}
+{{- $networks := list "127.0.0.0/8" "10.0.0.0/8" "172.16.0.0/12" "192.168.0.0/16" "100.64.0.0/10" -}}
+{{- /* Providers also take pods' and probes' addresses from these. */ -}}
+{{- $networks = concat $networks (list "169.254.0.0/16" "198.18.0.0/15" "240.0.0.0/4") -}}
+{{- range $listener.from }}{{ with (.ipBlock).cidr }}{{ $networks = append $networks . }}{{ end }}{{ end -}}
+{{- uniq $networks | toJson -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The chart's settings for one node. Takes (list $ MEMBER). */}}
 {{- define "consigner.settings" -}}
 {{- $ := first . -}}
@@ -42,6 +60,9 @@ network: {{ $values.network | default "/etc/consigner/config/network" }}
 {{ $listener }}:
   listen: "{{ $values.listenAddress }}:{{ .port }}"
   host-allowlist: {{ append (include "consigner.hosts" $ | fromJsonArray) $member.host | toJson }}
+  {{- with include "consigner.allowlist" (list $ $listener) }}
+  ip-allowlist: {{ . }}
+  {{- end }}
   {{- if eq $listener "keymanager" }}
   enabled: true
   {{- else if eq $listener "api" }}
@@ -62,12 +83,23 @@ network: {{ $values.network | default "/etc/consigner/config/network" }}
 peer:
   listen: "{{ $values.listenAddress }}:9001"
   advertise: {{ $member.host }}:9001
+  {{- with include "consigner.allowlist" (list $ "peer") }}
+  ip-allowlist: {{ . }}
+  {{- end }}
   tls:
     cert: /etc/consigner/tls/{{ $member.pod }}/tls.crt
     key: /etc/consigner/tls/{{ $member.pod }}/tls.key
     ca: /etc/consigner/tls/{{ $member.pod }}/ca.crt
 metrics:
   listen: "{{ $values.listenAddress }}:9002"
+  {{- with include "consigner.allowlist" (list $ "metrics") }}
+  ip-allowlist: {{ . }}
+  {{- end }}
+{{- if and (not ($values.config.limits).identity) (or (not $installed) ($installed.limits).identity) }}
+limits:
+  # As `consigner init` sets it, to stop a client that runs wild.
+  identity: {per-second: 5000, burst: 50000}
+{{- end }}
 keys:
   {{- if $hasKeyholder }}
   keyholder:

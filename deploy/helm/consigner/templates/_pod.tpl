@@ -71,6 +71,14 @@ env:
     {{- $hosts := list "localhost" "127.0.0.1" "$(POD_IP)" (print "$(POD_NAME)." (include "consigner.podDomain" .)) }}
     {{- $more := dig "metrics" "host-allowlist" list .Values.config | join "," }}
     value: {{ has $more (list "*" "all") | ternary $more (append $hosts $more | compact | join ",") | quote }}
+  {{- $allowed := include "consigner.allowlist" (list . "metrics") }}
+  {{- if and $allowed (not (hasKey (.Values.config.metrics | default dict) "ip-allowlist")) }}
+  # The probes come from the host, whose address may be public.
+  - name: HOST_IP
+    valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+  - name: CONSIGNER_METRICS_IP_ALLOWLIST
+    value: {{ append (fromJsonArray $allowed) "$(HOST_IP)" | join "," | quote }}
+  {{- end }}
   {{- with .Values.extraEnv }}{{ toYaml . | nindent 2 }}{{ end }}
 resources:
   {{- toYaml .Values.resources | nindent 2 }}
