@@ -1,5 +1,5 @@
 # From the root of a checkout, with nothing but Docker:
-#   docker build -f deploy/container/Dockerfile -t consigner .
+#   docker build -f deploy/container/Dockerfile -t consigner:VERSION .
 #   docker build -f deploy/container/Dockerfile --target dist --output target/dist .     tarball, package and SBOM
 # `deploy/package --image TAG` builds the last stage from a binary, and pulls nothing.
 
