@@ -69,3 +69,9 @@ class Refusals(unittest.TestCase):
                 self.assertNotEqual(done.returncode, 0)
                 self.assertIn(words, done.stderr.partition("Error:")[2])
                 self.assertNotIn("executing", done.stderr, "a template broke instead of refusing")
+
+    def test_a_cluster_without_cert_manager_is_told_what_to_do(self):
+        cluster = ["--api-versions", "apps/v1/StatefulSet"]
+        self.assertIn("deploy/helm/issue-certificates ca signer values.yaml staking", template({}, *cluster).stderr)
+        self.assertEqual(template({}, *cluster, "--api-versions", "cert-manager.io/v1").returncode, 0)
+        self.assertEqual(template({"tls": OWN_SECRETS}, *cluster).returncode, 0)

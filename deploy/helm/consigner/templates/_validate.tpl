@@ -96,6 +96,10 @@
   tls.secrets.admin is not set: name the Secret with the certificate of {{ first .Values.admins }}
 {{- end }}
 {{- else }}
+{{- /* Only a real cluster lists kinds; `helm template` knows of no cert-manager. */}}
+{{- if and (.Capabilities.APIVersions.Has "apps/v1/StatefulSet") (not (.Capabilities.APIVersions.Has "cert-manager.io/v1")) }}
+  tls.source is cert-manager, which this cluster lacks: install it, or run `deploy/helm/issue-certificates ca {{ .Release.Name }} values.yaml {{ .Release.Namespace }} >>values.yaml`
+{{- end }}
 {{- range $key, $value := $secrets }}{{ if $value }}
   tls.secrets.{{ $key }} has no effect while tls.source is cert-manager: set tls.source to secrets
 {{- end }}{{ end }}
