@@ -42,8 +42,9 @@ backup:
   claim: ""
 
 # Flags of `consigner cluster restore`, which then fills the empty volume before the node starts. Use a new release with
-# a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Remove this after
-# `consigner cluster resume`: the pod cannot restart with it.
+# a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Once the cluster has resumed,
+# remove this and those volumes together: the pod cannot restart with it, and more pods could not share them.
+# docs/runbooks/restore-on-kubernetes.md has an example.
 #   restore: [--backup=/backup/file, --passphrase-file=/passphrase/text, --survivor=/old-volume/data, --yes]
 restore: []
 
@@ -83,7 +84,7 @@ admins: [admin]
 hosts: []
 
 tls:
-  # cert-manager or secrets.
+  # cert-manager or secrets. deploy/helm/issue-certificates makes the Secrets for the latter.
   source: cert-manager
   # Issues the Secrets NAME-peer-N, NAME-api, NAME-client-CLIENT and NAME-admin-ADMIN. Nodes reload renewed ones.
   certManager:
