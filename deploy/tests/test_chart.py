@@ -1,25 +1,31 @@
 """The chart on real Kubernetes, under the restricted Pod Security profile. `.ci/check-kubernetes` runs these tests.
 
 The cluster needs the image, a default storage class, and no namespace `staking`. It needs no cert-manager: the tests issue
-the certificates that the chart would ask it for.
+the certificates that the chart would ask it for. They need the git history, and port 9000 of this machine.
 """
 
+import contextlib
 import copy
 import http.client
 import json
 import os
 import re
+import signal
 import ssl
+import subprocess
 import sys
 import tempfile
 import time
 import unittest
+from datetime import datetime
 from pathlib import Path
 
+import yaml
 from certificates import CA, issue, issue_missing
 from chart import (
     BACKUP,
     CHART,
+    DEPLOY,
     NAME,
     OWN_SECRETS,
     REQUIRED,
@@ -28,6 +34,7 @@ from chart import (
     variants,
 )
 from kube import (
+    DEADLINE_S,
     NAMESPACE,
     apply,
     attempt,
@@ -65,6 +72,11 @@ VALUES = {
     "spread": {"hosts": "preferred"},
     "resources": {"requests": {"cpu": "10m"}},
 }
+
+# The last commit of each release.
+RELEASES = {"0.1.0": "babbffb0", "0.2.0": "fe570577"}
+INSTALL = "getting-started/kubernetes"
+RESTORE = "runbooks/restore-on-kubernetes"
 
 
 def current_epoch():
@@ -148,7 +160,7 @@ def config_check_pod(rendered, ordinal, image):
     return make("Pod", f"{NAME}-{ordinal}", spec=spec)
 
 
-class Chart(unittest.TestCase):
+class InNamespace(unittest.TestCase):
     def setUp(self):
         self.scratch = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.secrets = {"sealing": {"sealing.key": "5a" * 16 + "c3" * 16}, "house": issue(CA), "vault": issue(CA)}
@@ -163,16 +175,18 @@ class Chart(unittest.TestCase):
         kubectl("label", "namespace", NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
         wait_for("the default service account", lambda: get("serviceaccount/default"))
 
+
+class Chart(InNamespace):
     def apply_secrets(self):
         apply(*(make("Secret", name, stringData=files) for name, files in self.secrets.items()))
 
-    def helm(self, action, values):
+    def helm(self, action, values, chart=CHART):
         """Installs or upgrades the release, with the certificates that cert-manager would issue for these values."""
         values = REQUIRED | VALUES | values
         issue_missing(Rendered(values), self.secrets)
         self.apply_secrets()
         values["tls"] = {"source": "secrets", "secrets": ISSUED | {"peers": ISSUED["peers"][: values.get("replicas", 3)]}}
-        run(["helm", action, "signer", str(CHART), "--namespace", NAMESPACE, "--values", "-"], json.dumps(values))
+        run(["helm", action, "signer", str(chart), "--namespace", NAMESPACE, "--values", "-"], json.dumps(values))
 
     def file(self, name, text):
         file = self.scratch / name
@@ -258,6 +272,37 @@ class Chart(unittest.TestCase):
         await_all("started", PODS[:1])
         await_success(f"{NAME}-init")
         await_all("ready", PODS[:1])
+        self.has_passed = True
+
+    def test_an_upgrade_keeps_the_settings_of_each_release(self):
+        [node] = Rendered({}).spec("StatefulSet")["template"]["spec"]["containers"]
+        repository, tag = node["image"].split(":")
+        values = {"replicas": 1, "image": VALUES["image"] | {"repository": repository, "tag": tag}}
+
+        def settings():
+            return yaml.safe_load(get(f"configmap/{NAME}")["data"][f"{PODS[0]}.yaml"])
+
+        def upgrade(more):
+            self.helm("upgrade", values | more)
+            kubectl("rollout", "status", f"statefulset/{NAME}")
+            return settings()
+
+        for release, commit in RELEASES.items():
+            run(["git", "-C", str(DEPLOY.parent), "archive", "--output", str(self.scratch / "source.tar"), commit])
+            (self.scratch / release).mkdir()
+            run(["tar", "-xf", str(self.scratch / "source.tar"), "-C", str(self.scratch / release)])
+            self.helm("install", values, self.scratch / release / "deploy/helm/consigner")
+            await_all("ready", PODS[:1])
+            before = settings()
+            has_keyholder = "keyholder" in before["keys"]
+            self.assertEqual(has_keyholder, release != "0.1.0")
+
+            self.assertEqual(upgrade({}), before, release)
+            self.assertEqual(upgrade({}), before, f"{release}, a second upgrade")
+            self.assertEqual("keyholder" in upgrade({"keyholder": not has_keyholder})["keys"], not has_keyholder, release)
+
+            run(["helm", "uninstall", "signer", "--namespace", NAMESPACE])
+            kubectl("delete", "pods,pvc", "--all")
         self.has_passed = True
 
     def test_a_cluster_forms_signs_and_replaces_a_lost_volume(self):
@@ -346,6 +391,148 @@ class Chart(unittest.TestCase):
         await_all("ready", PODS[:2])
         self.administrate("cluster", "replace", "--id", "3", "--with", "13", "--wait", "5m")
         await_all("ready", PODS)
+
+
+def block(page, name):
+    """The text of a named block of the manual, for the tests' namespace and image."""
+    text = (DEPLOY.parent / f"docs/{page}.md").read_text()
+    [found] = re.findall(rf"<!-- kubernetes: {name} -->\n```\w+\n(.*?)```", text, re.DOTALL)
+    return found.replace(".default.svc", f".{NAMESPACE}.svc").replace("registry.example/", "")
+
+
+def logged_at(pod, message):
+    """When a pod's log first has the message, in seconds."""
+    line = wait_for(message, lambda: re.search(rf"(?m)^(\S+) .*{message}", kubectl("logs", "--timestamps", pod)))
+    return datetime.fromisoformat(line[1]).timestamp()
+
+
+class Manual(InNamespace):
+    """Runs the manual's commands as they are printed."""
+
+    PODS = ("consigner-0", "consigner-1", "consigner-2")
+
+    def setUp(self):
+        super().setUp()
+        (self.scratch / "source").symlink_to(DEPLOY.parent)
+        (self.scratch / "bin").mkdir()
+        (self.scratch / "bin/consigner").symlink_to(BINARY)
+        config = self.scratch / "kubeconfig"
+        config.touch(0o600)
+        config.write_text(kubectl("config", "view", "--flatten"))
+        self.env = {name: value for name, value in os.environ.items() if not name.startswith("CONSIGNER_")}
+        self.env |= {"KUBECONFIG": str(config), "PATH": f"{self.scratch}/bin:{os.environ['PATH']}"}
+        self.shell(f"kubectl config set-context --current --namespace {NAMESPACE}")
+
+    def shell(self, commands, code=0):
+        """What the commands print. What they leave in the background is ended."""
+        # -e overlooks the failure of a command before &&.
+        script = "umask 077\n" + commands.replace(" && ", "; ")
+        with tempfile.TemporaryFile("w+") as output:
+            options = {"cwd": self.scratch, "env": self.env, "stdout": output, "stderr": output, "start_new_session": True}
+            with subprocess.Popen(["bash", "-eu", "-c", script], stdin=subprocess.DEVNULL, **options) as process:
+                try:
+                    process.wait(2 * DEADLINE_S)
+                finally:
+                    with contextlib.suppress(ProcessLookupError):
+                        os.killpg(process.pid, signal.SIGKILL)
+            output.seek(0)
+            said = output.read()
+        self.assertEqual(process.returncode, code, f"{commands}\n{said}")
+        return said
+
+    def connected(self, commands):
+        return self.shell(block(INSTALL, "connect") + commands)
+
+    def set_values(self, values):
+        file = self.scratch / "values.yaml"
+        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | values))
+
+    def edited(self, page, name):
+        """A block, after the edits that its comments ask for."""
+        commands = block(page, name)
+        for edit in re.findall(r"(?m)^# In values.yaml, set `(.*?)`", commands):
+            self.set_values(yaml.safe_load(edit))
+        return commands
+
+    def signature(self):
+        [signature] = re.findall(r"0x\w{192}", self.connected(block(INSTALL, "sign")))
+        return signature
+
+    def expect_members(self, ids):
+        self.connected("consigner cluster status --json >status.json")
+        members = json.loads((self.scratch / "status.json").read_text())["nodes"]
+        self.assertEqual(sorted(member["status"]["id"] for member in members), ids)
+
+    def test_the_manual_installs_repairs_and_restores(self):
+        signature = self.install()
+        self.shell(block(INSTALL, "doctor"))
+        self.sign_through_the_sidecar()
+        self.restart_all_pods()
+        self.renew()
+
+        self.connected(self.edited(INSTALL, "replace"))
+        self.expect_members([1, 3, 12])
+        self.connected(self.edited(INSTALL, "grow"))
+        self.expect_members([1, 3, 4, 5, 12])
+        self.connected(self.edited(INSTALL, "shrink"))
+        self.expect_members([1, 3, 12])
+
+        self.assertIn("opens them", self.shell(block(INSTALL, "backup") + block(INSTALL, "copy")))
+        self.shell("cp backups/backup-* backup.consigner")
+        for name in ("stop", "prepare", "restore", "settle"):
+            self.shell(self.edited(RESTORE, name))
+        self.connected(block(RESTORE, "join"))
+        self.expect_members([1, 2, 3])
+        self.assertEqual(self.signature(), signature)
+        for pod in self.PODS:
+            self.assertNotIn("consigner-backups", json.dumps(get(f"pod/{pod}")["spec"]["volumes"]))
+        self.has_passed = True
+
+    def install(self):
+        """The first signature."""
+        said = self.shell(
+            "echo 'a long password' >password.txt; consigner keys generate --count 1 --kdf pbkdf2 --network hoodi "
+            "--out validator_keys --password-file password.txt --mnemonic-out mnemonic"
+        )
+        self.env["PUBKEY"] = re.search(r"0x\w{96}", said)[0]
+        self.shell(block(INSTALL, "values"))
+        self.set_values({name: VALUES[name] for name in ("spread", "resources")} | {"config": {"raft": {"lease": "3s"}}})
+        if "cert-manager.io/v1" not in kubectl("api-versions"):
+            self.assertIn("issue-certificates", self.shell(block(INSTALL, "install"), code=1))
+        self.shell(block(INSTALL, "certificates") + block(INSTALL, "install"))
+        self.connected(block(INSTALL, "import"))
+        return self.signature()
+
+    def sign_through_the_sidecar(self):
+        spec = yaml.safe_load(block(INSTALL, "sidecar"))
+        apply(make("Pod", "client", spec=spec))
+        await_all("started", ["client"])
+        logged_at("client", "listening on")
+        with forwarded("client", 9900) as port:
+            command = block(INSTALL, "sign").replace("https://localhost:9000", f"http://127.0.0.1:{port}")
+            self.assertRegex(self.shell(command), r"0x\w{192}")
+
+    def restart_all_pods(self):
+        """The nodes must not wait for DNS to forget their old addresses. An outage of over 12 s sets a floor."""
+        # An answer of DNS may happen to expire at the right moment.
+        for _ in range(2):
+            kubectl("delete", "pod", *self.PODS)
+            await_all("ready", self.PODS)
+            started = max(logged_at(pod, "node started") for pod in self.PODS)
+            wait = min(logged_at(pod, "node ready") for pod in self.PODS) - started
+            print(f"a node was ready {wait:.1f} s after the last one had started", file=sys.stderr)
+            self.assertLess(wait, 8)
+
+    def renew(self):
+        command = block(INSTALL, "certificates").replace(">>values.yaml", "")
+        before = get("secret/consigner-api")["data"]
+        self.assertIn("another CA", self.shell(command.replace(" ca ", " other "), code=1))
+        self.assertEqual(get("secret/consigner-api")["data"], before)
+
+        self.shell(command)
+        after = get("secret/consigner-api")["data"]
+        self.assertNotEqual(after["tls.crt"], before["tls.crt"])
+        self.assertEqual(after["ca.crt"], before["ca.crt"])
 
 
 if __name__ == "__main__":
