@@ -338,7 +338,8 @@ class Chart(InNamespace):
             self.assertFalse(container(pod)["ready"])
             self.assertEqual(scrape(pod, "/metrics")[0], 200)
 
-        kubectl("delete", f"pvc/data-{PODS[2]}", f"pod/{PODS[2]}")
+        # Both come back at once under their names, and kubectl may then wait for ever.
+        kubectl("delete", "--wait=false", f"pvc/data-{PODS[2]}", f"pod/{PODS[2]}")
         await_success(f"{NAME}-init")
         await_all("ready", PODS)
 
