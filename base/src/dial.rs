@@ -4,6 +4,7 @@
 //! is slow or fails, the addresses from the previous lookup are used. A lookup runs on its own
 //! thread and continues even if the caller gives up.
 
+mod aliases;
 mod deadline;
 
 pub use deadline::timeout_without_lookups;
@@ -13,7 +14,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -118,7 +119,7 @@ impl HostEntry {
         }
 
         let target = host_port.to_owned();
-        let name = Self::new(move || Ok(target.to_socket_addrs()?.collect()));
+        let name = Self::new(move || aliases::look_up(&target));
         names.insert(host_port.to_owned(), Arc::clone(&name));
         name
     }
