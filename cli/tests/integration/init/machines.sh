@@ -81,7 +81,7 @@ apt-get)
     ;;
 systemctl)
     case $* in
-    daemon-reload) ;;
+    daemon-reload | "stop consigner-keyholder.socket consigner-keyholder") ;;
     "enable --now consigner") start_node ;;
     "disable --now consigner") stop_node ;;
     "restart consigner") stop_node && start_node ;;
