@@ -19,6 +19,12 @@ const FILE_BYTES_MAX: u64 = 1024;
 pub(super) fn reader(file: Option<PathBuf>) -> JoinTokenHash {
     std::sync::Arc::new(move || {
         let file = file.as_deref()?;
+        // The Helm chart names the file on every node, but only a node that joins needs it.
+        if file.try_exists().is_ok_and(|exists| !exists) {
+            tracing::info!(file = %file.display(), "there is no join token");
+            return None;
+        }
+
         read(file, &FileUser::this_process())
             .inspect_err(|why| tracing::warn!(why, "cluster.join-token-file cannot be used"))
             .ok()
