@@ -100,6 +100,7 @@ pub(super) fn regenerate_files(
         .map(|old_plan| Generated::new(old_plan, batch))
         .transpose()?
         .unwrap_or_default();
+    former.check_same_meaning(plan, batch)?;
 
     let mut edited = 0;
     for (file, new_text) in derived_texts(plan, batch)? {
@@ -148,6 +149,25 @@ impl Generated {
 
     pub(super) fn files(&self) -> impl Iterator<Item = &String> {
         self.current.keys()
+    }
+
+    /// Fails if files in `dir` still are as 0.2.0 wrote them, and it read the shared settings of
+    /// `plan` differently.
+    pub(super) fn check_same_meaning(&self, plan: &Plan, dir: &Batch) -> CommandResult<()> {
+        let is_from_release = |file: String| {
+            dir.read(&file).is_ok_and(|text| {
+                self.released.get(&file) == Some(&*text) && self.current.get(&file) != Some(&*text)
+            })
+        };
+        if plan
+            .nodes
+            .iter()
+            .map(texts::config_file)
+            .any(is_from_release)
+        {
+            released::check_no_ignored_removal(plan)?;
+        }
+        Ok(())
     }
 
     pub(super) fn has(&self, file: &str, text: &str) -> bool {

@@ -55,6 +55,14 @@ impl Overlay {
         entries(&self.tree).is_empty()
     }
 
+    /// The settings that a null removes, each with its line.
+    pub(super) fn removals(&self) -> Vec<(String, usize)> {
+        let mut leaves = Vec::new();
+        collect_leaves(entries(&self.tree).to_vec(), "", &mut leaves);
+        leaves.retain(|(_, leaf)| leaf.value == Value::Null);
+        Vec::from_iter(leaves.into_iter().map(|(path, leaf)| (path, leaf.line)))
+    }
+
     /// Writes the settings into a generated configuration. Only the lines that they concern change,
     /// so that the operator can see each change in a comparison with the former file.
     pub(super) fn write_into(&self, generated: &str) -> Result<String> {

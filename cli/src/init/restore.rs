@@ -54,6 +54,9 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     master_key::readd_former_keys(&mut plan, dir)?;
 
     let source = Batch::new(dir);
+    let generated = derive::Generated::new(&old, &source)?;
+    generated.check_same_meaning(&plan, &source)?;
+
     let mut batch = Batch::new(to);
     for file in files_to_copy(&plan, &source)? {
         // Do not keep the old mode: removable media often show every file as world-readable.
@@ -66,7 +69,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     derive::add_shared_files(&plan, dir, &mut batch)?;
     batch.write()?;
 
-    warn_of_edits(&old, &source)?;
+    warn_of_edits(&generated, &source);
     Steps {
         plan: &plan,
         dir: to,
@@ -107,8 +110,7 @@ fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
     Ok(files)
 }
 
-fn warn_of_edits(old: &Plan, source: &Batch) -> Result<()> {
-    let generated = derive::Generated::new(old, source)?;
+fn warn_of_edits(generated: &derive::Generated, source: &Batch) {
     for file in generated.files() {
         if source
             .read(file)
@@ -123,5 +125,4 @@ fn warn_of_edits(old: &Plan, source: &Batch) -> Result<()> {
             ));
         }
     }
-    Ok(())
 }

@@ -210,6 +210,34 @@ fn files_as_0_2_0_wrote_them_count_as_generated_and_keep_their_form() {
 }
 
 #[test]
+fn a_null_that_0_2_0_ignored_removes_nothing_unasked() {
+    let site = initialised();
+    let before = site.read("cluster/node1/consigner.yaml");
+    let ignored = "keys.keyholder.address:\n";
+    let mut plan: serde_json::Value =
+        serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
+    plan["shared_settings"] = ignored.into();
+    site.write("cluster/plan.json", &plan.to_string());
+    site.write("cluster/shared.yaml", ignored);
+
+    for command in [
+        UPDATE,
+        "init client --dir cluster teku",
+        "init restore --dir cluster --to restored",
+    ] {
+        assert_says(
+            &site.ends(2, command),
+            &["shared.yaml:1: keys.keyholder.address"],
+        );
+        assert_eq!(site.read("cluster/node1/consigner.yaml"), before);
+    }
+
+    site.write("cluster/shared.yaml", "keys: {keyholder: {address: null}}");
+    site.ends(0, UPDATE);
+    assert!(!site.read("cluster/node1/consigner.yaml").contains("child"));
+}
+
+#[test]
 fn a_heading_without_lines_deletes_nothing() {
     let site = initialised();
     site.write(
