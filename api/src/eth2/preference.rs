@@ -76,11 +76,7 @@ impl PreferredClient {
         }
 
         let turn_ends_ms = turn_ends_ms(&first.signable.object, self.clock)?;
-        let wait_ms = turn_ends_ms.checked_sub(now_ms)?;
-        // A longer wait means that the duty is not of this slot.
-        if Duration::from_millis(wait_ms) > WAIT_MAX {
-            return None;
-        }
+        let wait_ms = wait_until(turn_ends_ms, now_ms)?;
 
         let is_awaited = |state: &State| {
             requests
@@ -110,9 +106,8 @@ impl PreferredClient {
             let preferred = roots.get(&request.public_key);
             preferred.is_some_and(|root| *root != request.signing_root)
         });
-        let turn_ends_ms = self.clock.slot_start_ms(slot) + self.clock.slot_duration_ms() / 4 * 3;
-        let wait = Duration::from_millis(turn_ends_ms.checked_sub(now_ms)?).min(WAIT_MAX);
-        wait.as_millis().try_into().ok().filter(|_| differs)
+        let turn_ends_ms = self.clock.slot_start_ms(slot) + self.clock.slot_duration_ms() / 10 * 7;
+        wait_until(turn_ends_ms, now_ms).filter(|_| differs)
     }
 
     /// Whether the duty is still open, and its key is not another client's alone.
@@ -156,6 +151,13 @@ impl PreferredClient {
         }
         !is_gone
     }
+}
+
+/// The wait until a turn ends. `None` if it has ended, or if a client would not wait so long, as for
+/// a duty of a later slot.
+fn wait_until(turn_ends_ms: u64, now_ms: u64) -> Option<u64> {
+    let wait_ms = turn_ends_ms.checked_sub(now_ms)?;
+    (Duration::from_millis(wait_ms) <= WAIT_MAX).then_some(wait_ms)
 }
 
 /// When the preferred client's turn for a block or a vote ends.

@@ -33,7 +33,12 @@ fn vote(head: u8) -> Value {
 /// The node's API with `vc-a` preferred, on a chain whose [`SLOT`] has just begun. Also returns when
 /// it began.
 fn preferring(node: &Node) -> (axum::Router, u64) {
-    let slot_start = now_ms() / 1000;
+    preferring_after(node, 0)
+}
+
+/// The same, when the slot is so many seconds old.
+fn preferring_after(node: &Node, seconds: u64) -> (axum::Router, u64) {
+    let slot_start = now_ms() / 1000 - seconds;
     let clock = SlotClock::new(slot_start - SLOT * 12, 12_000, 32).unwrap();
     let preferred = PreferredClient::watch("vc-a".to_owned(), clock, &node.app.cluster);
     let app = node.app_with(|app| {
@@ -125,7 +130,7 @@ async fn a_sync_message_waits_only_if_it_differs_from_the_preferred_clients() {
 
     // On a slow machine, the turn may end before the last request.
     loop {
-        let (api, slot_start) = preferring(&node);
+        let (api, slot_start) = preferring_after(&node, 4);
         let mut statuses = Vec::new();
         for (client, number, head) in [
             ("vc-b", 0, "22"),
@@ -139,7 +144,7 @@ async fn a_sync_message_waits_only_if_it_differs_from_the_preferred_clients() {
             statuses.push(answer.status);
         }
 
-        if now_ms() < slot_start + 9_000 {
+        if now_ms() < slot_start + 8_400 {
             assert_eq!(statuses, [200, 200, 200, 200, 425]);
             return;
         }
