@@ -130,13 +130,12 @@ fn client_certificates(
 
     let own_name = admin.caller.name();
     let own_certificate = admin.caller.peer.certificate.as_ref();
-    let own = own_certificate
-        .and_then(|certificate| certificate.expiry())
-        .map(|end| (own_name.clone(), "your certificate".to_owned(), end));
+    let own_end = own_certificate.and_then(|certificate| certificate.expiry());
+    let own = own_end.map(|end| (own_name.clone(), "your certificate".to_owned(), end));
 
     recent
         .into_iter()
-        .filter(move |(name, _)| *name != own_name)
+        .filter(move |(name, end)| (name, Some(*end)) != (&own_name, own_end))
         .map(|(name, end)| (name, "client certificate".to_owned(), end))
         .chain(own)
 }
