@@ -4,7 +4,7 @@
 //! Otherwise it fails and must be repeated. Histories are kept forever, so a repeated call returns
 //! them again.
 
-use crate::admission::{Admin, BodyLimits, List, read_list};
+use crate::admission::{Admin, BodyLimits, List};
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::{COMMIT_DEADLINE, genesis_root, held_keys, wait_until_enforced};
 use crate::error::ApiError;
@@ -49,8 +49,11 @@ type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 /// even if the client disconnects.
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
-    let items =
-        pubkeys::read(&read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?)?;
+    let items = pubkeys::read(
+        &admin
+            .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
+            .await?,
+    )?;
     let keys: Vec<PublicKey> = items.iter().flatten().copied().collect();
 
     admin.recheck_authorization().await?;

@@ -4,7 +4,7 @@
 //! The list shows which data keys are unsealed, waiting or failed on this node only, so a rewrap
 //! must ask every member.
 
-use crate::admission::{Admin, Audited, BodyLimits, List, read_list};
+use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::{Operation, Outcome};
 use crate::cluster::COMMIT_DEADLINE;
@@ -115,7 +115,9 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
 
 pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?;
+    let body = admin
+        .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
+        .await?;
     let params = if body.is_empty() {
         CreateDataKey::default()
     } else {
@@ -175,7 +177,9 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
 pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
     let RemoveDataKeys { ids } = secrets::parse(
-        &read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?,
+        &admin
+            .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
+            .await?,
         "{\"ids\": [\"..\", ..]}",
     )?;
 

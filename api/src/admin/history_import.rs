@@ -5,7 +5,7 @@
 //! interrupted request can safely be sent again.
 
 use super::history_query;
-use crate::admission::{Admin, Audited, BodyLimits, List, read_list};
+use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::genesis_root;
@@ -44,7 +44,7 @@ pub(crate) async fn post(
 
     admin.take_history_permit()?;
     let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
-    let body = read_list(request, BODY, List::Histories).await?;
+    let body = admin.read_list(request, BODY, List::Histories).await?;
 
     let (file, histories, reports) = run_blocking(move || parse_file(&body, &root)).await??;
     if !allow_future {

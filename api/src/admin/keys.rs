@@ -5,7 +5,7 @@
 //! keyholder.
 
 use super::keyholder::check_recipient;
-use crate::admission::{Admin, BodyLimits, List, read_list};
+use crate::admission::{Admin, BodyLimits, List};
 use crate::cluster::genesis_root;
 use crate::data_key;
 use crate::error::ApiError;
@@ -74,7 +74,9 @@ pub(crate) async fn import(
     admin.take_key_call_permit().await?;
     let query = request.uri().query().unwrap_or_default();
     let is_signer_stopped = query.split('&').any(|part| part == SIGNER_STOPPED);
-    let body = read_list(request, BodyLimits::SECRET_KEYS, List::Secrets).await?;
+    let body = admin
+        .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
+        .await?;
 
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let ParsedImport {

@@ -5,7 +5,7 @@
 //! until no key is left to move.
 
 use super::data_keys::parse_id;
-use crate::admission::{Admin, Audited, BodyLimits, List, read_list};
+use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::COMMIT_DEADLINE;
@@ -36,7 +36,9 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
     admin.take_key_call_permit().await?;
 
     let params: Rewrap = secrets::parse(
-        &read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?,
+        &admin
+            .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
+            .await?,
         "{\"data_key\": \"..\", \"max\": number (optional)}",
     )?;
     let target_data_key = parse_id("data_key", &params.data_key)?;

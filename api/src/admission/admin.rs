@@ -1,8 +1,10 @@
 //! The extractor that admits administrators, and the audit procedure that their changes go through.
 
 use super::authorize::{Requirement, admit, authorize_locally};
+use super::body::BodyLimits;
 use super::caller::Caller;
 use super::key_access::KeyAccess;
+use super::memory::{self, List, Reservation};
 use super::permission::Authorizer;
 use crate::app::{App, ListenerState};
 use crate::audit::{Actor, AuditRateLimit, Event, Operation, Outcome};
@@ -11,7 +13,8 @@ use crate::keymanager::auth::KeyManagerProof;
 use crate::listener::ListenerKind;
 use crate::metrics;
 use crate::offload::run_to_completion;
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Request};
+use consigner_net::BufferedBody;
 use http::request::Parts;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +41,8 @@ pub(crate) struct Admin {
     /// The concurrency permit. It is released when the last clone is dropped, so it also limits
     /// work that outlives the request.
     permit: Option<Arc<OwnedSemaphorePermit>>,
+    /// The memory for answering a large call, released like the permit.
+    memory: Option<Arc<Reservation>>,
 }
 
 impl FromRequestParts<Arc<ListenerState>> for Admin {
@@ -70,6 +75,7 @@ impl Admin {
             caller,
             requirement,
             permit: None,
+            memory: None,
         }
     }
 
@@ -101,6 +107,18 @@ impl Admin {
 
         self.permit = Some(Arc::new(permit));
         Ok(())
+    }
+
+    /// Reads a body that lists keys or histories, if this node has the memory to answer it.
+    pub(crate) async fn read_list(
+        &mut self,
+        request: Request,
+        limits: BodyLimits,
+        list: List,
+    ) -> Result<BufferedBody, ApiError> {
+        let (body, reservation) = memory::read_list(request, limits, list).await?;
+        self.memory = Some(Arc::new(reservation));
+        Ok(body)
     }
 
     /// Checks the permission again after a barrier, because it may have been revoked while the body

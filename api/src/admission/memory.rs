@@ -1,6 +1,8 @@
 //! Admits large bodies only if this node has the memory to answer them.
 //!
 //! The kernel kills a node that passes its memory limit, and such a call takes many times its size.
+//! So a call reserves an estimate, which is a little more than was measured. The estimate is made
+//! without parsing the body, because parsing is what takes the memory.
 
 use super::body::BodyLimits;
 use crate::error::ApiError;
@@ -8,21 +10,18 @@ use axum::body::HttpBody as _;
 use axum::extract::Request;
 use consigner_keys::keystore::{MemoryLimit, SPARE_BYTES};
 use consigner_net::{BodyReader, BufferedBody};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The memory that a call takes, a little more than was measured: so much for each byte of its body,
-/// and so much for each item.
-const PER_BYTE: u64 = 4;
-const PER_ITEM: u64 = 1 << 10;
+/// A call that takes less fits into what other calls leave spare. So a node that is short of memory
+/// goes on with the usual duties, and with batches of 4,000 keys.
+const NEGLIGIBLE: u64 = 4 << 20;
 
-/// A call that takes less fits into what other calls leave spare.
-const NEGLIGIBLE: u64 = 1 << 20;
+/// For each byte of a sign request. A quarter of the limit is for all their bodies and one client
+/// gets half of that, so a body that exceeds that share also fails this estimate.
+const PER_MESSAGE_BYTE: u64 = 8;
 
-/// Sign requests up to this size are never checked, so that a node that is short of memory goes on
-/// with the usual duties. A batch of 9,000 keys is smaller.
-const USUAL_MESSAGE_BYTES_MAX: u64 = 1 << 20;
-
-/// The memory for each value in a sign request.
-const PER_VALUE: u64 = 64;
+/// What the calls in flight have reserved. It belongs to the process, as the limit does.
+static RESERVED: AtomicU64 = AtomicU64::new(0);
 
 /// What a body lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,62 +33,131 @@ pub(crate) enum List {
 }
 
 impl List {
-    /// Estimates the memory for a body without parsing it, which is what takes the memory.
+    const fn memory_per_byte(self) -> u64 {
+        match self {
+            Self::PublicKeys | Self::Secrets => 4,
+            Self::Histories => 2,
+        }
+    }
+
+    /// A history has two lists for each validator and an object for each record. In a key import it
+    /// is one string, so those are counted inside of strings too.
     fn memory(self, body: &[u8]) -> u64 {
-        // A validator in an interchange has two lists, whatever the number of its records.
-        let mark = if self == Self::Histories { b'[' } else { b',' };
-        let items = body.iter().filter(|byte| **byte == mark).count();
-        body.len() as u64 * PER_BYTE + items as u64 * PER_ITEM
+        let marks = Marks::of(body);
+        let items = match self {
+            Self::PublicKeys | Self::Secrets => marks.commas,
+            Self::Histories => 0,
+        };
+        body.len() as u64 * self.memory_per_byte()
+            + (items + marks.lists) * 1024
+            + marks.objects * 320
     }
 }
 
-pub(crate) async fn read_list(
+fn message_memory(body: &[u8]) -> u64 {
+    let marks = Marks::of(body);
+    body.len() as u64 * PER_MESSAGE_BYTE + marks.commas * 64 + (marks.lists + marks.objects) * 256
+}
+
+/// The punctuation of a JSON text.
+#[derive(Debug, Default)]
+struct Marks {
+    /// Outside of strings only.
+    commas: u64,
+    lists: u64,
+    objects: u64,
+}
+
+impl Marks {
+    fn of(body: &[u8]) -> Self {
+        let mut marks = Self::default();
+        let mut is_in_string = false;
+        let mut bytes = body.iter();
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'"' => is_in_string = !is_in_string,
+                b',' if !is_in_string => marks.commas += 1,
+                b'[' => marks.lists += 1,
+                b'{' => marks.objects += 1,
+                // An escape by number may stand for a bracket of the text in the string.
+                b'\\' => marks.objects += u64::from(bytes.next() == Some(&b'u')),
+                _ => {}
+            }
+        }
+        marks
+    }
+}
+
+/// Memory that other calls must not count on. It is released when dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation(u64);
+
+impl Reservation {
+    /// Reserves `needed` bytes, of which `held` are in use already.
+    fn new(needed: u64, held: usize) -> Result<Self, ApiError> {
+        if needed <= NEGLIGIBLE {
+            return Ok(Self(0));
+        }
+
+        let memory = MemoryLimit::now();
+        let others = RESERVED.fetch_add(needed, Ordering::Relaxed);
+        let reservation = Self(needed);
+        if let Some(mut memory) = memory {
+            memory.in_use = memory.in_use.saturating_sub(held as u64);
+            check_fits(&memory, needed, others)?;
+        }
+        Ok(reservation)
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        RESERVED.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
+
+/// Reads a body, and reserves the memory for answering it.
+pub(super) async fn read_list(
     request: Request,
     limits: BodyLimits,
     list: List,
-) -> Result<BufferedBody, ApiError> {
+) -> Result<(BufferedBody, Reservation), ApiError> {
     let body = request.into_body();
-    let memory = MemoryLimit::now();
-    check_fits(
-        memory.as_ref(),
-        body.size_hint().lower().min(limits.bytes_max as u64) * PER_BYTE,
-    )?;
+    let per_byte = list.memory_per_byte();
 
-    // A body need not declare its length.
-    let room = memory
-        .as_ref()
-        .map_or(u64::MAX, |memory| room(memory).max(NEGLIGIBLE));
+    // A body that does not declare its length may have as many bytes as fit.
+    let fitting = || MemoryLimit::now().map_or(u64::MAX, |it| room(&it).max(NEGLIGIBLE) / per_byte);
+    let length = body.size_hint().upper().unwrap_or_else(|| fitting() / 2);
+    let length = length.min(limits.bytes_max as u64);
+
+    let for_reading = Reservation::new(length * per_byte, 0)?;
     let reader = BodyReader {
-        bytes_max: usize::try_from(room / PER_BYTE)
-            .unwrap_or(usize::MAX)
-            .min(limits.bytes_max),
+        bytes_max: length.try_into().unwrap_or(limits.bytes_max),
         time_max: limits.time_max,
         budget: None,
         is_secret: list == List::Secrets,
     };
     let body = reader.read(body).await?;
+    drop(for_reading);
 
-    check_fits(memory.as_ref(), list.memory(&body))?;
-    Ok(body)
+    let reservation = Reservation::new(list.memory(&body), body.len())?;
+    Ok((body, reservation))
 }
 
 /// The share of the node's memory limit that the bodies of all sign requests may take at once.
 pub(crate) fn message_budget() -> usize {
-    let share = MemoryLimit::now().map(|memory| memory.limit / (2 * PER_BYTE));
+    let share = MemoryLimit::now().map(|memory| memory.limit / PER_MESSAGE_BYTE * 2);
     share.map_or(usize::MAX, |bytes| bytes.try_into().unwrap_or(usize::MAX))
 }
 
-/// Checks a sign request of this length, with as much of its `body` as has been read.
-pub(crate) fn check_message(length: u64, body: &[u8]) -> Result<(), ApiError> {
-    if length <= USUAL_MESSAGE_BYTES_MAX {
-        return Ok(());
-    }
-    check_fits(MemoryLimit::now().as_ref(), message_memory(length, body))
+/// Refuses a sign request by its declared length, before it is read.
+pub(crate) fn check_message_length(length: u64) -> Result<(), ApiError> {
+    Reservation::new(length * PER_MESSAGE_BYTE, 0).map(drop)
 }
 
-fn message_memory(length: u64, body: &[u8]) -> u64 {
-    let values = body.iter().filter(|byte| **byte == b',').count();
-    length * PER_BYTE + values as u64 * PER_VALUE
+/// Reserves the memory for parsing a sign request.
+pub(crate) fn reserve_for_message(body: &[u8]) -> Result<Reservation, ApiError> {
+    Reservation::new(message_memory(body), body.len())
 }
 
 const fn room(memory: &MemoryLimit) -> u64 {
@@ -99,33 +167,47 @@ const fn room(memory: &MemoryLimit) -> u64 {
         .saturating_sub(SPARE_BYTES)
 }
 
-fn check_fits(memory: Option<&MemoryLimit>, needed: u64) -> Result<(), ApiError> {
-    let Some(memory) = memory.filter(|memory| needed > room(memory).max(NEGLIGIBLE)) else {
+/// `others` is what other calls have reserved. Some of that may be in use already, so a call that
+/// does not fit beside them may fit later.
+fn check_fits(memory: &MemoryLimit, needed: u64, others: u64) -> Result<(), ApiError> {
+    let room = room(memory);
+    if needed.saturating_add(others) <= room {
         return Ok(());
-    };
+    }
 
-    Err(ApiError::NoMemory(format!(
-        "this call needs {} MiB of memory, but the node's limit ({}) leaves {} MiB for it: send \
-         fewer keys or records at a time, or raise the limit",
+    let shortage = format!(
+        "this call needs {} MiB of memory, but the node's limit ({}) leaves {} MiB for it",
         needed.div_ceil(1 << 20),
         memory.source.display(),
-        room(memory) >> 20
-    )))
+        room.saturating_sub(others) >> 20
+    );
+    Err(
+        if needed <= room.saturating_add(others).min(memory.limit) && others > 0 {
+            ApiError::Unavailable(format!("{shortage} while other large calls run; try again"))
+        } else {
+            ApiError::NoMemory(format!(
+                "{shortage}: send fewer keys or records at a time, or raise the limit"
+            ))
+        },
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn many_small_items_need_more_memory_than_their_size_suggests() {
-        let memory = MemoryLimit {
+    fn small_node() -> MemoryLimit {
+        MemoryLimit {
             limit: 160 << 20,
             in_use: 60 << 20,
             source: "memory.max".into(),
-        };
+        }
+    }
+
+    #[test]
+    fn many_small_items_need_more_memory_than_their_size_suggests() {
         let check =
-            |list: List, body: String| check_fits(Some(&memory), list.memory(body.as_bytes()));
+            |list: List, body: String| check_fits(&small_node(), list.memory(body.as_bytes()), 0);
 
         let key = format!("\"0x{}\",", "ab".repeat(48));
         check(List::PublicKeys, key.repeat(10_000)).unwrap();
@@ -136,19 +218,33 @@ mod tests {
              it: send fewer keys or records at a time, or raise the limit"
         );
 
-        let vote = r#"{"source_epoch":"1","target_epoch":"2"},"#;
-        check(List::Histories, vote.repeat(100_000)).unwrap();
+        let votes = r#"{"source_epoch":"1","target_epoch":"2"},"#.repeat(100_000);
+        check(List::Histories, votes.clone()).unwrap();
+        check(List::Secrets, serde_json::Value::from(votes).to_string()).unwrap();
+
+        let blocks = r#"{"slot":"1"},"#.repeat(300_000);
+        check(List::Histories, blocks.clone()).unwrap_err();
+        let in_a_string = serde_json::Value::from(blocks).to_string();
+        check(List::Secrets, in_a_string.replace('{', r"\u007b")).unwrap_err();
+
         let validator =
             format!(r#"{{"pubkey":{key}"signed_blocks":[],"signed_attestations":[]}},"#);
         check(List::Histories, validator.repeat(40_000)).unwrap_err();
+    }
 
-        let message = |body: String| {
-            check_fits(
-                Some(&memory),
-                message_memory(body.len() as u64, body.as_bytes()),
-            )
-        };
-        message(format!("\"0x{}\",", "ab".repeat(500)).repeat(5_000)).unwrap();
-        message("\"0x\",".repeat(1_000_000)).unwrap_err();
+    #[test]
+    fn a_large_batch_is_never_checked_and_a_small_body_of_objects_is() {
+        let key = format!("\"0x{}\",", "ab".repeat(48));
+        assert!(message_memory(key.repeat(4_000).as_bytes()) <= NEGLIGIBLE);
+        assert!(message_memory(r#"{"a":0},"#.repeat(125_000).as_bytes()) > 40 << 20);
+    }
+
+    #[test]
+    fn a_call_that_fits_only_alone_is_told_to_try_again() {
+        let beside_another = |mebibytes: u64| check_fits(&small_node(), mebibytes << 20, 40 << 20);
+
+        beside_another(28).unwrap();
+        assert!(matches!(beside_another(29), Err(ApiError::Unavailable(_))));
+        assert!(matches!(beside_another(109), Err(ApiError::NoMemory(_))));
     }
 }

@@ -27,4 +27,4 @@ pub(crate) use admin::{Admin, Audited};
 pub(crate) use body::{BodyLimits, read as read_body};
 pub(crate) use client::Client;
 pub(crate) use manager::Manager;
-pub(crate) use memory::{List, read_list};
+pub(crate) use memory::List;

@@ -74,7 +74,7 @@ pub(super) async fn read_and_parse<T: Send + 'static>(
         .take_reader_slot(&client.name)
         .ok_or_else(|| shed_request("sign_readers"))?;
     let declared = request.body().size_hint().lower();
-    memory::check_message(declared.min(BODY.bytes_max as u64), &[])?;
+    memory::check_message_length(declared.min(BODY.bytes_max as u64))?;
     let body = read_body(request, BODY, Some((&shared.body_bytes, &client.name))).await?;
 
     let network = &shared.app.network;
@@ -92,7 +92,7 @@ pub(super) async fn read_and_parse<T: Send + 'static>(
     let network = Arc::clone(network);
     let parsed = run_blocking(move || {
         let _permit = permit;
-        memory::check_message(body.len() as u64, &body).map(|()| parse(&body, &network))
+        memory::reserve_for_message(&body).map(|_reservation| parse(&body, &network))
     });
 
     Ok(parsed.await??.inspect_err(metrics::count_parse_error)?)

@@ -4,7 +4,7 @@
 //! not decrypt fails only that key. An interrupted import can be repeated, and skips the keys that
 //! the cluster already has.
 
-use crate::admission::{BodyLimits, List, Manager, read_list};
+use crate::admission::{BodyLimits, List, Manager};
 use crate::app::App;
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
@@ -99,8 +99,13 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
-    let accepts_deleted = request.headers().contains_key(ACCEPT_DELETED_HEADER);
-    let body = read_list(request, BodyLimits::SECRET_KEYS, List::Secrets).await?;
+    let accepts_deleted = request
+        .headers()
+        .get(ACCEPT_DELETED_HEADER)
+        .is_some_and(|value| value == "1");
+    let body = admin
+        .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
+        .await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (keystores, mut protection) = run_blocking(move || parse_import(&body, &root)).await??;
     protection.accepts_deleted = accepts_deleted;

@@ -2,7 +2,7 @@
 //!
 //! The specification still requires one status per item in each response.
 
-use crate::admission::{BodyLimits, List, Manager, read_list};
+use crate::admission::{BodyLimits, List, Manager};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::pubkeys;
@@ -30,8 +30,13 @@ pub(crate) async fn list(_manager: Manager) -> Json<Value> {
     Json(json!({"data": []}))
 }
 
-pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
-    let body = read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?;
+pub(crate) async fn import(
+    Manager(mut admin): Manager,
+    request: Request,
+) -> Result<Json<Value>, ApiError> {
+    let body = admin
+        .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
+        .await?;
     let Import { remote_keys } = secrets::parse(
         &body,
         "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}",
@@ -46,9 +51,15 @@ pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<V
     Ok(Json(json!({"data": statuses.collect::<Value>()})))
 }
 
-pub(crate) async fn delete(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
-    let keys =
-        pubkeys::read(&read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys).await?)?;
+pub(crate) async fn delete(
+    Manager(mut admin): Manager,
+    request: Request,
+) -> Result<Json<Value>, ApiError> {
+    let keys = pubkeys::read(
+        &admin
+            .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
+            .await?,
+    )?;
     Ok(Json(
         json!({"data": vec![json!({"status": "not_found"}); keys.len()]}),
     ))

@@ -3,7 +3,7 @@
 
 use super::marks::Marks;
 use crate::admin::request::parse;
-use crate::admission::{Admin, Audited, BodyLimits, List, read_list};
+use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::NOT_INITIALISED;
@@ -137,7 +137,7 @@ impl RaisePlan {
 
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Raised>, ApiError> {
     admin.take_history_permit()?;
-    let body = read_list(request, BODY, List::PublicKeys).await?;
+    let body = admin.read_list(request, BODY, List::PublicKeys).await?;
 
     let raise = run_blocking(move || {
         parse::<RaiseWatermarks>(&body, SHAPE)?

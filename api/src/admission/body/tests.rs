@@ -1,5 +1,5 @@
 use super::*;
-use crate::admission::{List, read_list};
+use crate::admission::memory::{List, read_list};
 use crate::error::ApiError;
 use axum::body::Body;
 use bytes::Bytes;
@@ -124,7 +124,7 @@ async fn a_secret_body_in_pieces_is_whole_and_bounded() {
         time_max: Duration::from_secs(30),
     };
 
-    let whole = read_list(pieces(10), rules, List::Secrets).await.unwrap();
+    let (whole, _) = read_list(pieces(10), rules, List::Secrets).await.unwrap();
     assert_eq!(
         (whole.len(), whole[0], whole[499_999]),
         (500_000, b'a', b'j')
