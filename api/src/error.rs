@@ -309,7 +309,7 @@ impl From<SignError> for ApiError {
             }
             SignError::Stopped => Self::Unavailable("this node is stopping".to_owned()),
             // The keyring has logged it as an ERROR, with the key.
-            SignError::Mismatch => Self::Internal,
+            SignError::Mismatch | SignError::NotPermitted => Self::Internal,
             SignError::Keyholder(KeyholderError::Refused(Refusal::Slashable(_, violation))) => {
                 Self::Refused {
                     violation,

@@ -132,7 +132,7 @@ impl Service {
 
     async fn answer(self: Arc<Self>, request: Request) -> Reply {
         match request {
-            Request::Sign(request) => self.sign(&request).await,
+            Request::Sign(request) => self.sign(request).await,
             Request::Status => {
                 // Wait for pending writes, so that a keyholder with a hung disk does not report
                 // itself healthy.
@@ -192,52 +192,40 @@ impl Service {
         }
     }
 
-    async fn sign(&self, request: &SignRequest) -> Reply {
-        let SignRequest {
-            public_key,
-            signable,
-            signing_root,
-            is_agreed,
-            priority,
-        } = *request;
-
-        let needs_commit = signable.object.duty().is_some();
-        // A message whose domain does not fit its type is always refused.
-        if !signable.fits_domain() {
-            return Err(if needs_commit {
-                Refusal::WrongRoot(public_key)
-            } else {
-                Refusal::NotAgreed(public_key)
-            });
-        }
-        // The node must state that the cluster has committed the decision to sign.
-        if needs_commit && !is_agreed {
-            return Err(Refusal::NotAgreed(public_key));
-        }
-        if signable.signing_root() != signing_root {
-            return Err(Refusal::WrongRoot(public_key));
-        }
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place where a keyholder signs"
+    )]
+    async fn sign(&self, request: SignRequest) -> Reply {
+        let public_key = request.public_key;
+        // The keyring checks this too, but only after the watermarks would have moved.
+        request.check()?;
         if !self.keyring.contains(&public_key) {
             return Err(Refusal::UnknownKey);
         }
 
         let watermarks = &self.shared.watermarks;
-        let permit = watermarks
-            .judge(public_key, &signable)
-            .map_err(|violation| Refusal::Slashable(public_key, violation))?;
+        let duty = request.signable.object.duty();
+        if let Some(duty) = duty {
+            watermarks
+                .judge(public_key, duty, request.signing_root)
+                .map_err(|violation| Refusal::Slashable(public_key, violation))?;
+        }
 
         // Sync the disk concurrently with signing.
-        let synced = needs_commit.then(|| watermarks.synced());
-        let signature =
-            self.keyring
-                .sign_with(permit, priority)
-                .await
-                .map_err(|error| match error {
-                    SignError::UnknownKey => Refusal::UnknownKey,
-                    SignError::Mismatch => Refusal::Mismatch(public_key),
-                    SignError::Overloaded => Refusal::Overloaded,
-                    SignError::Stopped | SignError::Keyholder(_) => Refusal::Failed,
-                })?;
+        let synced = duty.map(|_| watermarks.synced());
+        let signature = self
+            .keyring
+            .sign(request)
+            .await
+            .map_err(|error| match error {
+                SignError::UnknownKey => Refusal::UnknownKey,
+                SignError::Mismatch => Refusal::Mismatch(public_key),
+                SignError::Overloaded => Refusal::Overloaded,
+                SignError::NotPermitted | SignError::Stopped | SignError::Keyholder(_) => {
+                    Refusal::Failed
+                }
+            })?;
 
         if let Some(synced) = synced {
             synced.await;

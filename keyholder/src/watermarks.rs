@@ -11,7 +11,7 @@ use consigner_base::bail;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::slashing::History;
-use consigner_rules::{PublicKey, SignPermit, Signable, Violation, codec};
+use consigner_rules::{AgreedDuty, PublicKey, Root, Violation, codec};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -124,15 +124,12 @@ impl Watermarks {
 
     /// Checks a message against the watermarks and records it. The caller must not release the
     /// signature until [`Self::synced`] resolves.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the one place where a keyholder mints permits"
-    )]
     pub(crate) fn judge(
         &self,
         public_key: PublicKey,
-        signable: &Signable,
-    ) -> std::result::Result<SignPermit, Violation> {
+        duty: AgreedDuty,
+        root: Root,
+    ) -> std::result::Result<(), Violation> {
         let mut state = self.state.lock();
         let (slot_index, history_before) = state
             .histories
@@ -141,30 +138,24 @@ impl Watermarks {
             .unwrap_or((state.slot_count, History::default()));
 
         let mut history = history_before;
-        let verdict = SignPermit::from_watermarks(public_key, signable, &mut history);
-        let Some(duty) = signable.object.duty() else {
-            return verdict;
-        };
-
-        let permit = match verdict {
-            Ok(permit) if history == history_before => return Ok(permit),
-            Ok(permit) => permit,
-            Err(violation) => {
-                // The message may only have arrived out of order. If it fits between the recently
-                // signed messages, check it against the history as it was at that point.
-                let mut earlier_history = state
-                    .recent
-                    .insert_out_of_order(public_key, duty, signable.signing_root())
-                    .ok_or(violation)?;
-                return SignPermit::from_watermarks(public_key, signable, &mut earlier_history);
-            }
-        };
+        if let Err(violation) = history.judge(&duty, &root, None) {
+            // The message may only have arrived out of order. If it fits between the recently
+            // signed messages, check it against the history as it was at that point.
+            let mut earlier_history = state
+                .recent
+                .insert_out_of_order(public_key, duty, root)
+                .ok_or(violation)?;
+            return earlier_history.judge(&duty, &root, None).map(drop);
+        }
+        if history == history_before {
+            return Ok(());
+        }
 
         state.recent.push(Step {
             public_key,
             history_before,
             duty,
-            root: *permit.signing_root(),
+            root,
         });
         state.histories.insert(public_key, (slot_index, history));
         state.slot_count = state.slot_count.max(slot_index + 1);
@@ -177,7 +168,7 @@ impl Watermarks {
             self.written.notify_one();
         }
 
-        Ok(permit)
+        Ok(())
     }
 
     /// Resolves once everything recorded so far is on disk.
@@ -294,10 +285,20 @@ fn decode_slot(slot: &[u8]) -> Option<(PublicKey, History)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_rules::{Root, SignedObject};
+    use consigner_rules::{Signable, SignedObject};
     use futures::FutureExt as _;
 
     const KEY: PublicKey = PublicKey([1; 48]);
+
+    impl Watermarks {
+        fn judge_message(
+            &self,
+            key: PublicKey,
+            message: &Signable,
+        ) -> std::result::Result<(), Violation> {
+            self.judge(key, message.object.duty().unwrap(), message.signing_root())
+        }
+    }
 
     fn vote(epoch: u64, root: u8) -> Signable {
         vote_from(epoch, epoch, root)
@@ -376,7 +377,7 @@ mod tests {
                 let message = messages[sequence / count.pow(position) % count];
                 let is_safe = !signed.iter().any(|earlier| is_slashable(earlier, &message));
                 assert_eq!(
-                    watermarks.judge(KEY, &message).is_ok(),
+                    watermarks.judge_message(KEY, &message).is_ok(),
                     is_safe,
                     "{message:?} after {signed:?}"
                 );
@@ -392,8 +393,8 @@ mod tests {
         let watermarks = Watermarks::open(&path).unwrap();
 
         assert!(
-            watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok()
-                && watermarks.judge(KEY, &block(u64::MAX, 1)).is_ok()
+            watermarks.judge_message(KEY, &vote(u64::MAX, 1)).is_ok()
+                && watermarks.judge_message(KEY, &block(u64::MAX, 1)).is_ok()
         );
         assert!(
             Watermarks::open(&path)
@@ -411,12 +412,12 @@ mod tests {
             assert!(
                 Watermarks::open(&path)
                     .unwrap()
-                    .judge(other, &block(1, 1))
+                    .judge_message(other, &block(1, 1))
                     .is_ok()
             );
             let watermarks = Watermarks::open(&path).unwrap();
             assert!(
-                watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok(),
+                watermarks.judge_message(KEY, &vote(u64::MAX, 1)).is_ok(),
                 "a repeat"
             );
             for (key, conflict) in [
@@ -424,7 +425,7 @@ mod tests {
                 (KEY, block(u64::MAX, 2)),
                 (other, block(1, 2)),
             ] {
-                assert!(watermarks.judge(key, &conflict).is_err());
+                assert!(watermarks.judge_message(key, &conflict).is_err());
             }
         }
     }
@@ -433,12 +434,10 @@ mod tests {
     fn a_damaged_or_foreign_file_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("watermarks");
-        drop(
-            Watermarks::open(&path)
-                .unwrap()
-                .judge(KEY, &vote(3, 1))
-                .unwrap(),
-        );
+        Watermarks::open(&path)
+            .unwrap()
+            .judge_message(KEY, &vote(3, 1))
+            .unwrap();
 
         let mut damaged = std::fs::read(&path).unwrap();
         damaged[SLOT_BYTES + 20] ^= 1;
@@ -460,7 +459,7 @@ mod tests {
         let path = dir.path().join("watermarks");
         let mut watermarks = Watermarks::open(&path).unwrap();
 
-        drop(watermarks.judge(KEY, &vote(3, 1)).unwrap());
+        watermarks.judge_message(KEY, &vote(3, 1)).unwrap();
         assert!(watermarks.synced().now_or_never().is_none());
         tokio::select! {
             () = watermarks.synced() => {}
@@ -469,13 +468,13 @@ mod tests {
 
         let read_only = Arc::new(File::open(&path).unwrap());
         let writable = watermarks.file.replace(Arc::clone(&read_only));
-        drop(watermarks.judge(KEY, &vote(4, 1)).unwrap());
+        watermarks.judge_message(KEY, &vote(4, 1)).unwrap();
         watermarks.sync(&read_only).await.unwrap_err();
         watermarks.rewrite_all_slots(&read_only);
         watermarks.sync(&read_only).await.unwrap_err();
         assert!(watermarks.synced().now_or_never().is_none());
 
-        drop(watermarks.judge(KEY, &vote(5, 1)).unwrap());
+        watermarks.judge_message(KEY, &vote(5, 1)).unwrap();
         watermarks.file = writable;
         tokio::select! {
             () = watermarks.synced() => {}
@@ -485,7 +484,7 @@ mod tests {
         assert!(
             Watermarks::open(&path)
                 .unwrap()
-                .judge(KEY, &vote(5, 2))
+                .judge_message(KEY, &vote(5, 2))
                 .is_err()
         );
     }

@@ -10,11 +10,11 @@
 
 use consigner_keys::bls::hash_to_curve;
 use consigner_keys::development::{ReferenceSigner, interop_secret};
-use consigner_keys::{Keyring, KeyringOptions, LocalSealer, PlainDataKey, seal};
+use consigner_keys::keyholder::SignRequest;
+use consigner_keys::{Keyring, KeyringOptions, LocalSealer, PlainDataKey, SignPriority, seal};
 use consigner_rules::command::SealedKey;
-use consigner_rules::permit::UnslashableType;
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{PublicKey, Root, SignPermit, Signature, Unslashable};
+use consigner_rules::{PublicKey, Root, Signable, Signature};
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::task::JoinHandle;
@@ -121,18 +121,24 @@ async fn keyring(data_key: PlainDataKey, sealed: &[SealedKey]) {
     }
 }
 
-fn call(
-    keyring: &Arc<Keyring>,
-    public_key: PublicKey,
-    signing_root: Root,
-) -> JoinHandle<Signature> {
-    let request = Unslashable {
-        public_key,
-        signing_root,
-        kind: UnslashableType::SyncCommitteeMessage,
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the benchmark has its own keyring"
+)]
+fn call(keyring: &Arc<Keyring>, public_key: PublicKey, object_root: Root) -> JoinHandle<Signature> {
+    let signable = Signable {
+        object: object_root.0.into(),
+        domain: Root([7; 32]),
     };
-    let (keyring, permit) = (Arc::clone(keyring), SignPermit::unslashable(request));
-    tokio::spawn(async move { keyring.sign(permit).await.unwrap() })
+    let request = SignRequest {
+        public_key,
+        signable,
+        signing_root: signable.signing_root(),
+        is_agreed: false,
+        priority: SignPriority::default(),
+    };
+    let keyring = Arc::clone(keyring);
+    tokio::spawn(async move { keyring.sign(request).await.unwrap() })
 }
 
 /// User and system time of this process so far, in microseconds.

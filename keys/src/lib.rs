@@ -1,28 +1,10 @@
-//! Turns sealed keys into signatures, only for a permit.
+//! Turns sealed keys into signatures.
 //!
-//! No public function signs a root without a [`SignPermit`](consigner_rules::SignPermit). The two
-//! exceptions sign nothing of the caller's choice with a real key: [`development::ReferenceSigner`]
-//! uses a key that everybody knows, and [`generate`] signs the deposit of a key that it has just
-//! derived.
+//! Only a [`Keyring`] signs. The two exceptions sign nothing of the caller's choice with a real key:
+//! [`development::ReferenceSigner`] uses a key that everybody knows, and [`generate`] signs the
+//! deposit of a key that it has just derived.
 //!
-//! A permit cannot be built from its parts,
-//! ```compile_fail,E0451
-//! use consigner_rules::{PublicKey, Root, SignPermit};
-//! let _ = SignPermit { public_key: PublicKey([0; 48]), signing_root: Root([0; 32]) };
-//! ```
-//! nor be used twice,
-//! ```compile_fail,E0599
-//! fn twice(permit: consigner_rules::SignPermit) -> [consigner_rules::SignPermit; 2] {
-//!     [permit.clone(), permit]
-//! }
-//! ```
-//! ```compile_fail,E0382
-//! async fn twice(keyring: consigner_keys::Keyring, permit: consigner_rules::SignPermit) {
-//!     let _ = keyring.sign(permit).await;
-//!     let _ = keyring.sign(permit).await;
-//! }
-//! ```
-//! a keyring takes nothing in its place,
+//! A keyring takes no bare root,
 //! ```compile_fail,E0308
 //! async fn unchecked(keyring: consigner_keys::Keyring, root: consigner_rules::Root) {
 //!     let _ = keyring.sign(root).await;

@@ -1,6 +1,5 @@
-//! The cluster as the rest of the node sees it, and the one place where permits are minted from
-//! verdicts. The other public methods are in the submodules, by topic; they pass each call on to a
-//! component or a part.
+//! The cluster as the rest of the node sees it. Most public methods are in the submodules, by
+//! topic; they pass each call on to a component or a part.
 
 mod archive;
 mod commands;
@@ -12,11 +11,12 @@ mod status;
 
 use crate::cluster::parts::{Components, Parts};
 use crate::keyring::wait::may_release;
-use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Release, Routing};
+use crate::proposals::authorization::{Admit, AuthorizeError, Release, Routing};
 use crate::proposals::authorize::RequestGroup;
+use crate::proposals::permit::SignPermit;
 use crate::types::Unavailable;
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{SignPermit, SignRequest, State};
+use consigner_rules::{SignRequest, State};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,10 +54,6 @@ impl Cluster {
     /// [`Cluster::may_release`].
     ///
     /// Of the errors, only `Refused` is permanent.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the one place where permits are minted from committed verdicts"
-    )]
     pub async fn authorize(
         &self,
         requests: &[SignRequest],
@@ -65,31 +61,13 @@ impl Cluster {
         routing: Routing,
         admit: Admit<'_>,
     ) -> Vec<Result<SignPermit, AuthorizeError>> {
-        let mint = |authorization| match authorization {
-            Authorization::Agreed(verdict) => SignPermit::from_verdict(&verdict.answer)
-                .map(|permit| permit.with_log_index(verdict.index))
-                .ok_or_else(|| {
-                    AuthorizeError::unavailable(
-                        "the cluster's decision on this request does not allow signing",
-                    )
-                }),
-            Authorization::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
+        let group = RequestGroup {
+            requests,
+            peer,
+            routing,
+            admit,
         };
-
-        let authorizations = self
-            .parts
-            .authorizer
-            .obtain_authorizations(RequestGroup {
-                requests,
-                peer,
-                routing,
-                admit,
-            })
-            .await;
-
-        authorizations
-            .map(|authorization| authorization.and_then(mint))
-            .collect()
+        self.parts.authorizer.authorize(group).await
     }
 
     /// Whether the signature of each request may be released now: the lease is alive, the key is

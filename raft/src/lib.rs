@@ -12,9 +12,9 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `cluster` | the methods that the rest of the node uses; the one place where permits are minted |
+//! | `cluster` | the methods that the rest of the node uses |
 //! | `consensus` | openraft with our log, state machine and snapshots |
-//! | `proposals` | sign requests and commands on their way into the log; read barriers |
+//! | `proposals` | sign requests and commands on their way into the log; permits; read barriers |
 //! | `peer` | calls between nodes |
 //! | `election`, `liveness` | when to stand for election, leadership transfer, the serving lease |
 //! | `rejoin` | whether a node that has restarted may vote again |
@@ -69,6 +69,7 @@ pub use options::ClusterOptions;
 pub use outbox::{Recorded, RecordedError};
 pub use peer::service::PeerService;
 pub use proposals::authorization::{Admit, AuthorizeError, Release, Routing};
+pub use proposals::permit::SignPermit;
 pub use proposals::propose::ProposeError;
 pub use rejoin::guard::{AcceptRestartError, MembershipClaim};
 pub use restore::backup::{BackupMember, BackupSummary, Maxima, read_backup};

@@ -12,7 +12,6 @@ pub mod interchange;
 pub mod message;
 pub mod nearest;
 pub mod network;
-pub mod permit;
 pub mod policy;
 pub mod state;
 mod text;
@@ -25,10 +24,10 @@ pub use command::{
 };
 pub use consigner_safety::{clock, primitives, slashing, timeline};
 pub use message::{
-    Moment, ParseError, RequestDetails, SignBatch, SignRequest, Signable, SignedObject, SigningType,
+    Moment, ParseError, ParsedRequest, RequestDetails, SignBatch, SignRequest, Signable,
+    SignedObject, SigningType,
 };
 pub use network::Network;
-pub use permit::{SignPermit, Unslashable};
 pub use policy::{Policy, TokenRecord};
 pub use primitives::{Address, Epoch, PublicKey, Root, Signature, Slot};
 pub use slashing::{AgreedDuty, Ruling, Violation};

@@ -14,9 +14,10 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::overview::record::{self, RequestSummary};
 use consigner_base::trace::annotate;
+use consigner_raft::SignPermit;
 use consigner_rules::message::{SignPath, SignedObject};
 use consigner_rules::slashing::AgreedDuty;
-use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningType};
+use consigner_rules::{Moment, ParsedRequest, PublicKey, Root, SignRequest, SigningType};
 use std::time::{Duration, Instant};
 
 /// The audit reason for a bad request. It replaces the parser's error, which may quote the body.
@@ -87,7 +88,7 @@ impl<'a> SignAttempt<'a> {
     }
 
     /// Splits the attempt of a parsed batch into one attempt per key.
-    pub(super) fn split_per_key(mut self, requests: &[SignRequest]) -> Vec<Self> {
+    pub(super) fn split_per_key(mut self, requests: &[ParsedRequest]) -> Vec<Self> {
         if let Some(first) = requests.first() {
             self.record_request(first);
         }

@@ -14,7 +14,7 @@ use consigner_raft::Cluster;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::message::{SignPath, SignedObject};
 use consigner_rules::policy::{Caller, CertificateNames, Operation};
-use consigner_rules::{PublicKey, Root, SignRequest, SigningType, Slot, State};
+use consigner_rules::{ParsedRequest, PublicKey, Root, SignRequest, SigningType, Slot, State};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl PreferredClient {
         &self,
         cluster: &Cluster,
         caller: &str,
-        requests: &[SignRequest],
+        requests: &[ParsedRequest],
     ) -> Option<u64> {
         let (first, now_ms) = (requests.first()?, now_ms());
         if first.signing_type == SigningType::SyncCommitteeMessage {
@@ -88,7 +88,7 @@ impl PreferredClient {
 
     /// Notes the sync committee messages of the preferred client, or says how long those of another
     /// client have to wait. Aggregators collect them at two thirds of the slot.
-    fn sync_wait_ms(&self, caller: &str, requests: &[SignRequest], now_ms: u64) -> Option<u64> {
+    fn sync_wait_ms(&self, caller: &str, requests: &[ParsedRequest], now_ms: u64) -> Option<u64> {
         let slot = self.clock.slot_at(now_ms);
         let (noted_slot, roots) = &mut *self.sync_messages.lock();
         if std::mem::replace(noted_slot, slot) != slot {

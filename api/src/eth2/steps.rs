@@ -16,7 +16,9 @@ use consigner_base::trace::{Kind, Span, annotate};
 use consigner_raft::{Admit, FloorStatus, Release, Routing};
 use consigner_rules::message::Priority;
 use consigner_rules::timeline::outlook::floor_end;
-use consigner_rules::{Network, ParseError, PublicKey, SignRequest, Signature, Violation};
+use consigner_rules::{
+    Network, ParseError, ParsedRequest, PublicKey, SignRequest, Signature, Violation,
+};
 use futures::future::join_all;
 use std::slice;
 use std::sync::Arc;
@@ -46,7 +48,7 @@ pub(super) async fn sign_one(
     client: &Client,
     key: Option<PublicKey>,
     request: Request,
-    parse: impl FnOnce(&[u8], &Network) -> Result<SignRequest, ParseError> + Send + 'static,
+    parse: impl FnOnce(&[u8], &Network) -> Result<ParsedRequest, ParseError> + Send + 'static,
     routing: Routing,
 ) -> SignResult {
     let mut attempt = SignAttempt::begin(client, key);
@@ -105,7 +107,7 @@ pub(super) async fn read_and_parse<T: Send + 'static>(
 /// The caller must send the signatures without awaiting anything else, because the checks in
 /// [`recheck_before_release`] hold only for this moment.
 pub(super) async fn sign(
-    requests: &[SignRequest],
+    requests: &[ParsedRequest],
     client: &Client,
     routing: Routing,
     attempts: &mut [SignAttempt<'_>],
@@ -152,6 +154,7 @@ pub(super) async fn sign(
 
     let mut results = Vec::new();
     if !served.is_empty() {
+        let served = &Vec::from_iter(served.iter().map(|parsed| SignRequest::clone(parsed)));
         let authorize = app.cluster.authorize(served, &client.name, routing, admit);
         let span = Span::child("authorize", Kind::Internal);
         let permits = span
@@ -164,13 +167,22 @@ pub(super) async fn sign(
         for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
             let permit = permit
                 .map_err(|error| with_floor_advice(error.into(), app))
-                .map(|permit| permit.with_signable(request.signable))
                 .inspect(|permit| attempt.record_permit(permit));
             signing_tasks.push(async move {
-                Ok(app
-                    .keyring
-                    .sign_with(permit?, signing_priority(priority))
-                    .await?)
+                let permit = permit?;
+                let request = consigner_keys::keyholder::SignRequest {
+                    public_key: *permit.public_key(),
+                    signing_root: *permit.signing_root(),
+                    signable: request.signable,
+                    is_agreed: permit.duty().is_some()
+                        && permit.duty() == request.signable.object.duty(),
+                    priority: signing_priority(priority),
+                };
+                #[expect(
+                    clippy::disallowed_methods,
+                    reason = "the one place where a node signs"
+                )]
+                Ok(app.keyring.sign(request).await?)
             });
         }
 
@@ -219,7 +231,7 @@ fn with_floor_advice(mut error: ApiError, app: &App) -> ApiError {
 /// node. A batch that is larger than its priority's share of the slots gets the whole share. Also
 /// returns the priority that was applied.
 fn take_slots<'c>(
-    requests: &[SignRequest],
+    requests: &[ParsedRequest],
     client: &'c Client,
     priority: Priority,
 ) -> (Priority, Option<Slot<'c>>) {

@@ -6,8 +6,8 @@ use axum::extract::Request;
 use axum::response::Response;
 use consigner_base::trace::{self, Context, Record, Span};
 use consigner_net::Peer;
-use consigner_raft::AuthorizeError;
-use consigner_rules::{Moment, SignPermit, SignRequest, Signature};
+use consigner_raft::{AuthorizeError, SignPermit};
+use consigner_rules::{Moment, SignRequest, Signature};
 use http::{HeaderMap, Method};
 
 /// The name of a sign request's span; `None` for other paths. It matches the path by hand, because

@@ -4,10 +4,10 @@
 use super::{
     Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame,
 };
-use crate::sign_queue::{QUEUE_DEFAULT, SignPriority};
+use crate::sign_queue::QUEUE_DEFAULT;
 use consigner_base::time::Ticker;
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{PublicKey, Root, SignPermit, Signature};
+use consigner_rules::{PublicKey, Root, Signature};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -293,25 +293,10 @@ impl Keyholder {
             .map(drop)
     }
 
-    pub(crate) async fn sign(
-        &self,
-        permit: SignPermit,
-        priority: SignPriority,
-    ) -> Result<Signature, KeyholderError> {
-        let public_key = *permit.public_key();
-        let signable = *permit.signable().ok_or(Refusal::WrongRoot(public_key))?;
+    pub(crate) async fn sign(&self, request: SignRequest) -> Result<Signature, KeyholderError> {
         if self.unanswered_count() >= QUEUE_DEFAULT {
             return Err(Refusal::Overloaded.into());
         }
-
-        let signing_root = *permit.signing_root();
-        let request = SignRequest {
-            public_key,
-            signable,
-            signing_root,
-            is_agreed: permit.is_agreed(),
-            priority,
-        };
 
         let Answer::Signature(signature) = self.ask(Request::Sign(request)).await? else {
             return Err(KeyholderError::Unexpected);

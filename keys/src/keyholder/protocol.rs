@@ -63,18 +63,41 @@ pub enum DataKeySecret {
     Envelope(ByteBuf),
 }
 
-/// A permit, together with the message that its root was computed from.
+/// What a permit says, together with the message that its root was computed from. A keyring takes
+/// the same request, whether it is in the node or in a keyholder.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct SignRequest {
     pub public_key: PublicKey,
-    /// The message, from which the keyholder computes the signing root itself.
+    /// The message, from which the keyring computes the signing root itself.
     pub signable: Signable,
-    /// The root that the node permitted. It is only compared with the keyholder's own.
+    /// The root that the node permitted. It is only compared with the keyring's own.
     pub signing_root: Root,
     /// Whether the cluster committed the decision to sign.
     pub is_agreed: bool,
     /// The request's priority in the signing queue.
     pub priority: SignPriority,
+}
+
+impl SignRequest {
+    /// Checks that the root is the message's, and that a block, an attestation or an exit was agreed
+    /// and does not pass as anything else.
+    pub fn check(&self) -> Result<(), Refusal> {
+        let needs_commit = self.signable.object.duty().is_some();
+        if !self.signable.fits_domain() {
+            return Err(if needs_commit {
+                Refusal::WrongRoot(self.public_key)
+            } else {
+                Refusal::NotAgreed(self.public_key)
+            });
+        }
+        if needs_commit && !self.is_agreed {
+            return Err(Refusal::NotAgreed(self.public_key));
+        }
+        if self.signable.signing_root() != self.signing_root {
+            return Err(Refusal::WrongRoot(self.public_key));
+        }
+        Ok(())
+    }
 }
 
 /// The outcome of a request.

@@ -1,21 +1,20 @@
-//! The keyring: keeps unsealed keys in locked memory and signs in exchange for a permit.
+//! The keyring: keeps unsealed keys in locked memory and signs the messages that it has checked.
 //!
 //! There is no other way to get a signature, and no way to read a secret back. With a keyholder,
-//! the keyring only tracks which keys the keyholder has and forwards the permits to it.
+//! the keyring only tracks which keys the keyholder has and forwards the requests to it.
 
 mod pool;
 mod store;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use crate::bls::SecretKey;
-use crate::keyholder::{Keyholder, KeyholderError, Refusal};
+use crate::keyholder::{Keyholder, KeyholderError, Refusal, SignRequest};
 use crate::root_cache::{HASHED_ROOTS_DEFAULT, RootCache};
 use crate::sealing::{PlainDataKey, unseal};
-use crate::sign_queue::{QUEUE_DEFAULT, SignPriority};
+use crate::sign_queue::QUEUE_DEFAULT;
 use consigner_base::error::Error;
 use consigner_base::trace::{Kind, Span};
-use consigner_rules::SignPermit;
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey, Signature};
 use pool::{Pool, SignJob};
@@ -32,7 +31,7 @@ use tokio::sync::oneshot;
 pub struct KeyringOptions {
     /// Signing threads; by default one per core, since signing is computation only.
     pub threads: usize,
-    /// The limit of permits waiting for a signing thread; more fail with [`SignError::Overloaded`].
+    /// The limit of requests waiting for a signing thread; more fail with [`SignError::Overloaded`].
     pub queue: usize,
     /// How many signing roots have their curve points and tables cached.
     pub hashed_roots: usize,
@@ -59,6 +58,9 @@ pub enum SignError {
     /// with the key.
     #[error("the unsealed secret does not belong to the public key; import the key again")]
     Mismatch,
+    /// The request fails [`SignRequest::check`], which is a bug in the node. An error is logged.
+    #[error("the message is not the one that was permitted")]
+    NotPermitted,
     /// The queue is full.
     #[error("too many signing requests are queued; try again")]
     Overloaded,
@@ -124,42 +126,39 @@ impl Keyring {
         }
     }
 
-    /// Signs the permit's root with the permit's key. This is the only way to get a signature.
+    /// Signs a request that passes [`SignRequest::check`]. This is the only way to get a signature.
     ///
     /// Waits for a signing thread without blocking. Dropping the future cancels the work.
     /// [`Self::remove`] of the key waits for the future, so poll it or drop it.
-    pub async fn sign(&self, permit: SignPermit) -> Result<Signature, SignError> {
-        self.sign_with(permit, SignPriority::default()).await
-    }
-
-    /// As [`Self::sign`], but ahead of less urgent permits in the queue.
-    pub async fn sign_with(
-        &self,
-        permit: SignPermit,
-        priority: SignPriority,
-    ) -> Result<Signature, SignError> {
+    pub async fn sign(&self, request: SignRequest) -> Result<Signature, SignError> {
         let guard = self
             .keys
-            .acquire_guard(permit.public_key())
+            .acquire_guard(&request.public_key)
             .ok_or(SignError::UnknownKey)?;
 
         let span = Span::child("sign", Kind::Internal);
         let result = match &self.signer {
             Signer::InProcess(pool) => {
+                request.check().map_err(|refusal| {
+                    tracing::error!(?refusal, "the keyring refused a request of its own node");
+                    SignError::NotPermitted
+                })?;
+
                 let (reply, result) = oneshot::channel();
                 pool.submit(
                     SignJob {
-                        permit,
+                        public_key: request.public_key,
+                        signing_root: request.signing_root,
                         key_guard: guard.clone(),
                         reply,
                         span,
                     },
-                    priority,
+                    request.priority,
                 )?;
                 result.await.unwrap_or(Err(SignError::Stopped))
             }
             Signer::Keyholder(keyholder) => {
-                let result = keyholder.sign(permit, priority).await;
+                let result = keyholder.sign(request).await;
                 span.end(|record| {
                     if let Err(error) = &result {
                         record.fail(error);
@@ -227,7 +226,7 @@ impl Keyring {
 
         if let Some(keyholder) = self.keyholder() {
             // Not awaited, so that a hung keyholder cannot block a deletion. Any signature that it
-            // still returns for this key is dropped by `sign_with`.
+            // still returns for this key is dropped by `sign`.
             keyholder.release(*public_key);
         }
 
@@ -262,7 +261,7 @@ impl Keyring {
         self.keys.public_keys()
     }
 
-    /// Permits that wait for a signing thread now, for metrics.
+    /// Requests that wait for a signing thread now, for metrics.
     #[must_use]
     pub fn queued(&self) -> usize {
         match &self.signer {
@@ -283,7 +282,7 @@ impl Keyring {
         }
     }
 
-    /// Refuses new permits but signs those already queued, for a graceful stop.
+    /// Refuses new requests but signs those already queued, for a graceful stop.
     pub fn stop(&self) {
         if let Signer::InProcess(pool) = &self.signer {
             pool.close();

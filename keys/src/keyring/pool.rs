@@ -9,7 +9,7 @@ use crate::memory::erase_stack;
 use crate::root_cache::RootCache;
 use crate::sign_queue::SignPriority;
 use consigner_base::trace::{Record, Span};
-use consigner_rules::{SignPermit, Signature};
+use consigner_rules::{PublicKey, Root, Signature};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
 
-/// The most permits that a thread signs in one batch. Larger batches save almost nothing, and could
+/// The most requests that a thread signs in one batch. Larger batches save almost nothing, and could
 /// delay a block proposal.
 const BATCH_MAX: usize = 16;
 
@@ -26,7 +26,8 @@ const SIGNING_STACK_BYTES: usize = 32 << 10;
 
 /// One signature to make.
 pub(super) struct SignJob {
-    pub(super) permit: SignPermit,
+    pub(super) public_key: PublicKey,
+    pub(super) signing_root: Root,
     pub(super) key_guard: KeyGuard,
     pub(super) reply: oneshot::Sender<Result<Signature, SignError>>,
     pub(super) span: Span,
@@ -233,7 +234,7 @@ fn sign_batch(batch: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Sign
         }
 
         job.span.annotate(record_queue_time);
-        if let Some(secret) = job.key_guard.verified_secret(job.permit.public_key()) {
+        if let Some(secret) = job.key_guard.verified_secret(&job.public_key) {
             secrets.push(secret);
             jobs.push(job);
         } else {
@@ -243,13 +244,13 @@ fn sign_batch(batch: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Sign
 
     let signatures = jobs
         .first()
-        .map(|first| roots.sign(first.permit.signing_root(), &secrets));
+        .map(|first| roots.sign(&first.signing_root, &secrets));
     (jobs, signatures.unwrap_or_default())
 }
 
 impl SignJob {
     fn has_same_root(&self, other: &Self) -> bool {
-        self.permit.signing_root() == other.permit.signing_root()
+        self.signing_root == other.signing_root
     }
 
     fn send_reply(self, result: Result<Signature, SignError>) {

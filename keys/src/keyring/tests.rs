@@ -1,14 +1,19 @@
 //! Tests the keyring: signatures, refusals, removal during signing, overload and cancellation.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "these tests have their own keyring"
+)]
+
 use super::*;
+use crate::SignPriority;
 use crate::bls::{hash_to_curve, sign_hashed, verify};
 use crate::development::interop_secret;
 use crate::sealing::seal;
 use crate::sealing::tests::{
     CLUSTER, altered, assert_fails, data_key, sealed_under_a_foreign_name,
 };
-use consigner_rules::permit::UnslashableType;
-use consigner_rules::{Root, Unslashable};
+use consigner_rules::{Root, Signable, SignedObject};
 use consigner_testkit::wait::eventually;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,16 +23,26 @@ use std::time::Duration;
 /// For conditions that hold within milliseconds on a quiet machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-fn permit(public_key: PublicKey, root: Root) -> SignPermit {
-    SignPermit::unslashable(Unslashable {
+/// An unslashable message.
+fn message(number: u8) -> Signable {
+    Signable {
+        object: [number; 32].into(),
+        domain: Root([2; 32]),
+    }
+}
+
+pub(crate) fn request(public_key: PublicKey, number: u8) -> SignRequest {
+    SignRequest {
         public_key,
-        signing_root: root,
-        kind: UnslashableType::RandaoReveal,
-    })
+        signable: message(number),
+        signing_root: root(number),
+        is_agreed: false,
+        priority: SignPriority::default(),
+    }
 }
 
 fn root(number: u8) -> Root {
-    Root([number; 32])
+    message(number).signing_root()
 }
 
 fn expected(index: u64, root: &Root) -> Signature {
@@ -72,14 +87,14 @@ async fn signs_as_the_permit_says() {
     let (keyring, names) = keyring(2, 64, 3);
 
     for (index, name) in (0..).zip(&names) {
-        let signature = within(keyring.sign(permit(*name, root(9)))).await.unwrap();
+        let signature = within(keyring.sign(request(*name, 9))).await.unwrap();
         assert_eq!(signature, expected(index, &root(9)));
         assert!(verify(name, &root(9), &signature));
     }
 
     let unknown = interop_secret(99).public_key();
     assert_eq!(
-        within(keyring.sign(permit(unknown, root(9)))).await,
+        within(keyring.sign(request(unknown, 9))).await,
         Err(SignError::UnknownKey)
     );
 }
@@ -92,8 +107,8 @@ async fn many_callers_with_one_root_get_the_signatures_of_their_keys() {
     let calls: Vec<_> = (0..128)
         .map(|call| {
             let (keyring, index) = (Arc::clone(&keyring), call % names.len());
-            let permit = permit(names[index], root(1));
-            tokio::spawn(async move { (index, keyring.sign(permit).await) })
+            let request = request(names[index], 1);
+            tokio::spawn(async move { (index, keyring.sign(request).await) })
         })
         .collect();
 
@@ -113,13 +128,13 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
 
     // The thread is stuck with this one while the group gathers.
     let frozen = keyring.roots().freeze();
-    let mut ahead = pin!(keyring.sign(permit(names[0], root(1))));
+    let mut ahead = pin!(keyring.sign(request(names[0], 1)));
     assert!(poll(ahead.as_mut()).is_pending());
     let mut calls: Vec<_> = names
         .iter()
-        .map(|name| Box::pin(keyring.sign(permit(*name, root(2)))))
+        .map(|name| Box::pin(keyring.sign(request(*name, 2))))
         .collect();
-    calls.push(Box::pin(keyring.sign(permit(names[0], root(3)))));
+    calls.push(Box::pin(keyring.sign(request(names[0], 3))));
     assert!(
         calls
             .iter_mut()
@@ -186,7 +201,7 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
 
     for _ in 0..2 {
         assert_eq!(
-            within(keyring.sign(permit(name, root(1)))).await,
+            within(keyring.sign(request(name, 1))).await,
             Err(SignError::Mismatch)
         );
     }
@@ -194,7 +209,7 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
     let right = seal(&data_key, &CLUSTER, &interop_secret(5)).unwrap();
     assert_eq!(keyring.insert(&right, &data_key, &CLUSTER), Ok(true));
     assert_eq!(
-        within(keyring.sign(permit(name, root(1)))).await,
+        within(keyring.sign(request(name, 1))).await,
         Ok(expected(5, &root(1)))
     );
 }
@@ -205,7 +220,7 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
     let name = names[0];
 
     let frozen = keyring.roots().freeze();
-    let mut call = pin!(keyring.sign(permit(name, root(1))));
+    let mut call = pin!(keyring.sign(request(name, 1)));
     assert!(poll(call.as_mut()).is_pending());
     drop(frozen);
     // The thread has released the key, so the signature is ready; only the caller still holds the
@@ -228,12 +243,12 @@ async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
     let (keyring, names) = keyring(1, 8, 2);
 
     let frozen = keyring.roots().freeze();
-    let mut signing = Box::pin(keyring.sign(permit(names[0], root(1))));
+    let mut signing = Box::pin(keyring.sign(request(names[0], 1)));
     assert!(poll(signing.as_mut()).is_pending());
     wait_until(|| keyring.queued() == 0);
 
-    let mut waiting = pin!(keyring.sign(permit(names[0], root(2))));
-    let mut other = pin!(keyring.sign(permit(names[1], root(3))));
+    let mut waiting = pin!(keyring.sign(request(names[0], 2)));
+    let mut other = pin!(keyring.sign(request(names[1], 3)));
     assert!(poll(waiting.as_mut()).is_pending());
     assert!(poll(other.as_mut()).is_pending());
 
@@ -258,7 +273,7 @@ async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
 async fn a_removal_nobody_waits_for_still_removes() {
     let (keyring, names) = keyring(1, 8, 1);
     let frozen = keyring.roots().freeze();
-    let mut call = pin!(keyring.sign(permit(names[0], root(1))));
+    let mut call = pin!(keyring.sign(request(names[0], 1)));
     assert!(poll(call.as_mut()).is_pending());
 
     {
@@ -283,9 +298,9 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
         let storm: Vec<_> = (0..8)
             .map(|_| {
                 let (keyring, removed) = (Arc::clone(&keyring), Arc::clone(&removed));
-                tokio::spawn(async move {
-                    sign_until_removed(&keyring, name, root(round), &removed).await
-                })
+                tokio::spawn(
+                    async move { sign_until_removed(&keyring, name, round, &removed).await },
+                )
             })
             .collect();
 
@@ -300,18 +315,18 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
     }
 
     assert_eq!(
-        within(keyring.sign(permit(name, root(99)))).await,
+        within(keyring.sign(request(name, 99))).await,
         Ok(expected(0, &root(99)))
     );
 }
 
-async fn sign_until_removed(keyring: &Keyring, name: PublicKey, root: Root, removed: &AtomicBool) {
+async fn sign_until_removed(keyring: &Keyring, name: PublicKey, round: u8, removed: &AtomicBool) {
     loop {
         let after = removed.load(Ordering::SeqCst);
-        match keyring.sign(permit(name, root)).await {
+        match keyring.sign(request(name, round)).await {
             Ok(signature) => {
                 assert!(!after, "a signature after the removal");
-                assert_eq!(signature, expected(0, &root));
+                assert_eq!(signature, expected(0, &root(round)));
             }
             Err(error) => {
                 assert_eq!(error, SignError::UnknownKey);
@@ -328,7 +343,7 @@ async fn a_full_queue_says_so_at_once_and_loses_nothing() {
 
     let mut calls = Vec::new();
     for number in 0..3 {
-        let mut call = Box::pin(keyring.sign(permit(names[0], root(number))));
+        let mut call = Box::pin(keyring.sign(request(names[0], number)));
         assert!(poll(call.as_mut()).is_pending());
         calls.push(call);
         if number == 0 {
@@ -338,7 +353,7 @@ async fn a_full_queue_says_so_at_once_and_loses_nothing() {
 
     assert_eq!(keyring.queued(), 2);
     assert_eq!(
-        keyring.sign(permit(names[0], root(3))).await,
+        keyring.sign(request(names[0], 3)).await,
         Err(SignError::Overloaded)
     );
 
@@ -353,16 +368,16 @@ async fn work_that_nobody_waits_for_is_not_done() {
     let (keyring, names) = keyring(1, 8, 1);
     let frozen = keyring.roots().freeze();
 
-    let mut first = pin!(keyring.sign(permit(names[0], root(1))));
+    let mut first = pin!(keyring.sign(request(names[0], 1)));
     assert!(poll(first.as_mut()).is_pending());
-    let mut withdrawn = Box::pin(keyring.sign(permit(names[0], root(2))));
+    let mut withdrawn = Box::pin(keyring.sign(request(names[0], 2)));
     assert!(poll(withdrawn.as_mut()).is_pending());
     drop(withdrawn);
 
     drop(frozen);
     assert_eq!(within(first.as_mut()).await, Ok(expected(0, &root(1))));
     assert_eq!(
-        within(keyring.sign(permit(names[0], root(3)))).await,
+        within(keyring.sign(request(names[0], 3))).await,
         Ok(expected(0, &root(3)))
     );
 
@@ -374,14 +389,14 @@ async fn work_that_nobody_waits_for_is_not_done() {
 async fn a_stopped_keyring_finishes_what_waits_and_takes_nothing_new() {
     let (keyring, names) = keyring(1, 8, 1);
     let frozen = keyring.roots().freeze();
-    let mut calls = [1, 2].map(|number| Box::pin(keyring.sign(permit(names[0], root(number)))));
+    let mut calls = [1, 2].map(|number| Box::pin(keyring.sign(request(names[0], number))));
     for call in &mut calls {
         assert!(poll(call.as_mut()).is_pending());
     }
 
     keyring.stop();
     assert_eq!(
-        keyring.sign(permit(names[0], root(3))).await,
+        keyring.sign(request(names[0], 3)).await,
         Err(SignError::Stopped)
     );
 
@@ -396,7 +411,7 @@ async fn a_dropped_keyring_ends_its_threads_and_erases_its_keys() {
     let (keyring, names) = keyring(2, 8, 1);
 
     let frozen = keyring.roots().freeze();
-    let mut abandoned = Box::pin(keyring.sign(permit(names[0], root(1))));
+    let mut abandoned = Box::pin(keyring.sign(request(names[0], 1)));
     assert!(poll(abandoned.as_mut()).is_pending());
     drop(abandoned);
     drop(frozen);
@@ -404,4 +419,59 @@ async fn a_dropped_keyring_ends_its_threads_and_erases_its_keys() {
     let keys = Arc::downgrade(&keyring.keys);
     drop(keyring);
     assert!(keys.upgrade().is_none(), "somebody holds the keys still");
+}
+
+#[tokio::test]
+async fn a_block_is_signed_only_as_itself_and_only_if_it_was_agreed() {
+    let (keyring, names) = keyring(1, 8, 1);
+    let block = Signable {
+        object: SignedObject::Block {
+            slot: 1,
+            proposer_index: 2,
+            parent_root: root(1),
+            state_root: root(2),
+            body_root: root(3),
+        },
+        domain: Root([0; 32]),
+    };
+    let sign = |signable, signing_root, is_agreed| {
+        within(keyring.sign(SignRequest {
+            signable,
+            signing_root,
+            is_agreed,
+            ..request(names[0], 0)
+        }))
+    };
+
+    let bare_root = Signable {
+        domain: block.domain,
+        ..message(1)
+    };
+    let other_domain = Signable {
+        object: block.object,
+        ..message(1)
+    };
+    for (case, signable, signing_root, is_agreed) in [
+        ("not agreed", block, block.signing_root(), false),
+        ("another root was agreed", block, root(1), true),
+        (
+            "behind another message",
+            message(1),
+            block.signing_root(),
+            false,
+        ),
+        ("as a bare root", bare_root, bare_root.signing_root(), true),
+        (
+            "in another domain",
+            other_domain,
+            other_domain.signing_root(),
+            true,
+        ),
+    ] {
+        let result = sign(signable, signing_root, is_agreed).await;
+        assert_eq!(result, Err(SignError::NotPermitted), "{case}");
+    }
+
+    let result = sign(block, block.signing_root(), true).await;
+    assert_eq!(result, Ok(expected(0, &block.signing_root())));
 }

@@ -1,13 +1,17 @@
 //! Tests the key loader against a sealer that fails on demand.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "these tests have their own keyring"
+)]
+
 use super::*;
 use crate::development::interop_secret;
+use crate::keyring::tests::request;
 use crate::keyring::{KeyringOptions, SignError};
 use crate::remote::{CallError, Failure};
 use crate::sealer::{LocalSealer, Sealer};
 use crate::sealing::{KeyFileError, PlainDataKey};
-use consigner_rules::permit::UnslashableType;
-use consigner_rules::{Root, SignPermit, Unslashable};
 use futures::future::BoxFuture;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -155,15 +159,6 @@ async fn settled(loader: &KeyLoader) {
         .expect("settled");
 }
 
-fn permit(public_key: PublicKey) -> SignPermit {
-    let kind = UnslashableType::RandaoReveal;
-    SignPermit::unslashable(Unslashable {
-        public_key,
-        signing_root: Root([1; 32]),
-        kind,
-    })
-}
-
 #[tokio::test]
 async fn keys_open_with_their_data_key_and_one_call_serves_all() {
     let lab = lab();
@@ -291,7 +286,7 @@ async fn a_removal_is_settled_only_when_the_signing_calls_have_ended() {
 
     lab.loader.remove(&public_key);
     assert_eq!(
-        lab.loader.keyring().sign(permit(public_key)).await,
+        lab.loader.keyring().sign(request(public_key, 1)).await,
         Err(SignError::UnknownKey)
     );
     assert!(

@@ -8,7 +8,7 @@ use consigner_keys::generate::{
 };
 use consigner_keys::keystore::{Keystore, Password};
 use consigner_keys::{SecretKey, verify};
-use consigner_rules::{Network, SignRequest, SigningType};
+use consigner_rules::{Network, ParsedRequest, SignRequest, SigningType};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -145,7 +145,7 @@ fn a_keystore_opens_with_its_password() {
 }
 
 /// The signing root as the rules compute it for a validator client that asks for a `DEPOSIT`.
-fn request(deposit: &DepositData) -> SignRequest {
+fn request(deposit: &DepositData) -> ParsedRequest {
     let body = json!({
         "type": "DEPOSIT",
         "deposit": {

@@ -2,7 +2,7 @@
 
 use crate::types::{Logged, Unavailable};
 use consigner_base::time::format_ms;
-use consigner_rules::{Root, SignRequest, State, Unslashable, Verdict, Violation};
+use consigner_rules::{Root, SignRequest, State, Verdict, Violation};
 
 /// What a follower does with a request that only the leader can order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,12 +67,12 @@ impl From<Unavailable> for AuthorizeError {
     }
 }
 
-/// The basis on which [`crate::Cluster::authorize`] mints a permit.
+/// The basis on which a permit is made.
 pub enum Authorization {
     /// A committed verdict with a ruling that allows signing.
     Agreed(Logged<Verdict>),
     /// A message that cannot be slashed, under a live lease.
-    Local(Unslashable),
+    Local,
 }
 
 /// If the cluster is waiting for its operator to resume it, the reason why it signs nothing.

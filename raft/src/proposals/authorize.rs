@@ -1,5 +1,4 @@
-//! Obtains the verdicts on sign requests, locally or from the leader. Permits are minted only in
-//! [`crate::cluster`].
+//! Obtains the verdicts on sign requests, locally or from the leader, and makes their permits.
 
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
@@ -10,6 +9,7 @@ use crate::peer::wire::{self, Failure};
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::name_bytes_max;
 use crate::proposals::order::Orderer;
+use crate::proposals::permit::SignPermit;
 use crate::proposals::screen::{Progress, Screened, Screener};
 use crate::proposals::{Proposals, trace};
 use crate::types::{Leadership, Logged};
@@ -71,11 +71,11 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    /// Does all the work of `authorize` except minting the permits.
-    pub async fn obtain_authorizations(
+    /// One permit or error for each request, in order.
+    pub async fn authorize(
         &self,
         group: RequestGroup<'_>,
-    ) -> impl Iterator<Item = Result<Authorization, AuthorizeError>> + use<> {
+    ) -> Vec<Result<SignPermit, AuthorizeError>> {
         // Elections take longer between distant nodes; requests that wait for one must not time out
         // because of that.
         let deadline = Instant::now()
@@ -92,15 +92,10 @@ impl Authorizer {
             screened.fail(Progress::is_undecided, &error);
         }
 
-        screened
-            .progress
-            .into_iter()
-            .map(|progress| match progress {
-                Progress::Done(answer) => answer,
-                Progress::Undecided(_) => Err(AuthorizeError::unavailable(
-                    "no decision was received for this request",
-                )),
-            })
+        let answers = screened.progress.into_iter().zip(group.requests);
+        answers
+            .map(|(progress, request)| make_permit(progress, request))
+            .collect()
     }
 
     /// Submits the undecided requests to the leader together, retrying through elections until the
@@ -284,6 +279,23 @@ impl Authorizer {
                 .filter_map(to_intent),
         );
         intents
+    }
+}
+
+fn make_permit(progress: Progress, request: &SignRequest) -> Result<SignPermit, AuthorizeError> {
+    let Progress::Done(answer) = progress else {
+        return Err(AuthorizeError::unavailable(
+            "no decision was received for this request",
+        ));
+    };
+
+    match answer? {
+        Authorization::Agreed(verdict) => SignPermit::from_verdict(&verdict).ok_or_else(|| {
+            AuthorizeError::unavailable(
+                "the cluster's decision on this request does not allow signing",
+            )
+        }),
+        Authorization::Local => Ok(SignPermit::unrecorded(request)),
     }
 }
 

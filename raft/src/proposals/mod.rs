@@ -7,6 +7,7 @@ pub mod batcher;
 mod entry_time;
 pub mod forward;
 pub mod order;
+pub mod permit;
 pub mod propose;
 pub mod rules_version;
 pub mod screen;

@@ -33,7 +33,7 @@ impl Progress {
     const fn needs_lease(&self) -> bool {
         matches!(
             self,
-            Self::Done(Ok(Authorization::Local(_)) | Err(AuthorizeError::Denied { .. }))
+            Self::Done(Ok(Authorization::Local) | Err(AuthorizeError::Denied { .. }))
         )
     }
 
@@ -180,14 +180,8 @@ fn screen_request(
         return Err(reason.into());
     }
 
-    match (&request.path, request.unslashable()) {
-        (SignPath::Agreed(duty), _) => Ok(Progress::Undecided(*duty)),
-        (SignPath::Local(_), Some(unslashable)) => {
-            Ok(Progress::Done(Ok(Authorization::Local(unslashable))))
-        }
-        // `unslashable` answers `Some` for every local path; without one there is no authorization.
-        (SignPath::Local(_), None) => Err(AuthorizeError::unavailable(
-            "the request could not be classified as slashable or unslashable",
-        )),
-    }
+    Ok(match request.path {
+        SignPath::Agreed(duty) => Progress::Undecided(duty),
+        SignPath::Local(_) => Progress::Done(Ok(Authorization::Local)),
+    })
 }

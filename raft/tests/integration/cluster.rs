@@ -15,7 +15,7 @@ use crate::support::{
 };
 use consigner_raft::{AuthorizeError, Cluster, Leadership, Routing, Timing};
 use consigner_rules::message::SignPath;
-use consigner_rules::permit::UnslashableType;
+use consigner_rules::message::UnslashableType;
 use consigner_rules::{Command, Outcome, PublicKey, Root, SigningType};
 use consigner_testkit::wait::until;
 use std::sync::Arc;

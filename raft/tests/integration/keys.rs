@@ -14,7 +14,7 @@ use crate::support::{DEADLINE, KEY, Lab, attestation, block, import, request, se
 use consigner_raft::{AuthorizeError, Change, Release, Routing, Timing};
 use consigner_rules::command::{DataKey, HistoryImport, ImportedBlock, KeyDeletion, ResealedKey};
 use consigner_rules::message::SignPath;
-use consigner_rules::permit::UnslashableType;
+use consigner_rules::message::UnslashableType;
 use consigner_rules::{Command, Outcome, PublicKey, Root, SignRequest, SigningType};
 use consigner_testkit::wait::until;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use crate::support::rights::Told;
 use crate::support::{DEADLINE, KEY, Lab, attestation, block, request};
 use consigner_raft::{Admit, AuthorizeError, Cluster, Release, Routing};
 use consigner_rules::message::SignPath;
-use consigner_rules::permit::UnslashableType;
+use consigner_rules::message::UnslashableType;
 use consigner_rules::policy::{Caller, CertificateNames};
 use consigner_rules::{
     Change, Command, Outcome, Policy, Root, SignRequest, SigningType, State, TokenRecord,

@@ -4,7 +4,7 @@
 use super::cursor::Cursor;
 use super::error::ParseError;
 use super::json::Json;
-use super::request::{SignRequest, read_signing_type};
+use super::request::{ParsedRequest, SignRequest, read_signing_type};
 use super::types::SigningType;
 use crate::network::Network;
 use crate::primitives::PublicKey;
@@ -16,7 +16,7 @@ pub struct SignBatch {
     /// The keys as the client wrote them.
     pub identifiers: Vec<String>,
     /// One per identifier, in the same order. No key appears twice.
-    pub requests: Vec<SignRequest>,
+    pub requests: Vec<ParsedRequest>,
 }
 
 impl SignBatch {
@@ -45,6 +45,7 @@ impl SignBatch {
                 public_key,
                 ..template.clone()
             })
+            .map(ParsedRequest)
             .collect();
 
         Ok(Self {

@@ -4,7 +4,7 @@ use super::cursor::Cursor;
 use super::domain::compute_domain;
 use super::error::ParseError;
 use super::json::Json;
-use super::request::{SignRequest, check_claimed_root};
+use super::request::{ParsedRequest, SignRequest, check_claimed_root};
 use super::signable::{DOMAIN_VOLUNTARY_EXIT, SignedObject};
 use crate::network::{Fork, Network};
 use crate::primitives::{PublicKey, Root};
@@ -18,7 +18,7 @@ impl SignRequest {
         body: &[u8],
         network: &Network,
         now_ms: u64,
-    ) -> Result<Self, ParseError> {
+    ) -> Result<ParsedRequest, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::root(&json)?;
         let mut request = Self::read(public_key, &body, network)?;
@@ -29,10 +29,10 @@ impl SignRequest {
             network.fork_version(Fork::Capella),
             network.epoch_at_time(now_ms),
         ) else {
-            return Ok(request);
+            return Ok(ParsedRequest(request));
         };
         if network.fork_at_epoch(epoch) < Fork::Deneb {
-            return Ok(request);
+            return Ok(ParsedRequest(request));
         }
 
         request.signable.domain = Root(compute_domain(DOMAIN_VOLUNTARY_EXIT, capella, &chain));
@@ -45,6 +45,6 @@ impl SignRequest {
                 network.name()
             ),
         })?;
-        Ok(request)
+        Ok(ParsedRequest(request))
     }
 }

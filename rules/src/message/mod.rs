@@ -32,6 +32,6 @@ mod tests;
 pub use batch::SignBatch;
 pub use error::ParseError;
 pub use particulars::{Moment, RequestDetails};
-pub use request::{SignRequest, Unslashable};
+pub use request::{ParsedRequest, SignRequest};
 pub use signable::{Signable, SignedObject};
 pub use types::{Priority, SignPath, SigningType, UnslashableType};

@@ -11,14 +11,15 @@ use super::json::Json;
 use super::particulars::RequestDetails;
 use super::reader::Message;
 use super::signable::Signable;
-use super::types::{SignPath, SigningType, UnslashableType, commit_boost};
+use super::types::{SignPath, SigningType, commit_boost};
 use crate::network::Network;
 use crate::primitives::{PublicKey, Root};
+use std::ops::Deref;
 
 /// Lodestar can send this type, but it must never be signed with a validator's signing key.
 const BLS_TO_EXECUTION_CHANGE: &str = "BLS_TO_EXECUTION_CHANGE";
 
-/// A parsed sign request.
+/// What a client asks to have signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignRequest {
     pub public_key: PublicKey,
@@ -37,14 +38,17 @@ pub struct SignRequest {
     pub particulars: RequestDetails,
 }
 
-/// A request whose signature cannot be slashed. Cannot hold a block, an attestation or an exit:
-/// [`UnslashableType`] has no such case.
+/// A [`SignRequest`] that nothing has changed since it was parsed, so its type, path and details
+/// are those of the message that its root covers. The signer takes no other.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unslashable {
-    pub public_key: PublicKey,
-    /// What the signature would cover.
-    pub signing_root: Root,
-    pub kind: UnslashableType,
+pub struct ParsedRequest(pub(super) SignRequest);
+
+impl Deref for ParsedRequest {
+    type Target = SignRequest;
+
+    fn deref(&self) -> &SignRequest {
+        &self.0
+    }
 }
 
 impl SignRequest {
@@ -54,18 +58,18 @@ impl SignRequest {
         public_key: PublicKey,
         body: &[u8],
         network: &Network,
-    ) -> Result<Self, ParseError> {
+    ) -> Result<ParsedRequest, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::root(&json)?;
-        Self::read(public_key, &body, network)
+        Self::read(public_key, &body, network).map(ParsedRequest)
     }
 
     /// Parses a body of Commit-Boost's `request_signature`, which names the key itself.
-    pub fn parse_commitment(body: &[u8], network: &Network) -> Result<Self, ParseError> {
+    pub fn parse_commitment(body: &[u8], network: &Network) -> Result<ParsedRequest, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::root(&json)?;
         let public_key = commit_boost::consensus_key(&body)?;
-        Self::read_as(SigningType::CommitBoost, public_key, &body, network)
+        Self::read_as(SigningType::CommitBoost, public_key, &body, network).map(ParsedRequest)
     }
 
     pub(super) fn read(
@@ -119,19 +123,6 @@ impl SignRequest {
             path,
             particulars,
         })
-    }
-
-    /// The request as an [`Unslashable`], if its type is one.
-    #[must_use]
-    pub fn unslashable(&self) -> Option<Unslashable> {
-        match self.path {
-            SignPath::Local(kind) => Some(Unslashable {
-                public_key: self.public_key,
-                signing_root: self.signing_root,
-                kind,
-            }),
-            SignPath::Agreed(_) => None,
-        }
     }
 }
 

@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
+use crate::message::UnslashableType;
 use crate::message::{Moment, RequestDetails, SignPath, SignRequest, SigningType};
-use crate::permit::UnslashableType;
 use crate::policy::*;
 use crate::primitives::{Address, PublicKey, Root};
 use std::collections::BTreeMap;

@@ -12,7 +12,6 @@ mod node;
 
 use super::*;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent, Verdict};
-use crate::permit::SignPermit;
 use crate::primitives::{ClusterId, RequestId};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
 
@@ -358,7 +357,7 @@ fn the_same_key_twice_in_a_batch_is_judged_in_order() {
 }
 
 #[test]
-fn the_verdict_echoes_the_committed_record_and_mints_a_permit_only_if_it_allows() {
+fn the_verdict_echoes_the_committed_record() {
     let mut state = ready();
     for (intent, allowed) in [
         (block(KEY, 5, A), true),
@@ -382,21 +381,10 @@ fn the_verdict_echoes_the_committed_record_and_mints_a_permit_only_if_it_allows(
         );
         assert_eq!((duty, signing_root), (&intent.duty, &intent.signing_root));
 
-        #[allow(clippy::disallowed_methods, reason = "the one test of the mint")]
-        let permit = SignPermit::from_verdict(&verdict);
-        assert_eq!(permit.is_some(), allowed);
-        assert!(
-            permit.is_none_or(|permit| *permit.public_key() == KEY && *permit.signing_root() == A)
+        assert_eq!(
+            matches!(verdict.ruling, Ruling::Safe | Ruling::Repeat),
+            allowed
         );
-    }
-
-    for ruling in [Ruling::UnknownKey, Ruling::Stale { policy_version: 1 }] {
-        let Outcome::Judged(verdict) = one(&mut state, Command::Sign(block(KEY, 5, A))) else {
-            panic!("not judged")
-        };
-        #[allow(clippy::disallowed_methods, reason = "the one test of the mint")]
-        let permit = SignPermit::from_verdict(&Verdict { ruling, ..verdict });
-        assert!(permit.is_none());
     }
 }
 

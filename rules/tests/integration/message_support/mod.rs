@@ -1,6 +1,7 @@
 //! Shared support for the message tests: reading vectors and parsing JSON values.
 #![allow(dead_code, reason = "each test file uses its part")]
 
+use consigner_rules::ParsedRequest;
 use consigner_rules::{Network, ParseError, PublicKey, SignRequest};
 use consigner_testkit::need;
 use serde_json::Value;
@@ -69,7 +70,7 @@ pub fn field(value: &Value, name: &str) -> String {
         .to_owned()
 }
 
-pub fn parse(body: &Value, network: &Network) -> Result<SignRequest, ParseError> {
+pub fn parse(body: &Value, network: &Network) -> Result<ParsedRequest, ParseError> {
     SignRequest::parse(PUBLIC_KEY, &serde_json::to_vec(body).unwrap(), network)
 }
 
