@@ -5,32 +5,30 @@ use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
-use crate::cluster::BARRIER_DEADLINE;
 use crate::eth2::preference::PreferredClient;
 use crate::eth2::unsigned::UnsignedDuties;
-use crate::key_floor::KeyFloor;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
 use crate::limits::concurrency::ConcurrencyLimit;
 use crate::limits::{Limiter, Limits};
 use crate::listener::ListenerKind;
 use crate::reload::Reloader;
-use consigner_keys::{DecryptPool, KeyLoader, Keyring};
+use consigner_keys::DecryptPool;
 use consigner_net::oauth::TokenVerifier;
 use consigner_net::{Balancers, Budget, HostAllowlist, LogThrottle};
 use consigner_raft::{Cluster, Unavailable};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
+use consigner_signer::Signer;
+use consigner_signer::waits::BARRIER_DEADLINE;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// Everything that the endpoints need.
 pub struct App {
+    /// Reads the state and the status.
     pub cluster: Cluster,
-    pub keyring: Arc<Keyring>,
-    /// Unseals keys into the keyring, and seals new ones.
-    pub key_loader: Arc<KeyLoader>,
-    /// Gives a floor to keys that arrive without a history.
-    pub key_floor: Arc<KeyFloor>,
+    /// The only way to a signature, and to a change of the cluster.
+    pub signer: Arc<Signer>,
     /// Decrypts keystores.
     pub decrypt: Arc<DecryptPool>,
     /// The chain that requests are parsed for.

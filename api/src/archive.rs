@@ -3,11 +3,14 @@
 //! [`ArchiveAccess`] is a trait because `node` implements it, and this crate knows no database.
 
 use crate::wire::{BackfillReport, ExporterStatus};
+use consigner_base::error::one_line;
 use consigner_raft::Recorded;
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
+use consigner_signer::ReadArchive;
 use std::future::Future;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
+use std::sync::Arc;
 
 /// The future of a call to the archive.
 pub type ArchiveCall<'a, T> =
@@ -51,6 +54,17 @@ pub trait ArchiveAccess: Send + Sync {
     /// Fails if this node does not lead, the database is unreachable or has other content, or a
     /// member must still answer.
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport>;
+}
+
+/// The part of the archive that the signer consults for a new key.
+pub fn archive_reader(archive: Arc<dyn ArchiveAccess>) -> ReadArchive {
+    Arc::new(move |keys| {
+        let archive = Arc::clone(&archive);
+        Box::pin(async move {
+            let histories = archive.signed_at_most(&keys).await;
+            histories.map_err(|error| one_line(&error))
+        })
+    })
 }
 
 /// Why a call to the archive failed.

@@ -18,9 +18,11 @@ use consigner_raft::{
 use consigner_rules::command::Rejection;
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::{Network, ParseError, PublicKey, Root, Violation};
+use consigner_signer::SignerError;
 use http::header::{CONNECTION, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
+use tokio::task::JoinError;
 
 /// Seconds after which a client may try again: an election is over by then.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
@@ -325,6 +327,26 @@ impl From<SignError> for ApiError {
                 Self::Internal
             }
         }
+    }
+}
+
+impl From<SignerError> for ApiError {
+    fn from(error: SignerError) -> Self {
+        match error {
+            SignerError::Invalid(reason) => Self::BadRequest(reason),
+            SignerError::Conflict(reason) => Self::Conflict(reason),
+            SignerError::Unavailable(reason) => Self::Unavailable(reason),
+            SignerError::Rejected(rejection) => rejection.into(),
+            SignerError::NotCommitted(error) => error.into(),
+            SignerError::Panicked(panic) => panic.into(),
+        }
+    }
+}
+
+impl From<JoinError> for ApiError {
+    fn from(panic: JoinError) -> Self {
+        tracing::error!(error = %panic, "a request's background task panicked");
+        Self::Internal
     }
 }
 

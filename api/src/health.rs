@@ -90,13 +90,13 @@ pub(crate) async fn healthcheck(
         .as_ref()
         .map(|reloader| reloader.status())
         .unwrap_or_default();
-    let missing_keys = app.key_loader.status().closed_keys() + reload.failures;
+    let missing_keys = app.signer.keys().status().closed_keys() + reload.failures;
 
     let mut body = healthcheck_body(
         &node_status,
         &slashing_protection,
         ready.is_ok(),
-        app.keyring.len(),
+        app.signer.keys().open_count(),
         missing_keys,
         &reload.bulk_loads,
     );
@@ -115,7 +115,7 @@ pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
 
 /// Sets the gauges that have no event of their own; call before each scrape.
 pub fn record_gauges(app: &App) {
-    gauge!(SIGNERS_LOADED).set(app.keyring.len() as f64);
+    gauge!(SIGNERS_LOADED).set(app.signer.keys().open_count() as f64);
 
     // Use NaN if there is no recent client: a gauge cannot be removed, and the expiry date of a
     // client that has left must not raise an alert.
@@ -141,9 +141,10 @@ pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> 
         .map_err(|unavailable| unavailable.reason)?;
 
     let key_count = app.cluster.read(consigner_rules::State::key_count);
-    if key_count > 0 && app.keyring.is_empty() {
+    if key_count > 0 && app.signer.keys().open_count() == 0 {
         let reason = app
-            .key_loader
+            .signer
+            .keys()
             .status()
             .unavailable_reason()
             .unwrap_or_else(|| "the keys are still being unsealed".to_owned());

@@ -129,7 +129,7 @@ pub(crate) fn summary(
     app: &App,
     filter_visible: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
 ) -> Validators {
-    let clock = app.key_floor.clock.as_deref();
+    let clock = app.signer.clock();
     let (window, marks) = app.cluster.read(|state| {
         (
             IdleWindow::new(state, clock, IDLE_EPOCHS),
@@ -184,7 +184,7 @@ pub(crate) fn report(
     epochs: u64,
     visible: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
 ) -> IdleReport {
-    let clock = app.key_floor.clock.as_deref();
+    let clock = app.signer.clock();
     let (window, marks) = app.cluster.read(|state| {
         (
             IdleWindow::new(state, clock, epochs),
@@ -233,7 +233,7 @@ impl IdleGauges {
     }
 
     fn measure(app: &App) -> String {
-        let clock = app.key_floor.clock.as_deref();
+        let clock = app.signer.clock();
         let (count, listed_keys) = app.cluster.read(|state| {
             count_idle(
                 IdleWindow::new(state, clock, IDLE_EPOCHS),

@@ -1,30 +1,21 @@
-//! Key imports through the admin and key manager APIs: decides which keys are accepted, and reports
-//! a result for each.
+//! Key imports through the admin and key manager APIs: admission, audit lines, and a result for
+//! each key.
 //!
 //! Histories are merged before any key is enabled.
 
 use crate::admission::key_access::KeyAccess;
 use crate::admission::{Admin, Audited};
-use crate::app::App;
 use crate::audit::{Event, Operation, Outcome};
-use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
-use crate::history::{check_not_far_ahead, find_conflicting_keys, merge, raises_watermark};
-use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
-use crate::key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
-use consigner_base::error::one_line;
-use consigner_rules::interchange::{Interchange, InterchangeError};
+use crate::history::merge;
+use consigner_rules::PublicKey;
 use consigner_rules::policy::{self, AdminVerb};
-use consigner_rules::slashing::History;
-use consigner_rules::state::Validator;
-use consigner_rules::{Epoch, HistoryImport, PublicKey, Root, State};
+use consigner_signer::waits::wait_until_applied;
+use consigner_signer::{
+    Import, ImportCandidate, ImportResult, ImportSecret, ImportStatus, Objections, Protection,
+};
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
-
-const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that the chain is not justifying, so that floor \
-     would stop the key's attestations. Set \"justified_epoch\" (--justified-epoch) to the \
-     highest epoch that any of the validator's beacon nodes has justified. `keys import` reads it \
-     there if you pass --beacon-url";
+use std::collections::BTreeSet;
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -80,162 +71,69 @@ impl KeyResult {
     }
 }
 
-/// Refused keys, with the reasons.
-type Objections = BTreeMap<PublicKey, String>;
-
-/// The slashing protection that comes with the keys of a request.
-#[derive(Debug, Default)]
-pub(crate) struct Protection {
-    /// What the keys signed elsewhere.
-    histories: BTreeMap<PublicKey, HistoryImport>,
-    file: Option<Interchange>,
-    /// Keys whose records prove that they were used by two signers at once.
-    two_signers: BTreeSet<PublicKey>,
-    /// Keys to import despite objections: the caller knows that no other signer has them.
-    accepted: BTreeSet<PublicKey>,
-    /// Whether the caller knows the same of every key that was deleted here. A history that proves
-    /// two signers remains an objection.
-    pub(crate) accepts_deleted: bool,
-    /// The highest justified epoch, if the caller supplied it.
-    justified: Option<Epoch>,
-    /// Whether the caller could have supplied `justified` but did not. Always false for the key
-    /// manager API, which has no such field.
-    lacks_justified: bool,
-    /// Whether `justified` may be below a source that the cluster has signed.
-    allow_lower_source: bool,
-    /// Whether the caller has itself just stopped the signer that wrote the histories.
-    pub(crate) is_signer_stopped: bool,
+/// What all batches of one request share.
+pub(crate) struct ImportRequest {
+    pub(crate) admin: Admin,
+    import: Import,
+    /// Where the keys come from, for the audit log.
+    source: &'static str,
 }
 
-impl Protection {
-    /// Answers 400 for a text that is not EIP-3076, or is for another chain.
-    pub(crate) fn parse(
-        text: Option<&str>,
-        accepted: BTreeSet<PublicKey>,
-        root: &Root,
+impl ImportRequest {
+    pub(crate) async fn begin(
+        admin: Admin,
+        protection: Protection,
+        source: &'static str,
     ) -> Result<Self, ApiError> {
-        // Scripts send an empty text where they have no history.
-        let text = text.filter(|text| !text.trim().is_empty());
-        let Some(text) = text else {
-            return Ok(Self {
-                accepted,
-                ..Self::default()
-            });
-        };
+        admin.recheck_authorization().await?;
 
-        let bad_request = |error: InterchangeError| {
-            ApiError::BadRequest(format!("slashing_protection: {}", one_line(&error)))
-        };
-        let file = Interchange::parse(text.as_bytes()).map_err(bad_request)?;
-        file.check_genesis(root).map_err(bad_request)?;
-
-        let two_signers = file
-            .report()
-            .into_iter()
-            .filter(|report| report.two_signers);
+        let import = admin.app.signer.begin_import(protection).await?;
         Ok(Self {
-            histories: file
-                .reduce()
-                .into_iter()
-                .map(|history| (history.public_key, history))
-                .collect(),
-            file: Some(file),
-            two_signers: two_signers.map(|report| report.public_key).collect(),
-            accepted,
-            ..Self::default()
+            admin,
+            import,
+            source,
         })
     }
 
-    /// Sets the justified epoch, for an API that has a field for it. If it is `None`, keys whose
-    /// floor depends on that epoch are refused.
-    pub(crate) fn with_justified(self, justified: Option<Epoch>, allow_lower_source: bool) -> Self {
-        Self {
-            justified,
-            lacks_justified: justified.is_none(),
-            allow_lower_source,
-            ..self
-        }
-    }
-
-    /// Compares the request with the cluster's records. Fails if they disprove its justified epoch,
-    /// and adds to `two_signers` the keys whose imported history contradicts them.
-    pub(crate) fn compare_with(mut self, app: &App) -> Result<Self, ApiError> {
-        let cluster = &app.cluster;
-        app.key_floor
-            .check_justified(cluster, self.justified, self.allow_lower_source)?;
-
-        self.two_signers.extend(
-            self.file
-                .iter()
-                .flat_map(|file| find_conflicting_keys(cluster, file)),
+    /// The keys that [`Self::import`] would refuse, each with the reason.
+    pub(crate) fn objections(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
+        let (_, mut objections) = self.check_mergeable(keys)?;
+        let screening = self.import.screen();
+        objections.extend(
+            keys.iter()
+                .filter_map(|key| Some((*key, screening.check(key).err()?))),
         );
-        Ok(self)
+        objections.extend(self.denied_keys(keys)?);
+        Ok(objections)
     }
 
-    /// The keys among `keys` that the caller may not import or that may be signing elsewhere, each
-    /// with the reason.
-    pub(crate) fn objections(
-        &self,
-        admin: &Admin,
-        keys: &[PublicKey],
-    ) -> Result<Objections, ApiError> {
-        let floor = &admin.app.key_floor;
-        let access = admin.key_access()?;
-        let allowed: BTreeSet<PublicKey> =
-            access.filter_allowed(keys.to_vec()).into_iter().collect();
+    /// The keys that the caller may not import.
+    fn denied_keys(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
+        let access = self.admin.key_access()?;
+        let allowed = BTreeSet::from_iter(access.filter_allowed(keys.to_vec()));
 
-        Ok(admin.app.cluster.read(|state| {
-            let highest_vote = floor.highest_vote(state);
-            let mut objections = Objections::new();
-            for key in keys {
-                if !allowed.contains(key) {
-                    objections.insert(*key, access.denial_reason(state, key));
-                } else if let Some(objection) = self.objection(floor, state, key) {
-                    objections.insert(*key, objection);
-                } else if self.lacks_justified
-                    && !state.holds(key)
-                    && floor.needs_justified(
-                        highest_vote,
-                        self.histories.get(key),
-                        self.is_signer_stopped,
-                    )
-                {
-                    objections.insert(*key, NEEDS_JUSTIFIED.to_owned());
-                }
-            }
-            objections
+        let denied = keys.iter().filter(|key| !allowed.contains(key));
+        Ok(self.admin.app.cluster.read(|state| {
+            denied
+                .map(|key| (*key, access.denial_reason(state, key)))
+                .collect()
         }))
     }
 
-    /// Finds the keys whose imported history is newer than the cluster's. Returns the keys whose
-    /// history may be merged, and the keys for which merging is refused.
+    /// Returns the keys whose newer history may be merged, and the keys for which merging is
+    /// refused.
     ///
     /// Permission to import a key includes permission to import its history. But a history could
     /// stop a key that the cluster already has from signing, so that case requires
     /// `admin.history-import`.
-    pub(crate) fn check_mergeable(
+    fn check_mergeable(
         &self,
-        admin: &Admin,
         keys: &[PublicKey],
     ) -> Result<(Vec<PublicKey>, Objections), ApiError> {
-        let cluster = &admin.app.cluster;
-        let mut not_merged = Objections::new();
-        let mut with_newer_history = BTreeSet::new();
+        let admin = &self.admin;
+        let (with_newer_history, mut not_merged) = self.import.newer_histories(keys);
 
-        for history in keys.iter().filter_map(|key| self.histories.get(key)) {
-            if !cluster.read(|state| raises_watermark(state, history)) {
-                continue;
-            }
-            if let Err(reason) = check_not_far_ahead(&admin.app, [history]) {
-                let advice = "if this is intended, import the history first: consigner history import \
-                     --allow-future";
-                not_merged.insert(history.public_key, format!("{reason}; {advice}"));
-            } else {
-                with_newer_history.insert(history.public_key);
-            }
-        }
-
-        let (existing_keys, new_keys): (Vec<_>, Vec<_>) = cluster.read(|state| {
+        let (existing_keys, new_keys): (Vec<_>, Vec<_>) = admin.app.cluster.read(|state| {
             with_newer_history
                 .into_iter()
                 .partition(|key| state.holds(key))
@@ -259,91 +157,13 @@ impl Protection {
         Ok((permitted, not_merged))
     }
 
-    fn objection(&self, floor: &KeyFloor, state: &State, key: &PublicKey) -> Option<String> {
-        if self.accepted.contains(key) || state.holds(key) {
-            return None;
-        }
-
-        let is_up_to_date = |validator: &Validator| match self.histories.get(key) {
-            Some(history) => {
-                validator.history.is_covered_by(history) && !floor.is_long_ago(history)
-            }
-            // A key that never signed does not appear in the file that was exported when it was
-            // deleted.
-            None => {
-                self.file.is_some() && state.history_with_floor(validator) == History::default()
-            }
-        };
-
-        let may_have_signed_elsewhere = state
-            .validator(key)
-            .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator));
-        if may_have_signed_elsewhere && !self.accepts_deleted {
-            return Some(
-                "the key was deleted here and may have signed elsewhere since: import it with \
-                 its up-to-date signing history (slashing_protection). If no other signer has the \
-                 key, list the key in \"accept\" (--accept), or start the tool's sidecar with \
-                 --keymanager-accept-deleted"
-                    .to_owned(),
-            );
-        }
-
-        self.second_signer_warning(key).map(|warning| {
-            format!(
-                "{warning}, then list the key in \"accept\" (--accept). If your tool cannot, merge \
-                 the data with `consigner history import`, and import the key without it"
-            )
-        })
-    }
-
-    fn second_signer_warning(&self, key: &PublicKey) -> Option<String> {
-        let is_proved = self.two_signers.contains(key) && !self.accepted.contains(key);
-        is_proved.then(|| {
-            "the key's slashing protection data proves that two signers ran with this key: stop \
-             the other signer"
-                .to_owned()
-        })
-    }
-}
-
-/// What all batches of one request share.
-pub(crate) struct ImportRequest {
-    pub(crate) admin: Admin,
-    protection: Protection,
-    deletions: Deletions,
-    /// Where the keys come from, for the audit log.
-    source: &'static str,
-}
-
-impl ImportRequest {
-    /// Starts an import. It records the deletions so far, so that a key deleted after this point
-    /// stays deleted, however long the import takes.
-    pub(crate) async fn begin(
-        admin: Admin,
-        protection: Protection,
-        source: &'static str,
-    ) -> Result<Self, ApiError> {
-        admin.recheck_authorization().await?;
-
-        let deletions = Deletions::seen(&admin.app.cluster);
-        let protection = protection.compare_with(&admin.app)?;
-        Ok(Self {
-            admin,
-            protection,
-            deletions,
-            source,
-        })
-    }
-
     /// Imports the keys that have no objection, and returns one result per item, in order. The
     /// caller must have just rechecked the authorization.
     pub(crate) async fn import(&self, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
         let app = &self.admin.app;
-        let origin = ImportOrigin {
-            audit: &app.audit,
-            actor: &self.admin.actor,
-            reason: self.source,
-        };
+        let begun = self
+            .admin
+            .event(Operation::KeyImport, Outcome::Begun, self.source);
 
         let existing = items.iter().filter_map(|item| {
             if let Item::Held(key) = item {
@@ -352,11 +172,14 @@ impl ImportRequest {
                 None
             }
         });
-        origin.record_all_begun(existing).await?;
+        app.audit
+            .record_all_begun(existing.map(|key| begun.with_key(Some(key))))
+            .await?;
 
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
         let not_merged = self.merge_histories(&keys).await?;
-        let objections = self.protection.objections(&self.admin, &keys)?;
+        let denied = self.denied_keys(&keys)?;
+        let screening = self.import.screen();
 
         let mut candidates = Vec::new();
         // One entry per item. `None` is a placeholder for the import result of the next candidate.
@@ -364,7 +187,7 @@ impl ImportRequest {
         for item in items {
             let key = item.public_key();
             let merge_error = key.and_then(|key| not_merged.get(&key));
-            let objection = merge_error.or_else(|| objections.get(&key?));
+            let objection = merge_error.or_else(|| denied.get(&key?));
             early_results.push(match (item, objection) {
                 (Item::Unreadable(_, reason), _) => {
                     let suffix = merge_error
@@ -372,39 +195,33 @@ impl ImportRequest {
                     Some(KeyResult::error(None, reason + &suffix.unwrap_or_default()))
                 }
                 (_, Some(reason)) => Some(KeyResult::error(key, reason.clone())),
-                (Item::Held(public_key), None) => {
-                    let status = ImportStatus::Duplicate;
-                    Some(self.to_key_result(ImportResult {
+                (Item::Held(public_key), None) => Some(match screening.check(&public_key) {
+                    Ok(()) => self.to_key_result(ImportResult {
                         public_key,
-                        status,
+                        status: ImportStatus::Duplicate,
                         log_index: None,
                         note: None,
-                    }))
-                }
+                    }),
+                    Err(reason) => KeyResult::error(key, reason),
+                }),
                 (Item::Secret(public_key, secret), None) => {
-                    let history = self.protection.histories.get(&public_key).cloned();
-                    candidates.push(ImportCandidate {
-                        public_key,
-                        secret,
-                        history,
-                        justified: self.protection.justified,
-                        is_signer_stopped: self.protection.is_signer_stopped,
-                    });
-                    None
+                    match screening.admit(public_key, secret) {
+                        Ok(candidate) => {
+                            candidates.push(candidate);
+                            None
+                        }
+                        Err(reason) => Some(KeyResult::error(key, reason)),
+                    }
                 }
             });
         }
 
-        let imported = import_keys(
-            &app.cluster,
-            &app.key_loader,
-            &app.key_floor,
-            &self.deletions,
-            Some(&origin),
-            candidates,
-        );
+        let new_keys = candidates.iter().map(ImportCandidate::public_key);
+        app.audit
+            .record_all_begun(new_keys.map(|key| begun.with_key(Some(key))))
+            .await?;
+        let imported = app.signer.import_keys(candidates).await;
         let mut imported = imported
-            .await?
             .into_iter()
             .map(|result| self.to_key_result(result));
 
@@ -436,10 +253,8 @@ impl ImportRequest {
     /// retry without the interchange file would import those keys with no history. Returns the keys
     /// whose history was not merged.
     async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
-        let Self {
-            admin, protection, ..
-        } = self;
-        let (permitted, mut not_merged) = protection.check_mergeable(admin, keys)?;
+        let admin = &self.admin;
+        let (permitted, mut not_merged) = self.check_mergeable(keys)?;
         if permitted.is_empty() {
             return Ok(not_merged);
         }
@@ -447,7 +262,7 @@ impl ImportRequest {
         let intent = format!("{} validators, with their keys", permitted.len());
         let histories = permitted
             .iter()
-            .filter_map(|key| protection.histories.get(key))
+            .filter_map(|key| self.import.history(key))
             .cloned()
             .collect();
         let merged = admin.audited(Operation::HistoryImport, intent, |admin| async move {
@@ -470,16 +285,16 @@ impl ImportRequest {
             note,
         } = result;
 
-        let is_missing_from_file =
-            self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
-        let no_record_note = is_missing_from_file
+        let no_record_note = self
+            .import
+            .omits(&public_key)
             .then(|| "the slashing protection data has no record of this key".to_owned());
 
         let (status, message) = match status {
             ImportStatus::Imported => (Status::Imported, note.or(no_record_note)),
             ImportStatus::Duplicate => (
                 Status::Duplicate,
-                self.protection.second_signer_warning(&public_key),
+                self.import.second_signer_warning(&public_key),
             ),
             ImportStatus::Failed(reason) => (Status::Error, Some(reason)),
         };
@@ -540,7 +355,7 @@ impl ImportRequest {
                 ))
             })?;
 
-        let Some(unseal_error) = app.key_loader.status().unavailable_reason() else {
+        let Some(unseal_error) = app.signer.keys().status().unavailable_reason() else {
             return Ok(());
         };
 
@@ -548,7 +363,10 @@ impl ImportRequest {
             .iter_mut()
             .filter(|result| result.status != Status::Error)
         {
-            if result.pubkey.is_some_and(|key| !app.keyring.contains(&key)) {
+            if result
+                .pubkey
+                .is_some_and(|key| !app.signer.keys().is_open(&key))
+            {
                 result.message = Some(format!(
                     "the key is stored in the cluster, but this node has not unsealed it: \
                      {unseal_error}"

@@ -1,4 +1,4 @@
-//! Translates HTTP to the handful of calls of the cluster, and back.
+//! Translates HTTP to the calls of the signer, and back.
 //!
 //! A request passes `admission` (host, path, credentials, permission, rate) and reaches the handler
 //! that `endpoints` names, in `eth2`, `health`, `keymanager` or `admin`; `page` shows the
@@ -17,9 +17,7 @@ mod archive;
 pub mod audit;
 mod cached;
 pub mod client;
-mod cluster;
 pub mod cluster_health;
-mod data_key;
 mod duty;
 mod endpoints;
 mod error;
@@ -34,8 +32,6 @@ mod idle;
 mod import_request;
 mod json;
 mod key_delete;
-mod key_floor;
-mod key_import;
 mod keymanager;
 mod limits;
 mod listener;
@@ -55,15 +51,12 @@ pub use admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER, STALE_HEADER};
 pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
-pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
-pub use data_key::describe_keys;
+pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall, archive_reader};
 pub use duty::{answer_audit_searches, record_availability};
 pub use eth2::preference::PreferredClient;
 pub use eth2::unsigned::UnsignedDuties;
 pub use health::{check_ready, record_gauges, record_ready};
 pub use idle::IdleGauges;
-pub use key_floor::{ImportCandidate, ImportSecret, KeyFloor};
-pub use key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 pub use keymanager::auth::{KeyManagerListener, KeyManagerPolicy, KeyManagerProof};
 pub use keymanager::token::{TOKEN_BYTES_MAX, TOKEN_CHARS_MIN, TokenError, TokenHash};
 pub use limits::{CredentialBackoff, Limits, ListenerRates, RateLimit};

@@ -2,15 +2,12 @@
 //! that started them.
 
 use crate::error::ApiError;
-use tokio::task::JoinError;
 
 /// Runs `work` on a blocking thread. A panic is logged and answered with 500.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|panic| panic_to_error(&panic))
+    Ok(tokio::task::spawn_blocking(work).await?)
 }
 
 /// Runs `work` to completion even if the request is dropped, so that the outcome of a change is
@@ -19,14 +16,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::spawn(work)
-        .await
-        .unwrap_or_else(|panic| Err(panic_to_error(&panic)))
-}
-
-fn panic_to_error(panic: &JoinError) -> ApiError {
-    tracing::error!(error = %panic, "a request's background task panicked");
-    ApiError::Internal
+    tokio::spawn(work).await?
 }
 
 #[cfg(test)]

@@ -26,10 +26,15 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("keyholder", 3, &["base", "rules", "keys"]),
     ("storage", 2, &["base", "rules"]),
     ("raft", 3, &["base", "safety", "rules", "net", "storage"]),
-    ("api", 4, &["base", "rules", "net", "keys", "raft"]),
+    ("signer", 4, &["base", "rules", "keys", "raft"]),
+    (
+        "api",
+        5,
+        &["base", "rules", "net", "keys", "raft", "signer"],
+    ),
     (
         "node",
-        5,
+        6,
         &[
             "base",
             "rules",
@@ -38,18 +43,19 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "keyholder",
             "storage",
             "raft",
+            "signer",
             "api",
         ],
     ),
     ("connect", 3, &["base", "rules", "net"]),
     (
         "dev",
-        6,
+        7,
         &["base", "rules", "net", "keys", "storage", "api", "node"],
     ),
     (
         "cli",
-        7,
+        8,
         &[
             "base",
             "rules",
@@ -67,7 +73,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     // The oracle stands outside the cluster and reads only what it answers.
     (
         "chaos-tests",
-        7,
+        8,
         &["testkit", "base", "rules", "net", "keys"],
     ),
 ];

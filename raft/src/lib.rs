@@ -12,7 +12,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `cluster` | the methods that the rest of the node uses |
+//! | `cluster` | the handles that the rest of the node uses |
 //! | `consensus` | openraft with our log, state machine and snapshots |
 //! | `proposals` | sign requests and commands on their way into the log; permits; read barriers |
 //! | `peer` | calls between nodes |
@@ -55,6 +55,8 @@ pub use archive::{
     PeerRows, RepairStatus, Retention, SpillLimits,
 };
 pub use cluster::Cluster;
+pub use cluster::committer::Committer;
+pub use cluster::maintenance::Maintenance;
 pub use consigner_safety::quorum::majority;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use election::transfer::TransferError;

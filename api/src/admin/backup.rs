@@ -5,12 +5,12 @@
 
 use crate::admission::Admin;
 use crate::audit::{Operation, Outcome};
-use crate::cluster::BARRIER_DEADLINE;
 use crate::error::ApiError;
 use crate::metrics;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
 use consigner_raft::BackupError;
+use consigner_signer::waits::BARRIER_DEADLINE;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 

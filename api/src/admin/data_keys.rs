@@ -7,8 +7,6 @@
 use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::{Operation, Outcome};
-use crate::cluster::COMMIT_DEADLINE;
-use crate::data_key::add_data_key;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_to_completion;
@@ -20,70 +18,28 @@ use crate::wire::{
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
-use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_rules::command::{Rejection, proposal};
-use futures::future::join_all;
+use consigner_rules::command::Rejection;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 /// The most data keys that one call removes. For each one, the state machine scans all validator
 /// keys, which delays signing. A cluster has only a handful of data keys.
 const REMOVED_MAX: usize = 16;
-
-/// Timeout for asking a sealer for its current master key; a healthy service answers in
-/// milliseconds.
-const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
-
-/// Time for a node to catch up and write a snapshot, which takes seconds with 100,000 validators.
-const ERASE_DEADLINE: Duration = Duration::from_secs(60);
-
-/// Asks the remote sealers for their current master key, because an alias may have been moved or a
-/// key rotated. Returns the errors by sealer kind; a sealer that fails keeps its previous master
-/// key.
-async fn refresh_master_keys(app: &App) -> BTreeMap<&'static str, String> {
-    let remote_sealers = app
-        .key_loader
-        .sealers()
-        .iter()
-        .filter(|sealer| sealer.kind() != LOCAL_SEALER);
-
-    let refreshes = remote_sealers.map(|sealer| async move {
-        let error =
-            match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await {
-                Ok(Ok(())) => return None,
-                Ok(Err(error)) => one_line(&error),
-                Err(_elapsed) => format!("no answer within {} s", REFRESH_DEADLINE.as_secs()),
-            };
-        Some((sealer.kind(), error))
-    });
-
-    join_all(refreshes).await.into_iter().flatten().collect()
-}
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
 
     // The caller is about to act on the response, so probe now: the last periodic probe may be 20 s
     // old.
-    let probes = join_all(
-        app.key_loader
-            .sealers()
-            .iter()
-            .map(|sealer| app.key_loader.probe_sealer(sealer)),
-    );
-    let (refresh_errors, _elapsed) = futures::join!(
-        refresh_master_keys(app),
-        tokio::time::timeout(REFRESH_DEADLINE, probes)
-    );
+    let keys = app.signer.keys();
+    let (refresh_errors, ()) = futures::join!(keys.refresh_master_keys(), keys.probe_sealers());
 
     app.barrier().await?;
     let key_counts = app.cluster.read(consigner_rules::State::keys_by_data_key);
     admin.recheck_locally()?;
 
     // Leaves out data keys that were created here but are not in the replicated state.
-    let replicated = app
-        .key_loader
+    let replicated = keys
         .status()
         .data_keys
         .into_iter()
@@ -98,12 +54,12 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         error: data_key.error,
     });
 
-    let sealers = app.key_loader.sealers().iter().map(|sealer| SealerEntry {
-        kind: sealer.kind().to_owned(),
-        master: sealer.master().to_string(),
-        error: refresh_errors.get(sealer.kind()).cloned(),
+    let sealers = keys.sealers().map(|sealer| SealerEntry {
+        kind: sealer.kind.to_owned(),
+        master: sealer.master,
+        error: refresh_errors.get(sealer.kind).cloned(),
     });
-    let in_use = app.key_loader.sealers().in_use().kind().to_owned();
+    let in_use = keys.sealer_in_use().to_owned();
 
     Ok(Json(DataKeys {
         in_use,
@@ -124,13 +80,8 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         secrets::parse(&body, "{\"sealer\": kind (optional)}")?
     };
 
-    let app = &admin.app;
-    let configured: Vec<&str> = app
-        .key_loader
-        .sealers()
-        .iter()
-        .map(|sealer| sealer.kind())
-        .collect();
+    let keys = admin.app.signer.keys();
+    let configured: Vec<&str> = keys.sealers().map(|sealer| sealer.kind).collect();
     if let Some(kind) = params
         .sealer
         .as_deref()
@@ -142,7 +93,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         )));
     }
 
-    for (kind, why) in refresh_master_keys(app).await {
+    for (kind, why) in keys.refresh_master_keys().await {
         tracing::warn!(
             sealer = kind,
             why,
@@ -158,12 +109,11 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         .to_owned();
 
     let id = admin.audited(Operation::DataKeyAdd, intent, |admin| async move {
-        let added = add_data_key(
-            &admin.app.cluster,
-            &admin.app.key_loader,
-            params.sealer.as_deref(),
-        )
-        .await;
+        let added = admin
+            .app
+            .signer
+            .add_data_key(params.sealer.as_deref())
+            .await;
         let id = added
             .map_err(|why| ApiError::Unavailable(format!("could not create a data key: {why}")))?;
         let id = hex::encode(id);
@@ -204,7 +154,7 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
 /// Removes the data keys. Returns one result per data key, in order, and audits an intent and an
 /// outcome for each.
 async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
-    let App { cluster, audit, .. } = &*admin.app;
+    let App { signer, audit, .. } = &*admin.app;
     let event = |outcome, reason| admin.event(Operation::DataKeyRemove, outcome, reason);
 
     let names: Vec<String> = ids
@@ -215,10 +165,7 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
         .record_all_begun(names.iter().map(|name| event(Outcome::Begun, name)))
         .await?;
 
-    let existed: Vec<bool> =
-        cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
-    let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
-    let responses = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
+    let responses = match signer.remove_data_keys(ids).await {
         Ok(responses) => responses,
         Err(error) => {
             let error = format!(
@@ -234,13 +181,10 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
 
     let mut results = Vec::new();
     let mut records = Vec::new();
-    for (((id, name), existed_before), logged) in ids.iter().zip(&names).zip(existed).zip(responses)
-    {
-        let (status, message) = match logged.answer {
-            // A proposal is retried if its response is lost, and the retry finds nothing to remove.
-            // So a data key that existed before the call also counts as removed.
-            Ok(was_removed) if was_removed || existed_before => ("removed", None),
-            Ok(_) => ("not_found", None),
+    for ((id, name), answer) in ids.iter().zip(&names).zip(responses) {
+        let (status, message) = match answer {
+            Ok(true) => ("removed", None),
+            Ok(false) => ("not_found", None),
             Err(rejection @ Rejection::DataKeyInUse { .. }) => {
                 ("in_use", Some(rejection.to_string()))
             }
@@ -280,11 +224,7 @@ pub(crate) async fn erase(mut admin: Admin) -> Result<Json<Value>, ApiError> {
 
     let intent = "erase removed data keys from this node's disk".to_owned();
     let erased = admin.audited(Operation::DataKeyRemove, intent, |admin| async move {
-        admin
-            .app
-            .cluster
-            .erase_earlier_states(ERASE_DEADLINE)
-            .await?;
+        admin.app.signer.erase_removed_data_keys().await?;
         Ok(Audited::done(Json(json!({}))))
     });
     erased.await

@@ -7,14 +7,11 @@
 use super::history_query;
 use crate::admission::Admin;
 use crate::audit::{Operation, Outcome};
-use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{check_records_complete, minimal_interchange_json};
 use crate::json::JSON;
 use crate::offload::run_blocking;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
-use consigner_rules::HistoryImport;
 use http::header::CONTENT_TYPE;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
@@ -22,27 +19,18 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
         .map_err(ApiError::BadRequest)?;
 
     admin.take_history_permit()?;
-    let cluster = &admin.app.cluster;
 
-    // The export must contain everything acknowledged before the request (invariant S2).
+    // The policy that limits the keys must be current.
     admin.app.barrier().await?;
     admin
         .key_access()?
         .require_requested_keys(key_filter.as_ref())?;
-    check_records_complete(cluster)?;
-    let root = genesis_root(cluster, ApiError::Conflict)?;
-
-    let is_requested = |history: &HistoryImport| {
-        key_filter
-            .as_ref()
-            .is_none_or(|keys| keys.contains(&history.public_key))
-    };
-    let histories: Vec<HistoryImport> =
-        cluster.read(|state| state.covered_histories().filter(is_requested).collect());
+    let signer = &admin.app.signer;
+    let export = signer.export_histories(key_filter.as_ref()).await?;
     admin.recheck_locally()?;
 
-    let reason = format!("{} validators", histories.len());
-    let text = run_blocking(move || minimal_interchange_json(root, histories)).await?;
+    let reason = format!("{} validators", export.histories.len());
+    let text = run_blocking(move || export.into_json()).await?;
 
     admin
         .app

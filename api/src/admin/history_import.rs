@@ -8,11 +8,8 @@ use super::history_query;
 use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
-use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{
-    Merged, check_not_far_ahead, find_conflicting_keys, future_warning, merge, summarise_merge,
-};
+use crate::history::{future_warning, merge, summarise_merge};
 use crate::json::Json;
 use crate::offload::run_blocking;
 use crate::secrets;
@@ -20,6 +17,7 @@ use crate::wire::{Data, ImportedHistory};
 use axum::extract::{RawQuery, Request};
 use consigner_rules::interchange::{Interchange, ValidatorReport};
 use consigner_rules::{HistoryImport, Root};
+use consigner_signer::Merged;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -43,24 +41,28 @@ pub(crate) async fn post(
         history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
 
     admin.take_history_permit()?;
-    let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
+    let root = admin.app.signer.genesis_root(ApiError::Conflict)?;
     let body = admin.read_list(request, BODY, List::Histories).await?;
 
     let (file, histories, reports) = run_blocking(move || parse_file(&body, &root)).await??;
     if !allow_future {
-        check_not_far_ahead(&admin.app, &histories).map_err(|why| {
-            let advice = "if this is intended, run consigner history import --allow-future \
+        admin
+            .app
+            .signer
+            .check_not_far_ahead(&histories)
+            .map_err(|why| {
+                let advice = "if this is intended, run consigner history import --allow-future \
                  (?allow-future=true)";
-            ApiError::BadRequest(format!("{why}; {advice}"))
-        })?;
+                ApiError::BadRequest(format!("{why}; {advice}"))
+            })?;
     }
 
     admin.recheck_authorization().await?;
     let keys: Vec<_> = histories.iter().map(|history| history.public_key).collect();
     admin.key_access()?.require_keys(&keys)?;
 
-    let cluster = admin.app.cluster.clone();
-    let conflicting_keys = run_blocking(move || find_conflicting_keys(&cluster, &file)).await?;
+    let signer = admin.app.signer.clone();
+    let conflicting_keys = run_blocking(move || signer.find_conflicting_keys(&file)).await?;
 
     let intent = format!("{} validators", histories.len());
     let data = admin.audited(Operation::HistoryImport, intent, |admin| async move {

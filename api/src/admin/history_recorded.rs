@@ -15,7 +15,6 @@ use crate::app::App;
 use crate::archive::ArchiveAccess;
 use crate::audit;
 use crate::error::ApiError;
-use crate::history::check_records_complete;
 use crate::json::JSON;
 use crate::offload::run_blocking;
 use axum::extract::RawQuery;
@@ -51,7 +50,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     admin
         .key_access()?
         .require_requested_keys(params.only.as_ref())?;
-    check_records_complete(cluster)?;
+    admin.app.signer.check_records_complete()?;
 
     let upto = params.upto.unwrap_or_else(|| cluster.applied_index());
     let root = cluster.read(|state| {

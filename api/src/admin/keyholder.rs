@@ -12,15 +12,12 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{KeyholderReport, KeyholderStatus, Unlock};
 use axum::extract::{RawQuery, Request};
+use consigner_keys::MasterKey;
 use consigner_keys::keyholder::{KeyholderError, Recipient, Refusal};
 use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_keys::{Keyholder, MasterKey};
 use consigner_rules::Root;
+use consigner_signer::KeyholderView;
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// How long an unlock waits for the keys to be unsealed; 100,000 keys take a few seconds.
-const UNSEAL_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) async fn get(
     admin: Admin,
@@ -33,7 +30,7 @@ pub(crate) async fn get(
     let nonce = nonce.ok_or_else(|| ApiError::BadRequest(reason.to_owned()))?;
 
     let app = &admin.app;
-    let keyholder = app.keyring.keyholder();
+    let keyholder = app.signer.keys().keyholder();
     let node = app.cluster.node_id();
     let mut report = KeyholderReport {
         node,
@@ -70,12 +67,8 @@ pub(crate) async fn unlock(
         Operation::KeyholderUnlock,
         "a master key".to_owned(),
         |admin| async move {
-            let App {
-                keyring,
-                key_loader,
-                ..
-            } = &*admin.app;
-            let keyholder = keyring.keyholder().ok_or(ApiError::Internal)?;
+            let signer = &admin.app.signer;
+            let keyholder = signer.keys().keyholder().ok_or(ApiError::Internal)?;
 
             let to_api_error = |error| match error {
                 KeyholderError::Gone | KeyholderError::Silent => {
@@ -93,18 +86,13 @@ pub(crate) async fn unlock(
                 }
             };
 
-            key_loader.unlock(parcel).await.map_err(to_api_error)?;
-            // A timeout is not an error: the status shows how many keys are unsealed so far.
-            let _timed_out = tokio::time::timeout(UNSEAL_DEADLINE, key_loader.settled()).await;
+            signer
+                .unlock_keyholder(parcel)
+                .await
+                .map_err(to_api_error)?;
             let status = fetch_status(&admin.app, keyholder)
                 .await
                 .map_err(to_api_error)?;
-
-            // Probe now. Otherwise the sealer counts as failing, and imports are refused, until the
-            // next periodic probe.
-            if let Some(local) = key_loader.sealers().get(LOCAL_SEALER) {
-                key_loader.probe_sealer(local).await;
-            }
 
             let KeyholderStatus {
                 master_keys,
@@ -126,7 +114,7 @@ pub(crate) async fn unlock(
 /// Refuses a request whose parcels this node's keyholder cannot decrypt.
 pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), ApiError> {
     let node = app.cluster.node_id();
-    let Some(keyholder) = app.keyring.keyholder() else {
+    let Some(keyholder) = app.signer.keys().keyholder() else {
         return Err(ApiError::OtherKeyholder(format!(
             "the request is for a keyholder, but node {node} has none"
         )));
@@ -142,11 +130,12 @@ pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), Ap
     }
 }
 
-async fn fetch_status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, KeyholderError> {
-    keyholder.refresh_status().await;
-    let status = keyholder.status().ok_or(KeyholderError::Gone)?;
-
-    let loader = app.key_loader.status();
+async fn fetch_status(
+    app: &App,
+    keyholder: KeyholderView<'_>,
+) -> Result<KeyholderStatus, KeyholderError> {
+    let status = keyholder.fetch_status().await?;
+    let loader = app.signer.keys().status();
     let needed_fingerprints: BTreeSet<String> = app.cluster.read(|state| {
         let locally_wrapped = state
             .data_keys()
@@ -167,14 +156,14 @@ async fn fetch_status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatu
         own_master_key: status.own_master_key.map(hex::encode),
         needed_master_keys: needed_fingerprints.into_iter().collect(),
         node_has_master_key: app
-            .key_loader
+            .signer
+            .keys()
             .sealers()
-            .iter()
-            .any(|sealer| sealer.gives_master_key()),
+            .any(|sealer| sealer.gives_master_key),
     })
 }
 
-fn describe_error(keyholder: &Keyholder, error: KeyholderError) -> String {
+fn describe_error(keyholder: KeyholderView<'_>, error: KeyholderError) -> String {
     keyholder
         .unavailable_reason()
         .unwrap_or_else(|| error.to_string())

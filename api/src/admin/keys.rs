@@ -6,13 +6,9 @@
 
 use super::keyholder::check_recipient;
 use crate::admission::{Admin, BodyLimits, List};
-use crate::cluster::genesis_root;
-use crate::data_key;
 use crate::error::ApiError;
-use crate::import_request::{ImportRequest, Item, KeyResult, Protection};
+use crate::import_request::{ImportRequest, Item, KeyResult};
 use crate::json::Json;
-use crate::key_floor::ImportSecret;
-use crate::key_import::BATCH;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
 use crate::wire::{Data, EncryptedKey, ImportKeys, KeyEntry, PlainKey, SIGNER_STOPPED};
@@ -22,6 +18,7 @@ use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
 use consigner_keys::remote::SecretText;
 use consigner_rules::{PublicKey, Root};
+use consigner_signer::{IMPORT_BATCH, ImportSecret, Protection};
 use std::collections::BTreeMap;
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
@@ -52,7 +49,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 pubkey,
                 data_key: hex::encode(data_key),
                 sealer: sealers.get(data_key).cloned(),
-                open: admin.app.keyring.contains(&pubkey),
+                open: admin.app.signer.keys().is_open(&pubkey),
             })
         };
 
@@ -78,7 +75,7 @@ pub(crate) async fn import(
         .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
         .await?;
 
-    let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
+    let root = admin.app.signer.genesis_root(ApiError::Unavailable)?;
     let ParsedImport {
         items,
         recipient,
@@ -91,11 +88,11 @@ pub(crate) async fn import(
         check_recipient(&admin.app, recipient)?;
     }
 
+    let request = ImportRequest::begin(admin, protection, "from an operator").await?;
     let data = if to_check.is_empty() {
-        let request = ImportRequest::begin(admin, protection, "from an operator").await?;
         run_to_completion(import_all(request, items, recipient)).await?
     } else {
-        dry_run_import(&admin, protection, to_check).await?
+        dry_run_import(&request, to_check).await?
     };
     Ok(Json(Data { data }))
 }
@@ -108,7 +105,7 @@ async fn import_all(
     let mut results = Vec::with_capacity(items.len());
     let mut items = items.into_iter().peekable();
     while items.peek().is_some() {
-        let batch = items.by_ref().take(BATCH).collect();
+        let batch = items.by_ref().take(IMPORT_BATCH).collect();
         results.extend(match request.admin.recheck_authorization().await {
             Ok(()) => request.import(batch).await?,
             // Fail only this batch: the response must still report the keys that were already
@@ -133,21 +130,16 @@ async fn import_all(
 /// A dry run: returns an error for each key that an import would refuse, or that could not sign
 /// after the import.
 async fn dry_run_import(
-    admin: &Admin,
-    protection: Protection,
+    request: &ImportRequest,
     keys: Vec<PublicKey>,
 ) -> Result<Vec<KeyResult>, ApiError> {
-    admin.recheck_authorization().await?;
-    if let Some(reason) = data_key::import_obstacle(&admin.app.cluster, &admin.app.key_loader).await
-    {
+    let app = &request.admin.app;
+    if let Some(reason) = app.signer.import_obstacle().await {
         return Err(ApiError::Conflict(reason));
     }
 
-    let protection = protection.compare_with(&admin.app)?;
-    let (_, mut objections) = protection.check_mergeable(admin, &keys)?;
-    objections.extend(protection.objections(admin, &keys)?);
-
-    admin.app.cluster.read(|state| {
+    let mut objections = request.objections(&keys)?;
+    app.cluster.read(|state| {
         let reason = "the cluster signs nothing until `consigner cluster resume` has run";
         let blocked_keys = keys
             .iter()

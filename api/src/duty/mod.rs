@@ -45,14 +45,8 @@ pub(crate) async fn explain(
     pubkey: PublicKey,
     when: When,
 ) -> Result<DutyReport, ApiError> {
-    let question = Question::new(
-        &app.network,
-        app.key_floor.clock.as_deref(),
-        pubkey,
-        when,
-        now_ms(),
-    )
-    .map_err(ApiError::BadRequest)?;
+    let question = Question::new(&app.network, app.signer.clock(), pubkey, when, now_ms())
+        .map_err(ApiError::BadRequest)?;
 
     let Ok(Ok(permit)) = tokio::time::timeout(TURN_WAIT, EXPLAINING.acquire()).await else {
         metrics::count_shed("explanations");

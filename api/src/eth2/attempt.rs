@@ -14,7 +14,6 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::overview::record::{self, RequestSummary};
 use consigner_base::trace::annotate;
-use consigner_raft::SignPermit;
 use consigner_rules::message::{SignPath, SignedObject};
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Moment, ParsedRequest, PublicKey, Root, SignRequest, SigningType};
@@ -125,9 +124,9 @@ impl<'a> SignAttempt<'a> {
     }
 
     /// Records that the cluster permitted the signature.
-    pub(super) fn record_permit(&mut self, permit: &SignPermit) {
+    pub(super) fn record_permit(&mut self, log_index: Option<u64>) {
         self.record_verdict_latency();
-        self.log_index = permit.log_index();
+        self.log_index = log_index;
     }
 
     /// Records the outcome in the metrics, the log and the audit log.

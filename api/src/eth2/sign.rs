@@ -33,7 +33,7 @@ pub(crate) async fn post(
     let routing = follow::routing(shared.app.follower_requests, request.headers());
     let target = request.extensions().get::<OriginalTarget>().cloned();
 
-    let has_clock = shared.app.has_clock_protection && shared.app.key_floor.clock.is_some();
+    let has_clock = shared.app.has_clock_protection && shared.app.signer.clock().is_some();
     let parse = move |body: &[u8], network: &Network| {
         if has_clock {
             SignRequest::parse_at(key, body, network, now_ms())

@@ -1,25 +1,23 @@
-//! The steps of signing, shared by single and batch requests: read and parse, authorize, sign, and
-//! release.
+//! The steps of signing, shared by single and batch requests: read and parse, wait for a slot, and
+//! ask the signer.
 
 use super::attempt::SignAttempt;
 use super::trace;
 use crate::admission::{BodyLimits, Client, memory, read_body};
 use crate::app::App;
 use crate::error::ApiError;
-use crate::limits::concurrency::{Slot, priority_label, signing_priority};
+use crate::limits::concurrency::{Slot, priority_label};
 use crate::metrics;
 use crate::offload::run_blocking;
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use consigner_base::time::now_ms;
-use consigner_base::trace::{Kind, Span, annotate};
-use consigner_raft::{Admit, FloorStatus, Release, Routing};
+use consigner_base::trace::annotate;
+use consigner_raft::{Admit, FloorStatus, Routing};
 use consigner_rules::message::Priority;
 use consigner_rules::timeline::outlook::floor_end;
-use consigner_rules::{
-    Network, ParseError, ParsedRequest, PublicKey, SignRequest, Signature, Violation,
-};
-use futures::future::join_all;
+use consigner_rules::{Network, ParseError, ParsedRequest, PublicKey, Signature, Violation};
+use consigner_signer::NotSigned;
 use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,10 +32,6 @@ const BODY: BodyLimits = BodyLimits {
 /// Bodies above this size are parsed off the async threads: parsing and hashing 1 MiB takes
 /// milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;
-
-/// How long a signature waits for this node's lease. Together with the preceding wait for a leader,
-/// this stays below the 5 s after which Teku gives up.
-const RELEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The signature or the error for one key.
 pub(super) type SignResult = Result<Signature, ApiError>;
@@ -104,8 +98,8 @@ pub(super) async fn read_and_parse<T: Send + 'static>(
 /// slot of that type's priority. `attempts[i]` belongs to `requests[i]`; further attempts are left
 /// alone.
 ///
-/// The caller must send the signatures without awaiting anything else, because the checks in
-/// [`recheck_before_release`] hold only for this moment.
+/// The caller must send the signatures without awaiting anything else, because the signer's last
+/// check holds only for this moment.
 pub(super) async fn sign(
     requests: &[ParsedRequest],
     client: &Client,
@@ -152,50 +146,24 @@ pub(super) async fn sign(
         .take(served.len())
         .for_each(|attempt| attempt.start_verdict_timer(now));
 
-    let mut results = Vec::new();
-    if !served.is_empty() {
-        let served = &Vec::from_iter(served.iter().map(|parsed| SignRequest::clone(parsed)));
-        let authorize = app.cluster.authorize(served, &client.name, routing, admit);
-        let span = Span::child("authorize", Kind::Internal);
-        let permits = span
-            .around(authorize, |record, verdicts| {
-                trace::annotate_verdicts(record, verdicts)
-            })
-            .await;
+    let on_permit = |position: usize, log_index| attempts[position].record_permit(log_index);
+    let results = app
+        .signer
+        .sign(served, &client.name, routing, admit, on_permit)
+        .await;
 
-        let mut signing_tasks = Vec::with_capacity(permits.len());
-        for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
-            let permit = permit
-                .map_err(|error| with_floor_advice(error.into(), app))
-                .inspect(|permit| attempt.record_permit(permit));
-            signing_tasks.push(async move {
-                let permit = permit?;
-                let request = consigner_keys::keyholder::SignRequest {
-                    public_key: *permit.public_key(),
-                    signing_root: *permit.signing_root(),
-                    signable: request.signable,
-                    is_agreed: permit.duty().is_some()
-                        && permit.duty() == request.signable.object.duty(),
-                    priority: signing_priority(priority),
-                };
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "the one place where a node signs"
-                )]
-                Ok(app.keyring.sign(request).await?)
-            });
-        }
-
-        results = join_all(signing_tasks).await;
-        recheck_before_release(served, client, admit, &mut results).await;
-    }
-
-    results.extend(
-        shed_requests
-            .iter()
-            .map(|_| Err(shed_request(priority_label(granted_priority)))),
-    );
+    let to_api_error = |error| match error {
+        NotSigned::Cluster(error) => with_floor_advice(error.into(), app),
+        NotSigned::Keyring(error) => error.into(),
+    };
+    let shed = shed_requests
+        .iter()
+        .map(|_| Err(shed_request(priority_label(granted_priority))));
     results
+        .into_iter()
+        .map(|result| result.map_err(to_api_error))
+        .chain(shed)
+        .collect()
 }
 
 /// Waits out the preferred client's turn. If too many requests wait, these go on at once.
@@ -218,7 +186,7 @@ fn with_floor_advice(mut error: ApiError, app: &App) -> ApiError {
         advice,
         ..
     } = &mut error
-        && let Some(clock) = app.key_floor.clock.as_deref().and_then(Network::clock)
+        && let Some(clock) = app.signer.clock().and_then(Network::clock)
     {
         let now_ms = now_ms();
         let end = floor_end(*floor, None, clock, now_ms);
@@ -258,52 +226,6 @@ fn take_slots<'c>(
         granted_priority,
         limit.take_slots(granted_priority, slot_count),
     )
-}
-
-/// Checks the lease, the key and the permission again, after the last signature is made.
-///
-/// The process may have been frozen since it was authorized. If this node's lease ran out in that
-/// time, the cluster may have acknowledged a deletion (invariant S6) or a revocation (S9) without
-/// it.
-async fn recheck_before_release(
-    requests: &[SignRequest],
-    client: &Client,
-    admit: Admit<'_>,
-    results: &mut [SignResult],
-) {
-    let signed: Vec<&SignRequest> = requests
-        .iter()
-        .zip(&*results)
-        .filter(|(_, result)| result.is_ok())
-        .map(|(request, _)| request)
-        .collect();
-
-    if signed.is_empty() {
-        return;
-    }
-
-    let mut releases = client
-        .shared
-        .app
-        .cluster
-        .may_release(&signed, RELEASE_DEADLINE, admit)
-        .await
-        .map(Vec::into_iter);
-
-    for (result, request) in results
-        .iter_mut()
-        .filter(|result| result.is_ok())
-        .zip(signed)
-    {
-        let error = match releases.as_mut().map(Iterator::next) {
-            Ok(Some(Release::Yes)) => continue,
-            Ok(Some(Release::KeyGone)) => ApiError::UnknownKey(request.public_key),
-            Ok(Some(Release::Denied(reason))) => ApiError::Forbidden(reason),
-            Ok(None) => ApiError::Internal,
-            Err(unavailable) => unavailable.clone().into(),
-        };
-        *result = Err(error);
-    }
 }
 
 /// Sheds a request with an immediate 503 instead of queueing it, so that the client tries another

@@ -6,7 +6,6 @@ use axum::extract::Request;
 use axum::response::Response;
 use consigner_base::trace::{self, Context, Record, Span};
 use consigner_net::Peer;
-use consigner_raft::{AuthorizeError, SignPermit};
 use consigner_rules::{Moment, SignRequest, Signature};
 use http::{HeaderMap, Method};
 
@@ -77,18 +76,6 @@ pub(super) fn annotate_request(record: &mut Record, request: &SignRequest) {
         Some(Moment::Slot(slot)) => record.number("consigner.slot", slot),
         Some(Moment::Epoch { epoch, .. }) => record.number("consigner.epoch", epoch),
         None => {}
-    }
-}
-
-/// Marks the span as failed only if the cluster was unavailable: a refusal is a valid answer.
-pub(super) fn annotate_verdicts(
-    record: &mut Record,
-    results: &[Result<SignPermit, AuthorizeError>],
-) {
-    for answer in results {
-        if let Err(AuthorizeError::Unavailable { reason }) = answer {
-            return record.fail(reason);
-        }
     }
 }
 

@@ -6,9 +6,8 @@
 
 use crate::admission::{BodyLimits, List, Manager};
 use crate::app::App;
-use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::import_request::{ImportRequest, Item, Protection};
+use crate::import_request::{ImportRequest, Item};
 use crate::json::Json;
 use crate::key_delete::{self, Deletion};
 use crate::offload::{run_blocking, run_to_completion};
@@ -22,6 +21,7 @@ use consigner_keys::remote::SecretText;
 use consigner_keys::secret_file::SecretVariant;
 use consigner_net::wire::ACCEPT_DELETED_HEADER;
 use consigner_rules::{PublicKey, Root};
+use consigner_signer::Protection;
 use futures::future::join_all;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -106,7 +106,7 @@ pub(crate) async fn import(
     let body = admin
         .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
         .await?;
-    let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
+    let root = admin.app.signer.genesis_root(ApiError::Unavailable)?;
     let (keystores, mut protection) = run_blocking(move || parse_import(&body, &root)).await??;
     protection.accepts_deleted = accepts_deleted;
 

@@ -4,7 +4,6 @@
 //! are in use. Other duties thus leave slots free for attestations, and attestations leave slots
 //! free for blocks. No request ever waits for a slot.
 
-use consigner_keys::SignPriority;
 use consigner_net::{Budget, Share};
 use consigner_rules::message::Priority;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,15 +22,6 @@ const fn share_percent(priority: Priority) -> usize {
         Priority::Proposals => 95,
         Priority::Attestations => 85,
         Priority::Others => 60,
-    }
-}
-
-/// The priority in the queue of the signing threads.
-pub(crate) const fn signing_priority(priority: Priority) -> SignPriority {
-    match priority {
-        Priority::Blocks | Priority::Proposals => SignPriority::High,
-        Priority::Attestations => SignPriority::Middle,
-        Priority::Others => SignPriority::Low,
     }
 }
 

@@ -427,7 +427,7 @@ async fn an_import_that_loses_its_disk_in_between_may_be_repeated() {
             assert_eq!(line.key, Some(secret.public_key()));
         }
     }
-    assert!(node.app.keyring.contains(&secrets[0].public_key()));
+    assert!(node.app.signer.keys().is_open(&secrets[0].public_key()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -456,7 +456,7 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
     assert_eq!(delete().await.status, 503);
     lose_outcomes(false);
     assert_eq!(statuses(&delete().await.json()), ["not_found"]);
-    assert!(!node.app.keyring.contains(&secret[0].public_key()));
+    assert!(!node.app.signer.keys().is_open(&secret[0].public_key()));
 
     let expected = [("key_import", "begun"), ("key_import", "unchanged")]
         .into_iter()

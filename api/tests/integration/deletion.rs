@@ -183,7 +183,7 @@ async fn a_deletion_ends_and_is_audited_although_its_client_hung_up() {
         );
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    assert!(!node.app.keyring.contains(&key));
+    assert!(!node.app.signer.keys().is_open(&key));
 
     let again = delete_keys(KEYSTORES, &[key]).through(&manager).await;
     assert_eq!(

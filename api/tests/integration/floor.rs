@@ -5,18 +5,15 @@ use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_key
 use crate::support::messages::{EPOCH, attestation, block, mainnet};
 use crate::support::openapi;
 use crate::support::{Node, post, sign_path};
-use consigner_api::audit::Actor;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
-use consigner_api::{
-    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, Deletions, ImportCandidate, ImportOrigin,
-    ImportStatus, KeyFloor, import_keys,
-};
+use consigner_api::{App, ArchiveAccess, ArchiveAccessError, ArchiveCall, archive_reader};
 use consigner_base::time::format_clock_time;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_raft::Recorded;
 use consigner_rules::command::{Command, Floor, HistoryImport, ImportedAttestation};
 use consigner_rules::{Network, PublicKey};
+use consigner_signer::{ImportCandidate, ImportStatus, KeyFloor};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -36,16 +33,16 @@ fn clock(seconds: i64) -> Network {
     mainnet().0.with_genesis_time(u64::try_from(begun).unwrap())
 }
 
-fn floor(clock: Option<Network>, archive: Option<Arc<dyn ArchiveAccess>>) -> Arc<KeyFloor> {
-    Arc::new(KeyFloor {
+fn floor(clock: Option<Network>, archive: Option<Arc<dyn ArchiveAccess>>) -> KeyFloor {
+    KeyFloor {
         clock: clock.map(Arc::new),
         is_development: false,
-        archive,
-    })
+        archive: archive.map(archive_reader),
+    }
 }
 
 /// A cluster of one node, and a router that gives keys this floor.
-async fn with(floor: Arc<KeyFloor>) -> (Node, axum::Router) {
+async fn with(floor: KeyFloor) -> (Node, axum::Router) {
     let (network, root) = mainnet();
     let network = floor.clock.as_deref().cloned().unwrap_or(network);
     let node = Node::lonely(network, root).await;
@@ -53,7 +50,7 @@ async fn with(floor: Arc<KeyFloor>) -> (Node, axum::Router) {
     node.until_ready().await;
     let change = |app: &mut App| {
         enabled(app);
-        app.key_floor = floor;
+        app.signer = node.signer_with(floor);
     };
     let router = consigner_api::router(node.app_with(change));
     (node, router)
@@ -144,31 +141,9 @@ async fn a_new_key_signs_from_the_next_epoch_on_whatever_way_it_comes() {
     signs_from_the_next_epoch_on(&node, &keys[1]).await;
 
     // As the watched sources of a node do.
-    let origin = ImportOrigin {
-        audit: &node.app.audit,
-        actor: &Actor::node(),
-        reason: "from a source",
-    };
     let cluster = &node.app.cluster;
-    let offered = vec![ImportCandidate {
-        justified: None,
-        is_signer_stopped: false,
-        public_key: keys[2].public_key(),
-        secret: interop_secret(2).into(),
-        history: None,
-    }];
-    let never_deleted = Deletions::default();
-
-    let results = import_keys(
-        cluster,
-        &node.app.key_loader,
-        &floor,
-        &never_deleted,
-        Some(&origin),
-        offered,
-    )
-    .await
-    .unwrap();
+    let offered = ImportCandidate::without_history(keys[2].public_key(), interop_secret(2));
+    let results = node.signer_with(floor).import_keys(vec![offered]).await;
 
     assert_eq!(results[0].status, ImportStatus::Imported);
     cluster.settle(support::LONG).await.unwrap();
@@ -333,8 +308,7 @@ async fn only_an_epoch_lowers_a_floor_that_lies_ahead() {
         source: EPOCH + 99,
         target: EPOCH + 100,
     };
-    node.app
-        .cluster
+    node.committer
         .propose(vec![Command::RaiseFloor(ahead)], support::LONG)
         .await
         .unwrap();
@@ -364,8 +338,7 @@ async fn an_export_that_ends_at_the_clusters_floor_gets_a_new_one_and_an_import_
         source: EPOCH - 4,
         target: EPOCH - 3,
     };
-    node.app
-        .cluster
+    node.committer
         .propose(vec![Command::RaiseFloor(marks)], support::LONG)
         .await
         .unwrap();

@@ -182,7 +182,7 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
     let (mut nodes, key) = cluster().await;
     let last = nodes.swap_remove(0);
     for node in &nodes {
-        node.app.cluster.shutdown(LONG).await;
+        node.committer.shutdown(LONG).await;
     }
 
     let path = sign_path(&key);

@@ -7,11 +7,12 @@ use crate::support::keystores::{
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::openapi;
 use crate::support::{Answer, Node, Site, ask, get, post, sign_path};
-use consigner_api::{Deletions, ImportCandidate, import_keys};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
+use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::ImportedBlock;
 use consigner_rules::{Change, HistoryImport, PublicKey, Root};
+use consigner_signer::Protection;
 use http::Method;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -73,29 +74,18 @@ async fn a_key_and_its_history_are_one_log_entry() {
         slot: 11_839_990,
         signing_root: None,
     });
-    let history = Some(HistoryImport {
+    let history = HistoryImport {
         public_key: key,
         block,
         attestation: None,
-    });
-    let candidates = vec![ImportCandidate {
-        justified: None,
-        is_signer_stopped: false,
-        public_key: key,
-        secret: secret.into(),
-        history,
-    }];
+    };
+    let root = app.identity.genesis_validators_root;
+    let file = Interchange::minimal(root, [history]).to_json();
+    let protection = Protection::parse(Some(&file), Default::default(), &root).unwrap();
 
-    import_keys(
-        &app.cluster,
-        &app.key_loader,
-        &app.key_floor,
-        &Deletions::default(),
-        None,
-        candidates,
-    )
-    .await
-    .unwrap();
+    let import = app.signer.begin_import(protection).await.unwrap();
+    let candidate = import.screen().admit(key, secret.into()).unwrap();
+    app.signer.import_keys(vec![candidate]).await;
 
     let entries = app.cluster.recorded_after(0, 100).unwrap();
     let entry = entries
@@ -551,7 +541,7 @@ async fn what_one_node_acknowledged_holds_on_all() {
 
         for node in &nodes {
             assert!(
-                !node.app.keyring.contains(&name),
+                !node.app.signer.keys().is_open(&name),
                 "its secret is gone everywhere"
             );
             for body in [randao(EPOCH), attestation(EPOCH + 7, EPOCH + 8, 9)] {
@@ -572,7 +562,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
     assert_eq!(statuses(&answer.json()), ["imported", "imported"]);
 
     let third = nodes.pop().unwrap();
-    third.app.cluster.shutdown(support::LONG).await;
+    third.committer.shutdown(support::LONG).await;
     drop(third);
 
     let started = Instant::now();
@@ -587,7 +577,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
     );
 
     let second = nodes.pop().unwrap();
-    second.app.cluster.shutdown(support::LONG).await;
+    second.committer.shutdown(support::LONG).await;
     drop(second);
 
     let answer = delete_keys(KEYSTORES, &names[1..])

@@ -166,8 +166,7 @@ clients:
         .cluster
         .read(|state| state.cluster().policy_version);
     let outcome = node
-        .app
-        .cluster
+        .committer
         .propose(vec![Command::SetPolicy { policy, replaces }], LONG)
         .await
         .unwrap();

@@ -923,8 +923,7 @@ async fn anchors_of_the_audit_are_listed() {
         sequence: 7,
         hash: [0xcd; 32],
     };
-    node.app
-        .cluster
+    node.committer
         .propose(vec![Command::AnchorAudit(anchor)], LONG)
         .await
         .unwrap();

@@ -412,7 +412,7 @@ async fn after_deneb_an_exit_is_signed_only_in_the_capella_domain() {
     let path = sign_path(&secret.public_key());
     let node = Node::with_keys(network, root, &[secret]).await;
     let api = consigner_api::router(node.app_with(|app| {
-        app.key_floor = std::sync::Arc::new(consigner_api::KeyFloor {
+        app.signer = node.signer_with(consigner_signer::KeyFloor {
             clock: Some(app.network.clone()),
             is_development: true,
             archive: None,

@@ -325,7 +325,7 @@ async fn the_high_watermark_is_empty_or_two_numbers_as_text() {
         epoch: 500_000,
         slot: 16_000_000,
     }));
-    node.app.cluster.propose(vec![limit], LONG).await.unwrap();
+    node.committer.propose(vec![limit], LONG).await.unwrap();
 
     let expected = json!({"epoch": "500000", "slot": "16000000"});
     assert_eq!(

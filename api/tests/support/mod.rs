@@ -10,18 +10,17 @@ pub mod policy;
 
 use axum::body::{Body, HttpBody as _};
 use consigner_api::audit::Auditor;
-use consigner_api::{App, ClientPolicy, FollowerRequests, KeyFloor, Limits, router};
-use consigner_keys::{
-    DecryptPool, KeyLoader, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal,
-};
+use consigner_api::{App, ClientPolicy, FollowerRequests, Limits, router};
+use consigner_keys::{DecryptPool, LocalSealer, Sealer, Sealers, SecretKey, seal};
 use consigner_net::tls::{ALPN_PEER, client_config};
 use consigner_net::{
     HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate,
 };
-use consigner_raft::{Cluster, ClusterOptions, DiskOptions, KeyringUpdate, Member, Timing};
+use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, Member, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Network, Outcome, PublicKey, Root, SealedKey};
+use consigner_signer::{KeyFloor, NodeKeys, Signer};
 use consigner_testkit::wait::Deadline;
 use http::{HeaderMap, Method, Request, header};
 use http_body_util::BodyExt as _;
@@ -75,6 +74,9 @@ pub struct Site {
 /// One node behind its router.
 pub struct Node {
     pub app: Arc<App>,
+    /// For changes that no handler can make.
+    pub committer: Committer,
+    keys: NodeKeys,
     pub router: axum::Router,
     pub member: Member,
     pub site: Arc<Site>,
@@ -346,16 +348,14 @@ impl Site {
             ..Member::default()
         };
 
-        let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).unwrap());
-        let key_loader = KeyLoader::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
+        let keys = NodeKeys::new(None, self.sealers.clone(), CLUSTER_ID).unwrap();
         let stop = CancellationToken::new();
         tokio::spawn(
             stop.clone()
-                .run_until_cancelled_owned(key_loader.clone().run()),
+                .run_until_cancelled_owned(keys.clone().keep_opening()),
         );
 
-        let settling = key_loader.clone();
-        let described = key_loader.clone();
+        let described = keys.clone();
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER_ID,
@@ -367,14 +367,11 @@ impl Site {
             snapshot_every: 10_000,
             disk: any_disk(),
             outbox: consigner_raft::OutboxOptions::default(),
-            on_keys: feed(key_loader.clone()),
+            on_keys: keys.on_keys(),
             on_keyholder_call: None,
-            on_settle: Arc::new(move || {
-                let key_loader = settling.clone();
-                Box::pin(async move { key_loader.settled().await })
-            }),
+            on_settle: keys.on_settle(),
             on_policy: Arc::new(|_| {}),
-            describe: Arc::new(move || consigner_api::describe_keys(&described)),
+            describe: Arc::new(move || described.describe()),
             join_token: Arc::new(|| None),
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,
@@ -386,10 +383,19 @@ impl Site {
             on_fatal: Arc::new(|why| panic!("the node must stop: {why}")),
         };
 
-        let (cluster, peers) = Cluster::open(options).await.unwrap();
+        let (committer, peers) = Cluster::open(options).await.unwrap();
         tokio::spawn(listener.serve(peers, stop.clone()));
-        let app = Arc::new(self.app(cluster, key_loader));
+        // The keys of these tests sign epochs of the past.
+        let floor = KeyFloor {
+            clock: None,
+            is_development: true,
+            archive: None,
+        };
+        let signer = Signer::new(committer.clone(), keys.clone(), floor, self.network.clone());
+        let app = Arc::new(self.app(Arc::new(signer)));
         Node {
+            committer,
+            keys,
             router: router(app.clone()),
             app,
             member,
@@ -398,7 +404,8 @@ impl Site {
         }
     }
 
-    fn app(&self, cluster: Cluster, key_loader: Arc<KeyLoader>) -> App {
+    fn app(&self, signer: Arc<Signer>) -> App {
+        let cluster = signer.cluster().clone();
         let identity = ClusterIdentity {
             cluster_id: CLUSTER_ID,
             network: self.network.name().to_owned(),
@@ -407,14 +414,7 @@ impl Site {
         App {
             unsigned_duties: consigner_api::UnsignedDuties::new(cluster.clone()),
             cluster,
-            keyring: key_loader.keyring().clone(),
-            key_loader,
-            // The keys of these tests sign epochs of the past.
-            key_floor: Arc::new(KeyFloor {
-                clock: None,
-                is_development: true,
-                archive: None,
-            }),
+            signer,
             decrypt: Arc::new(DecryptPool::new(NonZeroUsize::MIN, 512 << 20)),
             network: self.network.clone(),
             identity,
@@ -481,11 +481,20 @@ impl Node {
 
     /// The same node, otherwise configured.
     pub fn app_with(&self, change: impl FnOnce(&mut App)) -> Arc<App> {
-        let mut app = self
-            .site
-            .app(self.app.cluster.clone(), self.app.key_loader.clone());
+        let mut app = self.site.app(self.app.signer.clone());
         change(&mut app);
         Arc::new(app)
+    }
+
+    /// The same node's signer, with another floor for new keys.
+    pub fn signer_with(&self, floor: KeyFloor) -> Arc<Signer> {
+        let network = self.site.network.clone();
+        Arc::new(Signer::new(
+            self.committer.clone(),
+            self.keys.clone(),
+            floor,
+            network,
+        ))
     }
 
     pub async fn import(&self, secrets: &[SecretKey]) {
@@ -514,7 +523,7 @@ impl Node {
         let commands = std::iter::once(Command::AddDataKey(data_key))
             .chain(imports)
             .collect();
-        let outcomes = self.app.cluster.propose(commands, LONG).await.unwrap();
+        let outcomes = self.committer.propose(commands, LONG).await.unwrap();
 
         let refused: Vec<_> = outcomes
             .iter()
@@ -536,20 +545,6 @@ fn local_sealer(dir: &TempDir, name: &str) -> LocalSealer {
     let key_file = dir.path().join(name);
     LocalSealer::create_key_file(&key_file).unwrap();
     LocalSealer::from_key_file(&key_file).unwrap()
-}
-
-/// Brings the keys of the state into the keyring, as the node does.
-fn feed(key_loader: Arc<KeyLoader>) -> consigner_raft::OnKeys {
-    Arc::new(move |fed| match fed {
-        KeyringUpdate::Added { sealed, data_key } => key_loader.add(sealed, data_key),
-        KeyringUpdate::Removed(public_key) => key_loader.remove(public_key),
-        KeyringUpdate::DataKeyAdded(data_key) => key_loader.add_data_key(data_key),
-        KeyringUpdate::DataKeyRemoved(id) => key_loader.remove_data_key(id),
-        KeyringUpdate::Replaced(state) => key_loader.replace(
-            state.data_keys().cloned().collect(),
-            state.keys().cloned().collect(),
-        ),
-    })
 }
 
 pub fn secret(hexadecimal: &str) -> SecretKey {

@@ -202,7 +202,10 @@ fn reaching_up(sources: &BTreeMap<Module, String>) -> Vec<String> {
         let name = path
             .split("::")
             .find(|segment| !["crate", "super"].contains(segment));
-        matches!(name, Some("Cluster" | "PeerService"))
+        matches!(
+            name,
+            Some("Cluster" | "Committer" | "Maintenance" | "PeerService")
+        )
     };
 
     sources

@@ -7,7 +7,7 @@ use crate::config::PostgresConfig;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 use consigner_base::time::{Ticker, now_ms};
-use consigner_raft::{Cluster, Recorded};
+use consigner_raft::{Cluster, Maintenance, Recorded};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use consigner_storage::archive::filter::RowFilter;
@@ -50,7 +50,7 @@ pub struct DatabaseArchive {
 /// Returns the archive, and the future that exports to it until it is dropped.
 pub fn start(
     config: &PostgresConfig,
-    cluster: Cluster,
+    cluster: Maintenance,
 ) -> (Arc<DatabaseArchive>, impl Future<Output = ()> + use<>) {
     let insecure = config.database.server == ServerProof::None;
     if insecure {
@@ -77,7 +77,7 @@ pub fn start(
         ..config.database.clone()
     };
     let archive = DatabaseArchive {
-        cluster,
+        cluster: Cluster::clone(&cluster),
         reader,
         status,
         requests: sender,
@@ -91,7 +91,7 @@ async fn supervise(exporter: Exporter) {
     let status = exporter.status.clone();
     let _lag_task = AbortOnDropHandle::new(tokio::spawn(measure_lag(
         status.clone(),
-        exporter.cluster.clone(),
+        Cluster::clone(&exporter.cluster),
     )));
 
     let exporter = Arc::new(Mutex::new(exporter));

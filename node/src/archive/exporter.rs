@@ -13,7 +13,7 @@ use consigner_api::ArchiveAccessError;
 use consigner_api::wire::BackfillReport;
 use consigner_base::backoff::{Backoff, jitter};
 use consigner_base::time::{now_ms, until_next_multiple};
-use consigner_raft::{Cluster, Leadership};
+use consigner_raft::{Cluster, Leadership, Maintenance};
 use consigner_storage::archive::{ArchiveDb, ArchiveError, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(super) struct BackfillRequest {
 }
 
 pub(super) struct Exporter {
-    pub(super) cluster: Cluster,
+    pub(super) cluster: Maintenance,
     pub(super) database: ArchiveDb,
     pub(super) batch_size: BatchSize,
     pub(super) flush_interval: Duration,

@@ -5,7 +5,7 @@ use super::batch::{Batch, BatchSize};
 use super::other_cluster::{SUCCESSOR_SILENT, describe_other_writer, superseded_error};
 use super::status::SharedStatus;
 use consigner_base::error::one_line;
-use consigner_raft::{AdvanceError, Cluster, ProposeError};
+use consigner_raft::{AdvanceError, Cluster, Maintenance, ProposeError};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::{Command, PublicKey};
@@ -18,7 +18,7 @@ const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 /// A connection to the archive. It is dropped after any error, so that the next attempt reads the
 /// certificates and the password again.
 pub(super) struct Writer<'a> {
-    pub(super) cluster: &'a Cluster,
+    pub(super) cluster: &'a Maintenance,
     pub(super) status: &'a SharedStatus,
     pub(super) batch_size: &'a mut BatchSize,
     pub(super) archive: Archive,
@@ -31,7 +31,7 @@ impl<'a> Writer<'a> {
     /// may write there.
     pub(super) async fn connect(
         database: &ArchiveDb,
-        cluster: &'a Cluster,
+        cluster: &'a Maintenance,
         status: &'a SharedStatus,
         batch_size: &'a mut BatchSize,
     ) -> Result<Self, ArchiveError> {

@@ -3,7 +3,7 @@
 
 use crate::config::Config;
 use consigner_api::ArchiveAccess;
-use consigner_raft::Cluster;
+use consigner_raft::Maintenance;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 #[cfg(feature = "postgres")]
 pub(super) fn start(
     config: &Config,
-    cluster: &Cluster,
+    cluster: &Maintenance,
     background: &CancellationToken,
 ) -> Option<Arc<dyn ArchiveAccess>> {
     let postgres = config.archive.postgres.as_ref()?;
@@ -32,7 +32,7 @@ pub(super) fn start(
 #[cfg(not(feature = "postgres"))]
 pub(super) fn start(
     _: &Config,
-    _: &Cluster,
+    _: &Maintenance,
     _: &CancellationToken,
 ) -> Option<Arc<dyn ArchiveAccess>> {
     None

@@ -9,19 +9,20 @@ use super::readiness::Readiness;
 use super::reload::{ApiReloader, Reload};
 use super::token::TokenFile;
 use super::traces::Traces;
-use super::{join_token, key_feed, keyholder, network};
+use super::{join_token, keyholder, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig, ListenerName};
 use consigner_api::audit::Auditor;
 use consigner_api::{
-    App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, PreferredClient, RateLimit,
+    App, ArchiveAccess, ClientPolicy, KeyManagerPolicy, PreferredClient, RateLimit, archive_reader,
 };
 use consigner_base::error::{Context as _, Result};
-use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
+use consigner_keys::DecryptPool;
 use consigner_raft::{
-    Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention,
+    ClusterOptions, Committer, DiskOptions, Member, OutboxMode, OutboxOptions, Retention,
 };
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
+use consigner_signer::{KeyFloor, KeyView, NodeKeys, Signer};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -46,12 +47,11 @@ impl Parts {
             );
         }
 
-        let keyring = Arc::new(match &keyholder {
-            Some(configured) => Keyring::with_keyholder(configured.keyholder.clone()),
-            None => Keyring::new(&KeyringOptions::default())
-                .context("signing threads cannot be started")?,
-        });
-        let key_loader = KeyLoader::new(keyring.clone(), sealers, config.cluster_id);
+        let client = keyholder
+            .as_ref()
+            .map(|configured| configured.keyholder.clone());
+        let keys = NodeKeys::new(client, sealers, config.cluster_id)
+            .context("signing threads cannot be started")?;
 
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
@@ -64,8 +64,7 @@ impl Parts {
             .context("traces")?;
 
         Ok(Self {
-            keyring,
-            key_loader,
+            keys,
             keyholder,
             decrypt,
             audit,
@@ -140,8 +139,6 @@ pub(super) fn cluster_options(
     version: &'static str,
     on_fatal: OnFatal,
 ) -> ClusterOptions {
-    let feed_loader = parts.key_loader.clone();
-    let settle_loader = parts.key_loader.clone();
     let address_rules = parts.address_rules.clone();
 
     ClusterOptions {
@@ -161,18 +158,14 @@ pub(super) fn cluster_options(
         snapshot_every: config.snapshot_every,
         disk: disk_options(config.disk),
         outbox: outbox_options(&config.archive),
-        on_keys: Arc::new(move |feed| key_feed::feed(&feed_loader, feed)),
-        on_settle: Arc::new(move || {
-            let key_loader = settle_loader.clone();
-            Box::pin(async move { key_loader.settled().await })
+        on_keys: parts.keys.on_keys(),
+        on_settle: parts.keys.on_settle(),
+        on_keyholder_call: parts.keyholder.as_ref().map(|configured| {
+            keyholder::request_handler(configured.keyholder.clone(), parts.audit.clone())
         }),
-        on_keyholder_call: parts
-            .keyring
-            .keyholder()
-            .map(|holder| keyholder::request_handler(holder.clone(), parts.audit.clone())),
         on_policy: Arc::new(move |state| address_rules.apply_policy(state)),
         describe: describer(
-            parts.key_loader.clone(),
+            KeyView::clone(&parts.keys),
             parts.peer_tls.clone(),
             parts.listener_tls.clone(),
             readiness.clone(),
@@ -188,26 +181,33 @@ pub(super) fn cluster_options(
     }
 }
 
-/// The floor for keys that arrive by any route.
-pub(super) fn key_floor(
+/// The signer takes the handle that commits, and no other part of the node gets one.
+pub(super) fn signer(
     config: &Config,
+    parts: &Parts,
+    committer: Committer,
     chain: &Arc<Network>,
     archive: Option<Arc<dyn ArchiveAccess>>,
-) -> Arc<KeyFloor> {
-    let clock = network::clock(&config.network, chain);
-    Arc::new(KeyFloor {
-        clock,
+) -> Arc<Signer> {
+    let floor = KeyFloor {
+        clock: network::clock(&config.network, chain),
         is_development: config.is_development(),
-        archive,
-    })
+        archive: archive.map(archive_reader),
+    };
+    Arc::new(Signer::new(
+        committer,
+        parts.keys.clone(),
+        floor,
+        chain.clone(),
+    ))
 }
 
 pub(super) fn app(
     config: &Config,
     parts: &Parts,
     reload: &Arc<Reload>,
-    key_floor: Arc<KeyFloor>,
-    cluster: Cluster,
+    signer: Arc<Signer>,
+    archive: Option<Arc<dyn ArchiveAccess>>,
     chain: Arc<Network>,
     identity: ClusterIdentity,
 ) -> App {
@@ -220,6 +220,7 @@ pub(super) fn app(
         ..
     } = config.api.clone();
 
+    let cluster = signer.cluster().clone();
     let time = network::time_settings(config, &chain);
     let preferred_client = preferred_client
         .zip(time.clock)
@@ -228,14 +229,12 @@ pub(super) fn app(
     App {
         unsigned_duties: consigner_api::UnsignedDuties::new(cluster.clone()),
         cluster,
-        keyring: parts.keyring.clone(),
-        key_loader: parts.key_loader.clone(),
+        signer,
         decrypt: parts.decrypt.clone(),
         keymanager: keymanager_policy(config, parts.token.as_ref()),
         audit: parts.audit.clone(),
         reload: Some(Arc::new(ApiReloader(reload.clone()))),
-        archive: key_floor.archive.clone(),
-        key_floor,
+        archive,
         identity,
         network: chain,
         hosts: listener.host_allowlist,

@@ -10,10 +10,10 @@ mod opening;
 use crate::config::AuditConfig;
 use consigner_api::audit::{AuditSink, StoredLine};
 use consigner_base::error::one_line;
-use consigner_raft::Cluster;
+use consigner_raft::Maintenance;
 use consigner_rules::command::{AuditAnchor, Rejection};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{AuditEntry, Command, Outcome};
+use consigner_rules::{AuditEntry, Outcome};
 use consigner_storage::audit::{Lookup, read_lines};
 use consigner_storage::{AuditError, AuditOptions};
 use futures::future::{self, BoxFuture};
@@ -91,7 +91,7 @@ impl NodeAudit {
     }
 
     /// Compares the chain with the cluster's anchors once, then keeps anchoring it until cancelled.
-    pub async fn keep_anchored(self: Arc<Self>, cluster: Cluster, interval: Duration) {
+    pub async fn keep_anchored(self: Arc<Self>, cluster: Maintenance, interval: Duration) {
         while !self.clone().compare_with_anchors(&cluster).await {
             sleep(RETRY_PAUSE).await;
         }
@@ -110,7 +110,7 @@ impl NodeAudit {
 
     /// Compares the log with the cluster's anchors, and starts a new segment if an anchored line is
     /// missing or differs. Returns `false` if the comparison must be retried.
-    async fn compare_with_anchors(self: Arc<Self>, cluster: &Cluster) -> bool {
+    async fn compare_with_anchors(self: Arc<Self>, cluster: &Maintenance) -> bool {
         if self.log.opened().is_err()
             || cluster.ready().is_err()
             || cluster.barrier(BARRIER_TIMEOUT).await.is_err()
@@ -174,13 +174,13 @@ impl NodeAudit {
     }
 
     /// Anchors the end of the chain, if it has moved. Returns `false` if it must be tried again.
-    pub async fn anchor_now(self: Arc<Self>, cluster: &Cluster, deadline: Duration) -> bool {
+    pub async fn anchor_now(self: Arc<Self>, cluster: &Maintenance, deadline: Duration) -> bool {
         timeout(deadline, self.propose_anchor(cluster, deadline))
             .await
             .unwrap_or(false)
     }
 
-    async fn propose_anchor(&self, cluster: &Cluster, deadline: Duration) -> bool {
+    async fn propose_anchor(&self, cluster: &Maintenance, deadline: Duration) -> bool {
         let Ok(log) = self.log.opened() else {
             return false;
         };
@@ -191,10 +191,8 @@ impl NodeAudit {
             return true;
         }
 
-        let proposed = cluster
-            .propose(vec![Command::AnchorAudit(anchor)], deadline)
-            .await;
-        match proposed.map(|outcomes| outcomes.into_iter().next()) {
+        let proposed = cluster.anchor_audit(anchor, deadline).await;
+        match proposed {
             Ok(Some(Outcome::AuditAnchored)) => {
                 self.anchored.fetch_max(sequence, Ordering::Relaxed);
                 true

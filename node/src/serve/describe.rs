@@ -3,23 +3,22 @@
 
 use super::readiness::Readiness;
 use crate::config::ListenerName;
-use consigner_api::describe_keys;
-use consigner_keys::KeyLoader;
 use consigner_net::tls::ExpiryKind;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::{CertificateEnd, Describe, Description};
+use consigner_signer::KeyView;
 use std::sync::Arc;
 
 /// Returns a callback that builds this node's current description.
 pub(super) fn describer(
-    key_loader: Arc<KeyLoader>,
+    keys: KeyView,
     peer_tls: Arc<ReloadableClientTls>,
     listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
     readiness: Readiness,
     prefers_to_lead: bool,
 ) -> Describe {
     Arc::new(move || {
-        let keys = describe_keys(&key_loader);
+        let keys = keys.describe();
         Description {
             not_ready: readiness
                 .not_ready_reason()

@@ -5,7 +5,7 @@
 
 use crate::config::ImportConfig;
 use crate::files::open_secret;
-use consigner_api::{App, Deletions, ImportCandidate, ImportStatus, import_keys};
+use consigner_api::App;
 use consigner_base::backoff::Backoff;
 use consigner_base::bail;
 use consigner_base::durable;
@@ -15,6 +15,7 @@ use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::source::LoosePermissions;
 use consigner_raft::Leadership;
+use consigner_signer::{ImportCandidate, ImportStatus};
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use std::time::Duration;
@@ -81,16 +82,7 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
     }
 
     keys.retain(|key| !is_imported(app, key));
-    let results = import_keys(
-        cluster,
-        &app.key_loader,
-        &app.key_floor,
-        &Deletions::default(),
-        None,
-        keys,
-    )
-    .await?;
-
+    let results = app.signer.import_keys(keys).await;
     for result in &results {
         if let ImportStatus::Failed(reason) = &result.status {
             bail!("{reason}");
@@ -107,7 +99,7 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
 fn is_imported(app: &App, key: &ImportCandidate) -> bool {
     app.cluster.read(|state| {
         state
-            .validator(&key.public_key)
+            .validator(key.public_key())
             .is_some_and(|validator| validator.key.is_some() || validator.deletions > 0)
     })
 }
@@ -120,13 +112,8 @@ async fn derive_candidates(config: ImportConfig) -> Result<Vec<ImportCandidate>>
             secrets.extend(raw_secrets(path, config.loose)?);
         }
 
-        let candidate = |secret: SecretKey| ImportCandidate {
-            justified: None,
-            is_signer_stopped: false,
-            public_key: secret.public_key(),
-            secret: secret.into(),
-            history: None,
-        };
+        let candidate =
+            |secret: SecretKey| ImportCandidate::without_history(secret.public_key(), secret);
         Ok(secrets.into_iter().map(candidate).collect())
     });
 

@@ -106,8 +106,8 @@ pub(super) async fn open_listeners(
     let admin = binder.bind_optional(config.admin.as_ref()).await?;
     let token_listener = binder.bind_optional(config.token_listener.as_ref()).await?;
 
-    let key_loader = parts.key_loader.clone();
-    let ready_check = readiness.for_api(move || key_loader.not_ready_reason());
+    let keys = parts.keys.clone();
+    let ready_check = readiness.for_api(move || keys.not_ready_reason());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
         let socket = binder

@@ -1,10 +1,11 @@
 //! One node: builds each part once, wires them, serves, drains.
 //!
 //! ```text
-//! sealers -> key loader <- updates <- raft/cluster <- peer listener
-//!               \--> keyring <- api router ---/  \---> importer, sources
-//!                                   |
-//!             readiness -> API and key manager listeners        metrics listener
+//! sealers -> keys <- updates <- raft/cluster <- peer listener
+//!              ^                     ^
+//!              \------ signer ------/
+//!                        ^
+//!       key sources, api router <- API and key manager listeners
 //! ```
 
 mod address_rules;
@@ -15,7 +16,6 @@ mod describe;
 pub mod development_keys;
 mod graceful_close;
 mod join_token;
-pub mod key_feed;
 mod keyholder;
 mod listeners;
 pub mod logging;
@@ -36,13 +36,13 @@ pub mod token;
 mod traces;
 
 use crate::config::{Config, ListenerName};
-use assembly::{app, cluster_options, key_floor};
+use assembly::{app, cluster_options, signer};
 use audit::NodeAudit;
 use consigner_api::App;
 use consigner_base::error::{Context as _, Result};
-use consigner_keys::Keyring;
-use consigner_raft::Cluster;
+use consigner_raft::{Cluster, Maintenance};
 use consigner_rules::command::ClusterIdentity;
+use consigner_signer::{KeyView, NodeKeys};
 use consigner_storage::progress::Phase;
 use futures::future::OptionFuture;
 use keyholder::KeyholderLink;
@@ -80,8 +80,8 @@ const FINAL_ANCHOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running node.
 pub struct Node {
-    cluster: Cluster,
-    keyring: Arc<Keyring>,
+    cluster: Maintenance,
+    keys: NodeKeys,
     readiness: Readiness,
     /// The listeners for clients and operators.
     clients: Vec<RunningListener>,
@@ -139,21 +139,16 @@ impl Node {
             version,
             on_fatal.clone(),
         );
-        let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
+        let (committer, peers) = Cluster::open(options).await.context("the node's data")?;
+        let cluster = Maintenance::clone(&committer);
 
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
-        let key_floor = key_floor(&config, &chain, archive);
-        let sources = Sources::new(&config, cluster.clone(), &parts, key_floor.clone());
+        let signer = signer(&config, &parts, committer, &chain, archive.clone());
+        let sources = Sources::new(&config, signer.clone(), &parts);
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
         let app = Arc::new(app(
-            &config,
-            &parts,
-            &reload,
-            key_floor,
-            cluster.clone(),
-            chain,
-            identity,
+            &config, &parts, &reload, signer, archive, chain, identity,
         ));
 
         Phase::Listeners.begin(None);
@@ -186,7 +181,8 @@ impl Node {
             );
         }
 
-        let reporting = redirects::report_missing_keys(cluster.clone(), parts.key_loader.clone());
+        let reporting =
+            redirects::report_missing_keys(cluster.clone(), KeyView::clone(&parts.keys));
         spawn_essential("reports missing keys", reporting, &background, &on_fatal);
         start_development_key_import(&config, app.clone(), &readiness, &background);
         let progress = starting::report_until_ready(app.clone(), readiness.clone(), started);
@@ -222,7 +218,7 @@ impl Node {
         log_started(&config, version);
         Ok(Self {
             cluster,
-            keyring: parts.keyring,
+            keys: parts.keys,
             readiness,
             clients,
             peer,
@@ -239,7 +235,7 @@ impl Node {
 
     /// The node's part in the cluster.
     #[must_use]
-    pub const fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
@@ -271,7 +267,7 @@ impl Node {
             tracing::warn!("requests in flight took too long and are aborted");
         }
 
-        self.keyring.stop();
+        self.keys.stop();
         self.signing.cancel();
         if let Some(audit) = &self.audit {
             let _best_effort = audit
@@ -307,7 +303,7 @@ fn take_keyholder_link(config: &Config, parts: &mut Parts) -> Result<Option<Keyh
     let link = |configured| {
         KeyholderLink::new(
             configured,
-            parts.key_loader.clone(),
+            parts.keys.clone(),
             &config.node.data_dir,
             parts.audit.clone(),
         )
@@ -318,13 +314,13 @@ fn take_keyholder_link(config: &Config, parts: &mut Parts) -> Result<Option<Keyh
 fn start_key_and_oauth_tasks(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal) {
     spawn_essential(
         "opens keys",
-        parts.key_loader.clone().run(),
+        parts.keys.clone().keep_opening(),
         background,
         on_fatal,
     );
     spawn_essential(
         "checks the sealers",
-        parts.key_loader.clone().probe_loop(),
+        parts.keys.clone().keep_probing(),
         background,
         on_fatal,
     );
@@ -348,10 +344,10 @@ fn start_availability_records(
 ) {
     consigner_api::answer_audit_searches(app);
 
-    let key_loader = app.key_loader.clone();
+    let keys = app.signer.keys().clone();
     let recording = consigner_api::record_availability(
         app.clone(),
-        readiness.for_api(move || key_loader.not_ready_reason()),
+        readiness.for_api(move || keys.not_ready_reason()),
     );
     spawn_essential(
         "records the node's availability",

@@ -7,9 +7,10 @@ use super::token::TokenFile;
 use super::traces::Traces;
 use crate::config::ListenerName;
 use consigner_api::audit::Auditor;
-use consigner_keys::{DecryptPool, KeyLoader, Keyring};
+use consigner_keys::DecryptPool;
 use consigner_net::oauth::TokenVerifier;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
+use consigner_signer::NodeKeys;
 use std::sync::Arc;
 
 /// Called with the reason when the node hits a fatal error. The node must not resume normal
@@ -18,8 +19,7 @@ pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Keys, audit and credentials.
 pub(super) struct Parts {
-    pub keyring: Arc<Keyring>,
-    pub key_loader: Arc<KeyLoader>,
+    pub keys: NodeKeys,
     /// Held here until the task that connects to the keyholder takes it.
     pub keyholder: Option<keyholder::ConfiguredKeyholder>,
     /// Shared by the key sources and the key manager API, so that its thread and memory limits

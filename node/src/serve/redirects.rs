@@ -1,28 +1,26 @@
 //! Keeps followers from redirecting clients to this node while it cannot sign with all keys.
 
-use consigner_keys::KeyLoader;
-use consigner_raft::Cluster;
-use std::sync::Arc;
+use consigner_raft::Maintenance;
+use consigner_signer::KeyView;
 use std::time::Duration;
 
 /// Shorter than the interval at which followers poll for this status.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keeps the cluster informed of whether this node lacks keys. Never returns.
-pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoader>) {
+pub(super) async fn report_missing_keys(cluster: Maintenance, keys: KeyView) {
     let mut lacks_keys = false;
     loop {
         if !lacks_keys {
-            key_loader.until_keys_are_missing().await;
+            keys.until_keys_are_missing().await;
         }
 
         // After an import, every node is busy decrypting keys, so redirecting elsewhere would not
         // help. Keys that are still being decrypted therefore count as missing only while this node
         // is recovering from a fault.
-        let status = key_loader.status();
+        let status = keys.status();
         let has_undecrypted_keys = status.closed_keys() > 0 && (lacks_keys || !status.is_opening);
-        let is_keyholder_down = key_loader
-            .keyring()
+        let is_keyholder_down = keys
             .keyholder()
             .is_some_and(|keyholder| keyholder.not_ready_reason().is_some());
 

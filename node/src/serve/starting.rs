@@ -231,12 +231,12 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
 
 /// Once the listeners are open, logs what the node is waiting for until it first becomes ready.
 pub(super) async fn report_until_ready(app: Arc<App>, readiness: Readiness, started: Instant) {
-    let key_loader = app.key_loader.clone();
-    let node_ready = readiness.for_api(move || key_loader.not_ready_reason());
+    let keys = app.signer.keys().clone();
+    let node_ready = readiness.for_api(move || keys.not_ready_reason());
 
     let mut throttle = Throttle::new(Instant::now());
     while let Err(reason) = consigner_api::check_ready(&app, &node_ready) {
-        let keys = app.keyring.len();
+        let keys = app.signer.keys().open_count();
         if throttle.record_if_due((reason.clone(), keys), Instant::now()) {
             tracing::info!(
                 keys,
@@ -248,7 +248,7 @@ pub(super) async fn report_until_ready(app: Arc<App>, readiness: Readiness, star
     }
 
     tracing::info!(
-        keys = app.keyring.len(),
+        keys = app.signer.keys().open_count(),
         milliseconds = started.elapsed().as_millis(),
         "node ready"
     );

@@ -91,13 +91,13 @@ fn describe_node_metrics() {
     reason = "keys and queued permits are far fewer than 2^52"
 )]
 fn record_keys(app: &App) {
-    gauge!(SIGNING_QUEUE).set(app.keyring.queued() as f64);
-    gauge!(MEMORY_LOCKED).set(f64::from(app.keyring.is_memory_locked()));
-    if let Some(keyholder) = app.keyring.keyholder() {
+    gauge!(SIGNING_QUEUE).set(app.signer.keys().queued() as f64);
+    gauge!(MEMORY_LOCKED).set(f64::from(app.signer.keys().is_memory_locked()));
+    if let Some(keyholder) = app.signer.keys().keyholder() {
         gauge!(KEYHOLDER_UP).set(f64::from(keyholder.unavailable_reason().is_none()));
     }
 
-    let status = app.key_loader.status();
+    let status = app.signer.keys().status();
     for (kind, error) in &status.sealers {
         gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(error.is_none()));
     }

@@ -6,7 +6,7 @@ use consigner_api::wire::{BackfillReport, ExportFailure, ExporterState, Exporter
 use consigner_api::{ArchiveAccess, ArchiveAccessError};
 use consigner_node::archive::{DatabaseArchive, start};
 use consigner_node::config::archive::PostgresConfig;
-use consigner_raft::{Cluster, DiskOptions, Leadership, OutboxOptions};
+use consigner_raft::{Committer, DiskOptions, Leadership, Maintenance, OutboxOptions};
 use consigner_storage::archive::{Archive, ArchiveDb, Roles, VerifyReport, migrate, verify};
 use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 use consigner_testkit::wait::Deadline;
@@ -91,13 +91,13 @@ impl<'p> Site<'p> {
         site
     }
 
-    pub fn cluster(&self, id: u64) -> &Cluster {
+    pub fn cluster(&self, id: u64) -> &Committer {
         self.lab.cluster(id)
     }
 
     /// Starts the exporter of a node.
     pub fn export(&mut self, id: u64) {
-        let (archive, run) = start(&self.config, self.cluster(id).clone());
+        let (archive, run) = start(&self.config, Maintenance::clone(self.cluster(id)));
         let task = AbortOnDropHandle::new(tokio::spawn(run));
         self.exporters.insert(
             id,

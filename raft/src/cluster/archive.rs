@@ -1,8 +1,7 @@
 //! The outbox and the archive cursor.
 
 use super::Cluster;
-use crate::archive::advance::advance_archive;
-use crate::archive::{AdvanceError, OutboxStatus, PeerAnswers, PeerRows};
+use crate::archive::{OutboxStatus, PeerAnswers, PeerRows};
 use crate::outbox::{Recorded, RecordedError, decode_row};
 use consigner_rules::archive::ArchiveCursor;
 
@@ -60,19 +59,5 @@ impl Cluster {
     #[must_use]
     pub fn archive_cursor(&self) -> Option<ArchiveCursor> {
         self.consensus.archive_cursor()
-    }
-
-    /// Moves the cursor to `cursor`, provided it is still at log index `after` (0 if there is
-    /// none).
-    ///
-    /// All entries up to and including `cursor` must already be durable in the archive: every node
-    /// may purge them afterwards. The proposal is admitted even on a full disk, because it is what
-    /// empties the outbox.
-    pub async fn advance_archive(
-        &self,
-        after: u64,
-        cursor: ArchiveCursor,
-    ) -> Result<(), AdvanceError> {
-        advance_archive(&self.consensus, &self.parts.proposer, after, cursor).await
     }
 }

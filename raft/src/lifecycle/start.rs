@@ -3,6 +3,7 @@
 use crate::archive::guard::OutboxGuard;
 use crate::clock::millis;
 use crate::cluster::Cluster;
+use crate::cluster::committer::Committer;
 use crate::cluster::parts::Components;
 use crate::consensus::Consensus;
 use crate::consensus::log_store::{APPEND_BYTES_MAX, LogStore};
@@ -72,12 +73,14 @@ const _: () = assert!(
 impl Cluster {
     /// Opens and checks the data directory, and starts Raft. An error says why this node must not
     /// take part.
-    pub fn open(options: ClusterOptions) -> BoxFuture<'static, Result<(Self, PeerService), Error>> {
+    pub fn open(
+        options: ClusterOptions,
+    ) -> BoxFuture<'static, Result<(Committer, PeerService), Error>> {
         // Boxed so that crates and tests that open a cluster do not each compile openraft again.
         Self::open_parts(options).boxed()
     }
 
-    async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), Error> {
+    async fn open_parts(options: ClusterOptions) -> Result<(Committer, PeerService), Error> {
         let config = Arc::new(raft_config(&options.timing, options.snapshot_every)?);
         let (mut recovered, same_network) = recover_checked(&options).await?;
 
@@ -193,7 +196,7 @@ impl Cluster {
         });
 
         cluster.spawn_tasks(rejoin_quorum);
-        Ok((cluster.clone(), PeerService::new(cluster)))
+        Ok((Committer::new(cluster.clone()), PeerService::new(cluster)))
     }
 
     fn spawn_tasks(&self, rejoin_quorum: RejoinQuorum) {

@@ -1,6 +1,6 @@
 //! Stops a node gracefully.
 
-use crate::cluster::Cluster;
+use crate::cluster::maintenance::Maintenance;
 use crate::disk::recover::Recovered;
 use crate::election::transfer::{TransferError, say_goodbye};
 use crate::types::Leadership;
@@ -21,8 +21,8 @@ const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval for that wait.
 const STORE_RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-impl Cluster {
-    /// [`Cluster::stop_raft`], then [`Cluster::close_storage`].
+impl Maintenance {
+    /// [`Self::stop_raft`], then [`Self::close_storage`].
     pub async fn shutdown(&self, timeout: Duration) {
         self.stop_raft(timeout).await;
         self.close_storage().await;

@@ -8,7 +8,9 @@
 use crate::archive::{OutboxMode, OutboxOptions, Retention, SpillLimits};
 use crate::consensus::raft_types::Proposal;
 use crate::disk::recover::Recovered;
-use crate::{Cluster, ClusterOptions, Description, DiskOptions, Leadership, Member, Timing};
+use crate::{
+    Cluster, ClusterOptions, Committer, Description, DiskOptions, Leadership, Member, Timing,
+};
 use consigner_base::output;
 use consigner_net::tls::anonymous_client;
 use consigner_rules::command::{ClusterIdentity, DataKey, Outcome, SignIntent};
@@ -93,7 +95,7 @@ impl Plan {
         }
     }
 
-    async fn open(&self, dir: &Path) -> Cluster {
+    async fn open(&self, dir: &Path) -> Committer {
         let ca = Authority::new("peers").write(dir, "ca");
         let mode = OutboxMode::Embedded(self.retention());
         let options = ClusterOptions {
@@ -141,7 +143,7 @@ fn noise<const N: usize>(seed: u64) -> [u8; N] {
 }
 
 /// Past the batcher, which would stamp the entries with today's time.
-async fn write(node: &Cluster, epoch: u64, commands: Vec<Command>) -> Vec<Outcome> {
+async fn write(node: &Committer, epoch: u64, commands: Vec<Command>) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     for commands in commands.chunks(COMMANDS_PER_ENTRY) {
         let checkpoint = node.consensus.applied.checkpoint();
@@ -168,7 +170,7 @@ const fn time_ms(epoch: u64) -> u64 {
     GENESIS_MS + epoch * EPOCH_MS
 }
 
-async fn found(plan: &Plan, node: &Cluster) {
+async fn found(plan: &Plan, node: &Committer) {
     let identity = ClusterIdentity {
         cluster_id: CLUSTER,
         network: "mainnet".to_owned(),
@@ -215,7 +217,7 @@ async fn found(plan: &Plan, node: &Cluster) {
     .await;
 }
 
-async fn attest(node: &Cluster, validators: u64, epoch: u64) {
+async fn attest(node: &Committer, validators: u64, epoch: u64) {
     let policy_version = node.read(|state| state.cluster().policy_version);
     let sign = |validator| {
         Command::Sign(SignIntent {
@@ -252,7 +254,7 @@ struct Peak {
 
 impl Peak {
     /// Does what the node's housekeeping would have done in a day of real time, and measures.
-    async fn end_day(&mut self, plan: &Plan, node: &Cluster, dir: &Path, epoch: u64) {
+    async fn end_day(&mut self, plan: &Plan, node: &Committer, dir: &Path, epoch: u64) {
         let deadline = Instant::now() + PATIENCE;
         while node.applied_index() > node.storage.durable_index() + plan.snapshot_every {
             assert!(Instant::now() < deadline, "no snapshot is made");
@@ -293,7 +295,7 @@ impl Peak {
 
 /// Restarts as after a crash, which leaves no clean-stop marker. Returns the node, the entries
 /// replayed and the time.
-async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duration) {
+async fn crash(plan: &Plan, node: Committer, dir: &Path) -> (Committer, u64, Duration) {
     let histories = node.read(|state| state.histories().collect::<Vec<_>>());
     node.shutdown(Duration::from_secs(60)).await;
     drop(node);

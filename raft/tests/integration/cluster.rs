@@ -13,7 +13,7 @@ use crate::support;
 use crate::support::{
     DEADLINE, GENESIS, KEY, Lab, attestation, block, copy_dir, request, sign, try_sign,
 };
-use consigner_raft::{AuthorizeError, Cluster, Leadership, Routing, Timing};
+use consigner_raft::{AuthorizeError, Committer, Leadership, Routing, Timing};
 use consigner_rules::message::SignPath;
 use consigner_rules::message::UnslashableType;
 use consigner_rules::{Command, Outcome, PublicKey, Root, SigningType};
@@ -302,7 +302,7 @@ fn api_url_of(id: u64) -> String {
     format!("https://127.0.0.1:{id}")
 }
 
-async fn ask_for_the_leader(cluster: &Cluster, target: u64) -> Result<(), AuthorizeError> {
+async fn ask_for_the_leader(cluster: &Committer, target: u64) -> Result<(), AuthorizeError> {
     cluster
         .authorize(
             &[attestation(1, target, 1)],

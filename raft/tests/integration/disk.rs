@@ -9,7 +9,7 @@
 
 use crate::support;
 use crate::support::{DEADLINE, GENESIS, Lab, attestation, disk_at, sign, steady, try_sign};
-use consigner_raft::{AuthorizeError, Cluster, DiskLevel, DiskOptions, Leadership};
+use consigner_raft::{AuthorizeError, Committer, DiskLevel, DiskOptions, Leadership};
 use consigner_rules::command::{ClusterIdentity, Rejection};
 use consigner_rules::{Command, Outcome};
 use consigner_testkit::need;
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// One more vote; they must rise within a test.
-async fn attest(cluster: &Cluster, target: u64) -> Result<(), AuthorizeError> {
+async fn attest(cluster: &Committer, target: u64) -> Result<(), AuthorizeError> {
     sign(cluster, &attestation(target - 1, target, 1))
         .await
         .map(drop)

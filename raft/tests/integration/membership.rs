@@ -2,7 +2,7 @@
 
 use crate::support::{DEADLINE, Lab, attestation, sign};
 use consigner_raft::{
-    AddMember, AuthorizeError, Change, Cluster, MembershipChange, MembershipError,
+    AddMember, AuthorizeError, Change, Committer, MembershipChange, MembershipError,
     MembershipRefusal, TransferError, join_token_hash,
 };
 use consigner_rules::Command;
@@ -504,7 +504,7 @@ async fn what_would_lose_the_quorum_is_refused() {
 
 /// Moves the leadership. A loaded machine may need longer than an operator is made to wait: then it
 /// is asked again.
-async fn transferred(cluster: &Cluster, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
+async fn transferred(cluster: &Committer, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
     let deadline = Deadline::default();
     let mut answers = Vec::new();
     while answers.len() < 10 {

@@ -4,7 +4,7 @@
 use crate::support;
 use crate::support::{DEADLINE, GENESIS, Lab, attestation, sign, steady};
 use consigner_raft::{
-    AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions,
+    AdvanceError, Committer, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions,
     Recorded, Retention, SpillLimits,
 };
 use consigner_rules::Command;
@@ -54,7 +54,7 @@ async fn lab_with(nodes: u64, snapshot_every: u64, outbox: impl Fn(u64) -> Outbo
 }
 
 /// Votes for these targets, through any node.
-async fn attest(cluster: &Cluster, targets: std::ops::RangeInclusive<u64>) {
+async fn attest(cluster: &Committer, targets: std::ops::RangeInclusive<u64>) {
     for target in targets {
         sign(cluster, &attestation(target - 1, target, 1))
             .await
@@ -63,7 +63,7 @@ async fn attest(cluster: &Cluster, targets: std::ops::RangeInclusive<u64>) {
 }
 
 /// All rows after an index; one answer may hold fewer than there are.
-fn rows(cluster: &Cluster, after: u64) -> Vec<Recorded> {
+fn rows(cluster: &Committer, after: u64) -> Vec<Recorded> {
     let mut all = Vec::new();
     let mut reached = after;
     loop {
@@ -82,7 +82,7 @@ async fn all_level(lab: &Lab) {
 }
 
 /// The cursor after these rows, from the start of the log.
-fn mark_over(cluster: &Cluster, recorded: &[Recorded]) -> ArchiveCursor {
+fn mark_over(cluster: &Committer, recorded: &[Recorded]) -> ArchiveCursor {
     let mut mark = ArchiveCursor::begin(&cluster.cluster_id());
     for entry in recorded {
         for row in archive_rows(entry.index, entry.proposed_at_ms, entry.changes.clone()) {

@@ -3,7 +3,7 @@
 
 use crate::support::rights::Told;
 use crate::support::{DEADLINE, KEY, Lab, attestation, block, request};
-use consigner_raft::{Admit, AuthorizeError, Cluster, Release, Routing};
+use consigner_raft::{Admit, AuthorizeError, Committer, Release, Routing};
 use consigner_rules::message::SignPath;
 use consigner_rules::message::UnslashableType;
 use consigner_rules::policy::{Caller, CertificateNames};
@@ -60,7 +60,11 @@ fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), String
 }
 
 /// Asks until there is an answer that is not "try again".
-async fn ask(cluster: &Cluster, name: &str, request: &SignRequest) -> Result<Root, AuthorizeError> {
+async fn ask(
+    cluster: &Committer,
+    name: &str,
+    request: &SignRequest,
+) -> Result<Root, AuthorizeError> {
     answered(cluster, request, &|state, request| {
         admits(state, name, request)
     })
@@ -69,7 +73,7 @@ async fn ask(cluster: &Cluster, name: &str, request: &SignRequest) -> Result<Roo
 
 /// As [`ask`], with this admission.
 async fn answered(
-    cluster: &Cluster,
+    cluster: &Committer,
     request: &SignRequest,
     admit: Admit<'_>,
 ) -> Result<Root, AuthorizeError> {
@@ -97,7 +101,7 @@ fn is_denied(answer: &Result<Root, AuthorizeError>) -> bool {
 
 /// Applies a policy as an operator does: shown, decided on, and decided anew if another change came
 /// between.
-async fn set(cluster: &Cluster, policy: &Policy) -> u64 {
+async fn set(cluster: &Committer, policy: &Policy) -> u64 {
     loop {
         let replaces = cluster.read(|state| state.cluster().policy_version);
         let command = Command::SetPolicy {

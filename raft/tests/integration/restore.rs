@@ -9,7 +9,7 @@ use consigner_net::{
 };
 use consigner_raft::restore::{NewNode, Source, combine, write};
 use consigner_raft::{
-    AuthorizeError, Cluster, ClusterOptions, Leadership, Member, PeerService, Timing,
+    AuthorizeError, Cluster, ClusterOptions, Committer, Leadership, Member, PeerService, Timing,
     ask_old_members, read_backup,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey, Floor};
@@ -43,7 +43,7 @@ fn input() -> RestoreInput {
 }
 
 /// The first node of the new cluster, on a directory that a restore wrote.
-async fn open(lab: &Lab, node: &NewNode) -> Cluster {
+async fn open(lab: &Lab, node: &NewNode) -> Committer {
     open_with_service(lab, node).await.0
 }
 
@@ -57,7 +57,7 @@ fn tls(lab: &Lab) -> ClientTls {
     }
 }
 
-async fn open_with_service(lab: &Lab, node: &NewNode) -> (Cluster, PeerService) {
+async fn open_with_service(lab: &Lab, node: &NewNode) -> (Committer, PeerService) {
     let options = ClusterOptions {
         node_id: node.node_id,
         cluster_id: node.cluster_id,
@@ -202,7 +202,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
     cluster.shutdown(Duration::from_secs(5)).await;
 }
 
-async fn signs_only_above_a_floor(cluster: &Cluster) {
+async fn signs_only_above_a_floor(cluster: &Committer) {
     let refused = try_sign(cluster, &attestation(60, 61, 1))
         .await
         .unwrap_err();

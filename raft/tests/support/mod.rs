@@ -15,8 +15,8 @@ use consigner_net::{
     ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls,
 };
 use consigner_raft::{
-    AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership,
-    Member, OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
+    AddMember, AuthorizeError, Cluster, ClusterOptions, Committer, DiskOptions, InitialiseError,
+    Leadership, Member, OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::message::SignPath;
@@ -71,7 +71,7 @@ pub struct Lab {
 }
 
 pub struct Node {
-    pub cluster: Cluster,
+    pub cluster: Committer,
     stop: CancellationToken,
     listener: JoinHandle<usize>,
     outgoing: Outgoing,
@@ -489,7 +489,7 @@ impl Lab {
         leader.unwrap()
     }
 
-    pub fn cluster(&self, id: u64) -> &Cluster {
+    pub fn cluster(&self, id: u64) -> &Committer {
         &self.nodes[&id].cluster
     }
 
@@ -518,7 +518,7 @@ impl Lab {
 }
 
 /// The instance id is the last entry that a leader writes when it raises the rules.
-async fn until_newest_rules(cluster: &Cluster) {
+async fn until_newest_rules(cluster: &Committer) {
     until("the newest rules", async || {
         cluster.read(|state| state.instance().is_some())
     })
@@ -621,7 +621,7 @@ pub fn request(path: SignPath, signing_type: SigningType, root: u8) -> SignReque
 
 /// Signs, or is refused for a reason: "unavailable" is asked again until the deadline, because an
 /// election on a busy machine may take longer than a request waits.
-pub async fn sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, AuthorizeError> {
+pub async fn sign(cluster: &Committer, request: &SignRequest) -> Result<Root, AuthorizeError> {
     let began = Instant::now();
     loop {
         match try_sign(cluster, request).await {
@@ -632,7 +632,7 @@ pub async fn sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, Auth
 }
 
 /// One attempt to sign; returns the permit's root.
-pub async fn try_sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, AuthorizeError> {
+pub async fn try_sign(cluster: &Committer, request: &SignRequest) -> Result<Root, AuthorizeError> {
     let permit = cluster
         .authorize(
             std::slice::from_ref(request),

@@ -36,7 +36,7 @@ pub(crate) async fn post(
         move |admin| async move {
             let (unconfirmed_peers, claim) = admin
                 .app
-                .cluster
+                .signer
                 .accept_restart()
                 .map_err(|error| ApiError::Conflict(one_line(&error)))?;
 

@@ -30,7 +30,7 @@ pub(crate) async fn post(
     let initialised = admin.audited(Operation::ClusterInit, intent, |admin| async move {
         admin
             .app
-            .cluster
+            .signer
             .initialise(members, admin.app.identity.clone())
             .await?;
         Ok(Audited::done(ClusterInitialised {

@@ -47,7 +47,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
         move |admin| async move {
             let token = admin
                 .app
-                .cluster
+                .signer
                 .join_token_create(node, Duration::from_secs(expires_in_s))
                 .await?;
             let reason = format!("{} {intent}", hex::encode(token.id));
@@ -83,7 +83,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
         Operation::JoinTokenRevoke,
         hex::encode(id),
         move |admin| async move {
-            let existed = admin.app.cluster.join_token_revoke(id).await?;
+            let existed = admin.app.signer.join_token_revoke(id).await?;
             Ok(Audited::done(existed).unchanged_if(!existed))
         },
     );

@@ -52,7 +52,7 @@ pub(crate) async fn change(
     }
 
     let changed = admin.audited(operation, intent.clone(), |admin| async move {
-        let membership = admin.app.cluster.change(change).await?;
+        let membership = admin.app.signer.change_members(change).await?;
         let reason = format!("{intent}: voters are {:?} now", membership.voters);
         Ok(Audited::done(membership).with_reason(reason))
     });

@@ -5,13 +5,13 @@
 //! caller, or everybody once the tokens expire.
 
 use super::change::{WriteAccess, record_refusal, wait_for_enforcement, write_access};
+use super::commit_error::commit_error;
 use super::warnings::warnings;
 use crate::admin::request::parse;
 use crate::admission::source_rules::SourceRules;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit;
-use crate::cluster::{COMMIT_DEADLINE, commit_error};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_blocking;
@@ -19,7 +19,6 @@ use crate::wire::{ApplyPolicy, PolicyApplied};
 use axum::extract::Request;
 use consigner_base::time::now_ms;
 use consigner_rules::State as Agreed;
-use consigner_rules::command::proposal;
 use consigner_rules::policy::{AdminVerb, Operation, POLICY_TEXT_BYTES_MAX, Policy, diff};
 use http::request::Parts;
 use std::time::Duration;
@@ -171,13 +170,7 @@ async fn commit_policy(
         return Ok((since, None));
     }
 
-    let committed = app
-        .cluster
-        .commit(
-            proposal::set_policy(Box::new(policy), plan.version),
-            COMMIT_DEADLINE,
-        )
-        .await;
+    let committed = app.signer.set_policy(policy, plan.version).await;
     let logged = committed.map_err(|error| {
         commit_error(
             "the policy may or may not have been applied; repeat the call",

@@ -3,9 +3,9 @@
 
 use crate::admission::Admin;
 use crate::audit::{self, AuditRateLimit};
-use crate::cluster::wait_until_enforced;
 use crate::error::ApiError;
 use consigner_rules::policy::{AdminVerb, Operation, Policy, TokenRecord};
+use consigner_signer::waits::wait_until_enforced;
 
 /// Who holds `admin.policy-write`, ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,6 +3,7 @@
 pub(crate) mod apply;
 mod change;
 pub(crate) mod check;
+mod commit_error;
 pub(crate) mod show;
 pub(crate) mod tokens;
 mod warnings;

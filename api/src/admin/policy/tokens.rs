@@ -5,21 +5,21 @@
 //! itself.
 
 use super::change::{record_refusal, wait_for_enforcement, write_access};
+use super::commit_error::commit_error;
 use crate::admin::request::parse;
 use crate::admission::credentials::{TOKEN_ID_BYTES, TOKEN_PREFIX, TOKEN_SECRET_BYTES, token_hash};
 use crate::admission::permission::Authorizer;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit;
-use crate::cluster::{COMMIT_DEADLINE, commit_error, wait_until_applied};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{CreateToken, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, TokenText};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
-use consigner_rules::command::proposal;
 use consigner_rules::policy::{AdminVerb, KeyScope, Operation, Policy, Role, TokenRecord};
 use consigner_rules::{PublicKey, State as Agreed};
+use consigner_signer::waits::wait_until_applied;
 use http::header::CACHE_CONTROL;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     );
 
     let added = admin.audited(audit::Operation::TokenCreate, intent, move |admin| async move {
-        let committed = admin.app.cluster.commit(proposal::add_token(record, version), COMMIT_DEADLINE).await;
+        let committed = admin.app.signer.add_token(record, version).await;
         let advice = "the token may or may not have been created; if it appears in the token list, revoke \
              it, then create another";
         let logged = committed.map_err(|why| commit_error(advice, why))?;
@@ -253,11 +253,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
         audit::Operation::TokenRevoke,
         intent,
         move |admin| async move {
-            let committed = admin
-                .app
-                .cluster
-                .commit(proposal::revoke_token(id), COMMIT_DEADLINE)
-                .await;
+            let committed = admin.app.signer.revoke_token(id).await;
             let logged = committed.map_err(|why| {
                 commit_error(
                     "the token may or may not have been revoked; repeat the call",

@@ -1,18 +1,17 @@
 //! The high watermark: a limit for all validators of the cluster. As in Web3Signer, it stops all
 //! signing at a known point.
 
-use super::marks::Marks;
 use crate::admin::request::{parse, read_json};
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::{Operation, Outcome};
-use crate::cluster::COMMIT_DEADLINE;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{ClearHighWatermark, HighMark, HighWatermarkChanged, SetHighWatermark};
 use axum::extract::Request;
 use consigner_raft::ProposeError;
-use consigner_rules::command::{HighWatermark, Rejection, proposal};
+use consigner_rules::command::{HighWatermark, Rejection};
 use consigner_rules::{PublicKey, State};
+use consigner_signer::Marks;
 
 const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true (optional)}";
 
@@ -69,11 +68,7 @@ async fn change_high_watermark(
         );
 
         let changed = admin.audited(Operation::HighWatermark, intent, move |admin| async move {
-            let result = admin
-                .app
-                .cluster
-                .commit(proposal::set_high_watermark(limit), COMMIT_DEADLINE)
-                .await;
+            let result = admin.app.signer.set_high_watermark(limit).await;
             match result {
                 Err(ProposeError::Rejected(rejection)) => {
                     Ok(Audited::from_result(Err(rejection.into())).with_outcome(Outcome::Refused))

@@ -18,8 +18,8 @@ use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
 use consigner_rules::slashing::ActiveFloor;
+use consigner_signer::Marks;
 use high::high_mark;
-use marks::Marks;
 
 pub(crate) async fn show(
     mut admin: Admin,
@@ -85,11 +85,11 @@ fn watermarks_entry(validator: ValidatorState) -> ValidatorWatermarks {
     ValidatorWatermarks {
         pubkey: validator.public_key.to_string(),
         held: validator.has_key,
-        marks: effective.to_wire(),
+        marks: effective.into(),
         floor: raising_floor.map(|floor| ValidatorFloor {
             cause: floor.cause.to_string(),
             set_at: format_ms(floor.set_at_ms),
-            recorded: recorded.to_wire(),
+            recorded: recorded.into(),
         }),
     }
 }

@@ -1,21 +1,18 @@
 //! `POST /admin/v1/history/watermarks/raise`: raises low watermarks. Slot, source and target are
 //! each raised independently, and never lowered.
 
-use super::marks::Marks;
 use crate::admin::request::parse;
 use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
-use crate::cluster::NOT_INITIALISED;
 use crate::error::ApiError;
-use crate::history::{check_not_far_ahead, future_warning, merge, summarise_merge};
+use crate::history::{future_warning, merge, summarise_merge};
 use crate::json::Json;
 use crate::offload::run_blocking;
-use crate::wire::{Number, RaiseWatermarks, Raised, RaisedValidator};
+use crate::wire::{self, Number, RaiseWatermarks, Raised, RaisedValidator};
 use axum::extract::Request;
-use consigner_rules::command::{ImportedAttestation, ImportedBlock};
-use consigner_rules::slashing::History;
-use consigner_rules::{HistoryImport, PublicKey};
+use consigner_rules::PublicKey;
+use consigner_signer::{Marks, RaisePlan};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -84,57 +81,6 @@ impl RaiseWatermarks {
     }
 }
 
-/// One validator's watermarks before and after.
-struct RaisePlan {
-    public_key: PublicKey,
-    before: Marks,
-    after: Marks,
-}
-
-impl RaisePlan {
-    fn new(public_key: PublicKey, history: &History, requested: Marks) -> Self {
-        let before = Marks::of(history);
-        Self {
-            public_key,
-            before,
-            after: before.raised_to(requested),
-        }
-    }
-
-    /// The history to merge. It holds only the watermarks that rise, because importing an unchanged
-    /// watermark would prevent the last message from being signed again.
-    fn history_to_merge(&self) -> Option<HistoryImport> {
-        let slot = self
-            .after
-            .slot
-            .filter(|_| self.after.slot > self.before.slot);
-
-        let epochs = (self.after.source, self.after.target);
-        let epochs_rise = epochs != (self.before.source, self.before.target);
-        let attestation = match epochs {
-            (Some(max_source_epoch), Some(max_target_epoch)) if epochs_rise => {
-                Some(ImportedAttestation {
-                    max_source_epoch,
-                    max_target_epoch,
-                    at_max_target: None,
-                })
-            }
-            (Some(_) | None, _) => None,
-        };
-
-        let block = slot.map(|slot| ImportedBlock {
-            slot,
-            signing_root: None,
-        });
-
-        (block.is_some() || attestation.is_some()).then_some(HistoryImport {
-            public_key: self.public_key,
-            block,
-            attestation,
-        })
-    }
-}
-
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Raised>, ApiError> {
     admin.take_history_permit()?;
     let body = admin.read_list(request, BODY, List::PublicKeys).await?;
@@ -151,13 +97,16 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
         .key_access()?
         .require_requested_keys(raise.only.as_ref())?;
 
-    let plans = plan_raises(&admin.app, &raise).map_err(ApiError::Conflict)?;
+    let signer = &admin.app.signer;
+    let plans = signer
+        .plan_raises(raise.to, raise.only.as_ref())
+        .map_err(ApiError::Conflict)?;
     if !raise.allow_future {
         let imports: Vec<_> = plans
             .iter()
             .filter_map(RaisePlan::history_to_merge)
             .collect();
-        check_not_far_ahead(&admin.app, &imports).map_err(|why| {
+        signer.check_not_far_ahead(&imports).map_err(|why| {
             ApiError::BadRequest(format!(
                 "{why}; if this is intended, pass --allow-future (\"allow_future\": true)"
             ))
@@ -187,7 +136,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     let intent = format!(
         "{} validators to {}",
         plans.len(),
-        json!(raise.to.to_wire())
+        json!(wire::Marks::from(raise.to))
     );
 
     let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
@@ -213,41 +162,6 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
         dry_run: false,
         data: data.await?,
     }))
-}
-
-fn plan_raises(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
-    app.cluster.read(|state| {
-        if state.identity().is_none() {
-            return Err(NOT_INITIALISED.to_owned());
-        }
-
-        // Refused, as in Web3Signer: with the low watermark above the high one, nothing could ever
-        // be signed.
-        if let Some(high) = state.cluster().high_watermark
-            && (raise.to.slot > Some(high.slot) || raise.to.target > Some(high.epoch))
-        {
-            return Err(format!(
-                "the requested watermark is above the high watermark (slot {}, epoch {})",
-                high.slot, high.epoch
-            ));
-        }
-
-        Ok(match &raise.only {
-            Some(keys) => keys
-                .iter()
-                .map(|key| {
-                    let history = state
-                        .validator(key)
-                        .map_or_else(History::default, |validator| validator.history);
-                    RaisePlan::new(*key, &history, raise.to)
-                })
-                .collect(),
-            None => state
-                .validators()
-                .map(|(key, validator)| RaisePlan::new(*key, &validator.history, raise.to))
-                .collect(),
-        })
-    })
 }
 
 fn result_entry(
@@ -282,8 +196,8 @@ fn result_entry(
     RaisedValidator {
         pubkey: plan.public_key.to_string(),
         status: status.to_owned(),
-        before: plan.before.to_wire(),
-        after: after.to_wire(),
+        before: plan.before.into(),
+        after: after.into(),
         message,
     }
 }
@@ -326,51 +240,6 @@ mod tests {
         assert_eq!(
             (raise.to.slot, raise.to.source, raise.only),
             (Some(5), None, Some(BTreeSet::from([key])))
-        );
-    }
-
-    #[test]
-    fn only_what_rises_is_merged() {
-        let marks = |slot, source, target| Marks {
-            slot,
-            source,
-            target,
-        };
-        let plan = |before: Marks, to: Marks| RaisePlan {
-            public_key: PublicKey([1; 48]),
-            before,
-            after: before.raised_to(to),
-        };
-
-        let before = marks(Some(10), Some(3), Some(4));
-        assert_eq!(
-            plan(before, marks(Some(10), Some(3), Some(4))).history_to_merge(),
-            None
-        );
-        assert_eq!(
-            plan(before, marks(Some(9), Some(1), Some(2))).history_to_merge(),
-            None
-        );
-
-        let slot = plan(before, marks(Some(11), None, None))
-            .history_to_merge()
-            .unwrap();
-        assert_eq!(
-            (slot.block.map(|block| block.slot), slot.attestation),
-            (Some(11), None)
-        );
-
-        let source = plan(before, marks(None, Some(4), Some(4)))
-            .history_to_merge()
-            .unwrap();
-        let maxima = source.attestation.unwrap();
-        assert_eq!(
-            (
-                maxima.max_source_epoch,
-                maxima.max_target_epoch,
-                source.block
-            ),
-            (4, 4, None)
         );
     }
 }

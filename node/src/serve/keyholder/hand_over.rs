@@ -11,11 +11,12 @@ use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::until_next_multiple;
 use consigner_keyholder::attestation::DOCUMENT_BYTES_MAX;
 use consigner_keyholder::identity;
+use consigner_keys::Keyholder;
 use consigner_keys::keyholder::{Answer, HandOver, KeyholderError, Request};
 use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_keys::{KeyLoader, Keyholder};
-use consigner_raft::{Cluster, Member, OnKeyholderCall};
+use consigner_raft::{Maintenance, Member, OnKeyholderCall};
 use consigner_rules::codec;
+use consigner_signer::NodeKeys;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,8 +68,8 @@ async fn export_keys(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOve
 
 /// Requests keys from the other members whenever this node's enclave lacks some. Never returns.
 pub(super) async fn request_missing_keys(
-    cluster: &Cluster,
-    key_loader: &KeyLoader,
+    cluster: &Maintenance,
+    keys: &NodeKeys,
     keyholder: &Keyholder,
     audit: &Auditor,
 ) {
@@ -81,7 +82,7 @@ pub(super) async fn request_missing_keys(
         let keyless_enclave = keyholder
             .recipient()
             .ok()
-            .filter(|_| lacks_keys(key_loader, keyholder));
+            .filter(|_| lacks_keys(keys, keyholder));
         // Back off only while the same enclave keeps lacking keys.
         let previous_enclave = std::mem::replace(&mut last_enclave, keyless_enclave);
         if previous_enclave != keyless_enclave || keyless_enclave.is_none() {
@@ -89,10 +90,10 @@ pub(super) async fn request_missing_keys(
         }
 
         for (node, member) in cluster.other_members() {
-            if !lacks_keys(key_loader, keyholder) {
+            if !lacks_keys(keys, keyholder) {
                 break;
             }
-            let result = fetch_keys_from(cluster, (node, &member), key_loader, keyholder)
+            let result = fetch_keys_from(cluster, (node, &member), keys, keyholder)
                 .await
                 .map_err(|error| error.to_string());
             match result {
@@ -127,7 +128,7 @@ pub(super) async fn request_missing_keys(
 
 /// Whether the keyholder is an enclave that needs keys from another member: either its sealer has
 /// failed to decrypt a data key, or it has no master key with which to wrap a new one.
-fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
+fn lacks_keys(keys: &NodeKeys, keyholder: &Keyholder) -> bool {
     if !keyholder.is_enclave().unwrap_or(false) {
         return false;
     }
@@ -135,21 +136,20 @@ fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
     let lacks_master_key = keyholder
         .status()
         .is_some_and(|status| status.own_master_key.is_none());
-    let status = key_loader.status();
+    let status = keys.status();
 
     let has_undecryptable_data_key = status
         .data_keys
         .iter()
         .any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening));
 
-    has_undecryptable_data_key
-        || (lacks_master_key && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
+    has_undecryptable_data_key || (lacks_master_key && keys.sealer_in_use() == LOCAL_SEALER)
 }
 
 async fn fetch_keys_from(
-    cluster: &Cluster,
+    cluster: &Maintenance,
     source_member: (u64, &Member),
-    key_loader: &KeyLoader,
+    keys: &NodeKeys,
     keyholder: &Keyholder,
 ) -> Result<String> {
     let document = keyholder
@@ -164,7 +164,7 @@ async fn fetch_keys_from(
     let secrets = codec::decode(&response)?;
 
     let summary = describe_key_counts(&secrets);
-    key_loader.import_hand_over(secrets).await?;
+    keys.import_hand_over(secrets).await?;
     Ok(summary)
 }
 

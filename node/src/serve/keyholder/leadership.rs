@@ -1,8 +1,8 @@
 //! A leader without its keys transfers leadership to a member that has them, because a leader-only
 //! balancer routes to no other node.
 
-use consigner_keys::KeyLoader;
-use consigner_raft::{Cluster, Leadership};
+use consigner_raft::{Leadership, Maintenance};
+use consigner_signer::KeyView;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -14,16 +14,16 @@ const FAILED_CHECKS_MAX: u32 = 4;
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Transfers leadership whenever this node leads but cannot sign. Never returns.
-pub(super) async fn transfer_leadership_without_keys(cluster: &Cluster, key_loader: &KeyLoader) {
+pub(super) async fn transfer_leadership_without_keys(cluster: &Maintenance, keys: &KeyView) {
     let mut failed_checks = 0;
     loop {
         if failed_checks == 0 {
-            key_loader.until_keys_are_missing().await;
+            keys.until_keys_are_missing().await;
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
 
         let leads_without_keys =
-            cluster.leadership() == Leadership::This && key_loader.not_ready_reason().is_some();
+            cluster.leadership() == Leadership::This && keys.not_ready_reason().is_some();
         failed_checks = if leads_without_keys {
             failed_checks + 1
         } else {

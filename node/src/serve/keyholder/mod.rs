@@ -15,10 +15,11 @@ use consigner_keyholder::attestation::Expected;
 use consigner_keyholder::connection::{self, ConnectError};
 use consigner_keyholder::socket;
 use consigner_keyholder::tls::TlsKey;
-use consigner_keys::{KeyLoader, Keyholder};
+use consigner_keys::Keyholder;
 use consigner_net::LogThrottle;
-use consigner_raft::Cluster;
+use consigner_raft::Maintenance;
 use consigner_rules::PublicKey;
+use consigner_signer::NodeKeys;
 use metrics::counter;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -71,7 +72,7 @@ impl ConfiguredKeyholder {
 /// The task that maintains the connection to the keyholder.
 pub(super) struct KeyholderLink {
     configured: ConfiguredKeyholder,
-    key_loader: Arc<KeyLoader>,
+    keys: NodeKeys,
     node_key: TlsKey,
     watermarks: PathBuf,
     reporter: Arc<RefusalReporter>,
@@ -82,7 +83,7 @@ impl KeyholderLink {
     /// file there.
     pub(super) fn new(
         configured: ConfiguredKeyholder,
-        key_loader: Arc<KeyLoader>,
+        keys: NodeKeys,
         data_dir: &Path,
         audit: Auditor,
     ) -> Result<Self> {
@@ -110,7 +111,7 @@ impl KeyholderLink {
 
         Ok(Self {
             configured,
-            key_loader,
+            keys,
             node_key,
             watermarks: data_dir.join(WATERMARKS_FILE),
             reporter,
@@ -118,16 +119,16 @@ impl KeyholderLink {
     }
 
     /// Runs for ever.
-    pub(super) async fn run(self, cluster: Cluster) {
+    pub(super) async fn run(self, cluster: Maintenance) {
         tokio::join!(
             self.keep_connected(),
             hand_over::request_missing_keys(
                 &cluster,
-                &self.key_loader,
+                &self.keys,
                 &self.configured.keyholder,
                 &self.reporter.audit
             ),
-            leadership::transfer_leadership_without_keys(&cluster, &self.key_loader),
+            leadership::transfer_leadership_without_keys(&cluster, &self.keys),
         );
     }
 
@@ -204,7 +205,7 @@ impl KeyholderLink {
             "keyholder connected"
         );
 
-        Ok(self.key_loader.use_keyholder(stream, identity).await)
+        Ok(self.keys.use_keyholder(stream, identity).await)
     }
 
     /// Spawns the keyholder from the running executable, even if the file on disk has since been

@@ -2,7 +2,7 @@
 //! change.
 //!
 //! A source never removes or disables a key, and never brings back one that was deleted from the
-//! cluster. Sources have no slashing history, so [`KeyFloor`] stands in for it.
+//! cluster. Sources have no slashing history, so a floor stands in for it.
 
 mod access;
 mod fingerprint;
@@ -13,11 +13,12 @@ mod state;
 use super::parts::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
-use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus};
+use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus};
 use consigner_base::time::Ticker;
+use consigner_keys::DecryptPool;
 use consigner_keys::source::KeyConfigSource;
-use consigner_keys::{DecryptPool, KeyLoader};
 use consigner_raft::Cluster;
+use consigner_signer::Signer;
 use parking_lot::{Mutex, MutexGuard};
 use state::SourceState;
 use std::path::PathBuf;
@@ -33,8 +34,7 @@ const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Sources {
     config: SourceConfig,
     cluster: Cluster,
-    key_loader: Arc<KeyLoader>,
-    key_floor: Arc<KeyFloor>,
+    signer: Arc<Signer>,
     decrypt: DecryptPool,
     audit: Auditor,
     last_run: Mutex<ReloadStatus>,
@@ -44,18 +44,12 @@ pub struct Sources {
 impl Sources {
     /// Audits the secret files that were opened at startup. Nothing else happens before
     /// [`Self::run`].
-    pub(super) fn new(
-        config: &Config,
-        cluster: Cluster,
-        parts: &Parts,
-        key_floor: Arc<KeyFloor>,
-    ) -> Arc<Self> {
+    pub(super) fn new(config: &Config, signer: Arc<Signer>, parts: &Parts) -> Arc<Self> {
         access::record_startup_files(&parts.audit, config);
         Arc::new(Self {
             config: config.keys.source.clone(),
-            cluster,
-            key_loader: parts.key_loader.clone(),
-            key_floor,
+            cluster: signer.cluster().clone(),
+            signer,
             decrypt: DecryptPool::clone(&parts.decrypt),
             audit: parts.audit.clone(),
             last_run: Mutex::default(),
@@ -76,8 +70,9 @@ impl Sources {
             return std::future::pending().await;
         }
 
+        let keyholder = self.signer.keys().keyholder();
         while !self.cluster.read(|state| state.identity().is_some())
-            || self.key_loader.keyholder_unavailable_reason().is_some()
+            || keyholder.is_some_and(|keyholder| keyholder.unavailable_reason().is_some())
         {
             tokio::time::sleep(CLUSTER_POLL_INTERVAL).await;
         }

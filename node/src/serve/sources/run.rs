@@ -7,13 +7,11 @@ use super::state::{Entry, Failure, Reading, SourceState};
 use super::{Sources, access};
 use crate::source;
 use consigner_api::audit::{self, AuditError};
-use consigner_api::{
-    Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, import_keys,
-};
 use consigner_base::error::one_line;
 use consigner_keys::KeystoreError;
 use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError, fetcher};
 use consigner_rules::PublicKey;
+use consigner_signer::{ImportCandidate, ImportResult, ImportStatus};
 use std::sync::Arc;
 
 /// The number of secrets imported at a time. They fit in one command batch, and take a second or
@@ -151,16 +149,7 @@ impl Sources {
             }
             (Outcome::Secret(secret), _) => {
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
-                return Some((
-                    origin,
-                    ImportCandidate {
-                        justified: None,
-                        is_signer_stopped: false,
-                        public_key,
-                        secret: secret.into(),
-                        history: None,
-                    },
-                ));
+                return Some((origin, ImportCandidate::without_history(public_key, secret)));
             }
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
@@ -188,29 +177,22 @@ impl Sources {
 
         let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let actor = audit::Actor::node();
-        let origin = ImportOrigin {
-            audit: &self.audit,
-            actor: &actor,
-            reason: "from a source of this node",
-        };
-        let never_deleted = Deletions::default();
-        let imported = import_keys(
-            &self.cluster,
-            &self.key_loader,
-            &self.key_floor,
-            &never_deleted,
-            Some(&origin),
-            keys,
+        let begun = audit::Event::new(
+            &actor,
+            audit::Operation::KeyImport,
+            audit::Outcome::Begun,
+            "from a source of this node",
         );
+        let events = keys
+            .iter()
+            .map(|key| begun.with_key(Some(key.public_key())));
+        if let Err(error) = self.audit.record_all_begun(events).await {
+            return origins
+                .iter()
+                .for_each(|origin| summary.record_key_failure(origin, &one_line(&error), true));
+        }
 
-        let results = match imported.await {
-            Ok(results) => results,
-            Err(error) => {
-                return origins.iter().for_each(|origin| {
-                    summary.record_key_failure(origin, &one_line(&error), true)
-                });
-            }
-        };
+        let results = self.signer.import_keys(keys).await;
         let _logged_already = self.audit_results(&actor, &origins, &results).await;
 
         for (origin, result) in origins.into_iter().zip(results) {

@@ -3,7 +3,7 @@
 
 use super::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
 use crate::support::DEADLINE;
-use consigner_raft::Cluster;
+use consigner_raft::Committer;
 use consigner_rules::{ArchiveCursor, ArchiveRow, Command, Outcome, State};
 use consigner_storage::archive::{
     Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate,
@@ -75,7 +75,7 @@ async fn connect(postgres: &Postgres, role: &str, database: &str) -> Archive {
 }
 
 /// As the exporter does: rows and link are durable in the database before the cluster's mark moves.
-async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
+async fn write(archive: &mut Archive, cluster: &Committer, rows: &[ArchiveRow]) {
     archive.check_schema().await.unwrap();
     let identity = cluster.read(|state| state.identity().cloned()).unwrap();
     let archived = archive.register_cluster(&identity).await.unwrap();
@@ -113,7 +113,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
 }
 
 /// Everything up to the cluster's mark.
-async fn read(archive: &mut Archive, cluster: &Cluster) -> Vec<ArchiveRow> {
+async fn read(archive: &mut Archive, cluster: &Committer) -> Vec<ArchiveRow> {
     let (cluster_id, mark) = cluster.read(|state| {
         (
             state.identity().unwrap().cluster_id,

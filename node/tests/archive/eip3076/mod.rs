@@ -17,7 +17,7 @@ mod embedded;
 mod vectors;
 
 use crate::support::{DEADLINE, GENESIS, Lab, import, request, sign};
-use consigner_raft::{AuthorizeError, Cluster};
+use consigner_raft::{AuthorizeError, Committer};
 use consigner_rules::interchange::{Floors, Interchange, add_change, add_history};
 use consigner_rules::message::SignPath;
 use consigner_rules::slashing::History;
@@ -43,7 +43,7 @@ struct Played {
 }
 
 impl Played {
-    fn cluster(&self) -> &Cluster {
+    fn cluster(&self) -> &Committer {
         self.lab.cluster(1)
     }
 }
@@ -104,7 +104,7 @@ async fn cluster_of(vectors: &[Vector]) -> Lab {
     lab
 }
 
-async fn play_one(cluster: &Cluster, vector: &Vector) -> Vec<Message> {
+async fn play_one(cluster: &Committer, vector: &Vector) -> Vec<Message> {
     let mut allowed = Vec::new();
     for step in &vector.steps {
         for history in &step.histories {
@@ -129,7 +129,7 @@ async fn play_one(cluster: &Cluster, vector: &Vector) -> Vec<Message> {
     allowed
 }
 
-async fn merge(cluster: &Cluster, command: Command) {
+async fn merge(cluster: &Committer, command: Command) {
     let outcomes = cluster.propose(vec![command], DEADLINE).await.unwrap();
     assert!(
         matches!(outcomes[..], [Outcome::HistoryMerged { .. }]),
@@ -137,7 +137,7 @@ async fn merge(cluster: &Cluster, command: Command) {
     );
 }
 
-async fn is_allowed(cluster: &Cluster, message: &Message) -> bool {
+async fn is_allowed(cluster: &Committer, message: &Message) -> bool {
     let signing_type = match message.duty {
         AgreedDuty::Block { .. } => SigningType::BlockV2,
         AgreedDuty::Attestation { .. } => SigningType::Attestation,
@@ -162,7 +162,7 @@ async fn is_allowed(cluster: &Cluster, message: &Message) -> bool {
 }
 
 /// Everything that the node recorded, as the archive gets it.
-fn rows_of(cluster: &Cluster) -> Vec<ArchiveRow> {
+fn rows_of(cluster: &Committer) -> Vec<ArchiveRow> {
     assert_eq!(cluster.recorded_since().unwrap(), 0, "nothing is missing");
 
     let (mut rows, mut after) = (Vec::new(), 0);
@@ -316,7 +316,7 @@ async fn assert_same_verdicts(vectors: &[Vector], played: &Played, rows: &[Archi
 /// Whether the maxima of a validator cannot be written as they are. An import may leave a source
 /// above the target: then the target is raised to the source, and a vote with equal epochs in
 /// between is refused where that is read.
-fn is_raised(cluster: &Cluster, public_key: PublicKey) -> bool {
+fn is_raised(cluster: &Committer, public_key: PublicKey) -> bool {
     history(cluster, public_key)
         .attestation
         .is_some_and(|maxima| maxima.max_source > maxima.max_target)
@@ -343,7 +343,7 @@ fn compare(
     }
 }
 
-fn history(cluster: &Cluster, public_key: PublicKey) -> History {
+fn history(cluster: &Committer, public_key: PublicKey) -> History {
     cluster.read(|state| {
         state
             .validator(&public_key)
@@ -352,7 +352,7 @@ fn history(cluster: &Cluster, public_key: PublicKey) -> History {
 }
 
 /// Messages just below, at and above the newest that was signed or imported.
-fn around_newest(cluster: &Cluster, public_key: PublicKey) -> Vec<Message> {
+fn around_newest(cluster: &Committer, public_key: PublicKey) -> Vec<Message> {
     let history = history(cluster, public_key);
     let slot = history.block.map_or(0, |mark| mark.max_slot);
     let (source, target) = history

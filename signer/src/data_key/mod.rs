@@ -1,15 +1,19 @@
-//! The data key under which new keys are sealed: one that every member can open, created if
-//! necessary.
+//! Adds, chooses and removes data keys. New keys are sealed under one that every member can open.
 
 mod choice;
+pub(crate) mod rewrap;
 
-use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE};
-use choice::{BEING_OPENED, DataKeyUsage, MemberViews};
+use crate::keys::describe::describe_keys;
+use crate::signer::Signer;
+use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
+use choice::{DataKeyUsage, MemberViews};
 use consigner_base::error::one_line;
-use consigner_keys::{DataKeyStatus, KeyLoader};
-use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
+use consigner_keys::KeyLoader;
+use consigner_keys::keyholder::{KeyholderError, Parcel};
+use consigner_keys::sealing::LOCAL_SEALER;
+use consigner_raft::{Cluster, Committer, NodeStatus, ProposeError, Unavailable};
 use consigner_rules::State;
-use consigner_rules::command::{DataKey, proposal};
+use consigner_rules::command::{DataKey, Rejection, proposal};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,63 +26,76 @@ const ARRIVAL_DEADLINE: Duration = Duration::from_secs(3);
 /// The polling interval while members are unsealing a data key.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A node's report to its peers about its sealers and keys.
-#[must_use]
-pub fn describe_keys(key_loader: &KeyLoader) -> Description {
-    let status = key_loader.status();
-    let in_use = key_loader.sealers().in_use();
+/// Time for a node to catch up and write a snapshot, which takes seconds with 100,000 validators.
+const ERASE_DEADLINE: Duration = Duration::from_secs(60);
 
-    let mut sealers = Vec::new();
-    for (kind, error) in &status.sealers {
-        let is_opening = status
-            .data_keys
-            .iter()
-            .any(|data_key| data_key.sealer == *kind && !data_key.open);
-        sealers.push(SealerHealth {
-            kind: kind.clone(),
-            error: error
-                .clone()
-                .or_else(|| is_opening.then(|| BEING_OPENED.to_owned())),
-        });
+/// How long an unlock waits for the keys to be unsealed; 100,000 keys take a few seconds.
+const UNSEAL_DEADLINE: Duration = Duration::from_secs(60);
+
+impl Signer {
+    /// Creates a data key with the sealer of `kind`, or the one in use, and returns its id.
+    pub async fn add_data_key(&self, kind: Option<&str>) -> Result<[u8; 16], String> {
+        add_data_key(&self.cluster, &self.keys.loader, kind).await
     }
 
-    Description {
-        not_ready: key_loader.not_ready_reason(),
-        sealers,
-        keys_open: key_loader.keyring().len() as u64,
-        keys_waiting: status.closed_keys() as u64,
-        sealing: Some(Sealing {
-            in_use: in_use.kind().to_owned(),
-            master: in_use.master_id(),
-            error: key_loader.sealer_error(),
-            keyholder_error: key_loader.keyholder_unavailable_reason(),
-            data_keys: status
-                .data_keys
-                .iter()
-                .map(|data_key| {
-                    (
-                        hex::encode(data_key.id),
-                        data_key_health(data_key, in_use.kind()),
-                    )
-                })
-                .collect(),
-        }),
-        ..Description::default()
-    }
-}
+    /// Removes data keys that seal no key. Returns for each whether the cluster had it.
+    pub async fn remove_data_keys(
+        &self,
+        ids: &[[u8; 16]],
+    ) -> Result<Vec<Result<bool, Rejection>>, ProposeError> {
+        let existed: Vec<bool> = self
+            .cluster
+            .read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
+        let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
+        let responses = self.cluster.commit_all(proposals, COMMIT_DEADLINE).await?;
 
-fn data_key_health(data_key: &DataKeyStatus, sealer_in_use: &str) -> DataKeyHealth {
-    DataKeyHealth {
-        open: data_key.open,
-        current: data_key.current && data_key.sealer == sealer_in_use,
-        error: data_key.error.clone(),
+        // A proposal is retried if its response is lost, and the retry finds nothing to remove. So
+        // a data key that existed before the call also counts as removed.
+        let answers = responses.into_iter().zip(existed);
+        Ok(answers
+            .map(|(logged, existed)| Ok(logged.answer? || existed))
+            .collect())
+    }
+
+    /// Erases removed data keys from this node's files.
+    pub async fn erase_removed_data_keys(&self) -> Result<(), Unavailable> {
+        self.cluster.erase_earlier_states(ERASE_DEADLINE).await
+    }
+
+    /// Why no key could be sealed now, as far as can be told without changing anything.
+    pub async fn import_obstacle(&self) -> Option<String> {
+        let key_loader = &self.keys.loader;
+        let views = collect_reports(&self.cluster, key_loader).await;
+        match views.best_data_key() {
+            _ if views.needs_new_data_key() => None,
+            Some(best) => key_loader
+                .seal_refusal(best.id)
+                .await
+                .map(|refusal| refusal.to_string()),
+            None => Some(views.explain_no_usable_key(None)),
+        }
+    }
+
+    /// Gives the keyholder a master key, and waits for the keys that it opens.
+    pub async fn unlock_keyholder(&self, master_key: Parcel) -> Result<(), KeyholderError> {
+        let key_loader = &self.keys.loader;
+        key_loader.unlock(master_key).await?;
+        // A timeout is not an error: the status shows how many keys are unsealed so far.
+        let _timed_out = tokio::time::timeout(UNSEAL_DEADLINE, key_loader.settled()).await;
+
+        // Probe now. Otherwise the sealer counts as failing, and imports are refused, until the
+        // next periodic probe.
+        if let Some(local) = key_loader.sealers().get(LOCAL_SEALER) {
+            key_loader.probe_sealer(local).await;
+        }
+        Ok(())
     }
 }
 
 /// Like [`current_data_key`], but after a barrier, so that a data key that was just removed is not
 /// chosen again.
 pub(crate) async fn data_key_after_barrier(
-    cluster: &Cluster,
+    cluster: &Committer,
     key_loader: &Arc<KeyLoader>,
 ) -> Result<[u8; 16], String> {
     cluster
@@ -92,7 +109,7 @@ pub(crate) async fn data_key_after_barrier(
 /// still the old data key. The error says which members cannot unseal which data key, and what to
 /// do.
 pub(crate) async fn current_data_key(
-    cluster: &Cluster,
+    cluster: &Committer,
     key_loader: &Arc<KeyLoader>,
 ) -> Result<[u8; 16], String> {
     let mut views = collect_reports(cluster, key_loader).await;
@@ -142,19 +159,6 @@ pub(crate) async fn current_data_key(
     }
 
     Ok(best.id)
-}
-
-/// Why [`current_data_key`] would fail, as far as can be told without changing anything.
-pub(crate) async fn import_obstacle(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
-    let views = collect_reports(cluster, key_loader).await;
-    match views.best_data_key() {
-        _ if views.needs_new_data_key() => None,
-        Some(best) => key_loader
-            .seal_refusal(best.id)
-            .await
-            .map(|refusal| refusal.to_string()),
-        None => Some(views.explain_no_usable_key(None)),
-    }
 }
 
 /// Collects the reports of all members, and polls while one of them is still unsealing a better
@@ -220,8 +224,8 @@ fn data_key_usages(state: &State) -> Vec<DataKeyUsage> {
 
 /// Generates a data key with the sealer of `kind` (or the one in use), adds it to the state, and
 /// returns its id.
-pub(crate) async fn add_data_key(
-    cluster: &Cluster,
+async fn add_data_key(
+    cluster: &Committer,
     key_loader: &Arc<KeyLoader>,
     kind: Option<&str>,
 ) -> Result<[u8; 16], String> {

@@ -1,12 +1,14 @@
 //! Seals secret keys and proposes each together with its history. Repeating an import is harmless.
 
-use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
-use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
+use super::candidate::{ImportCandidate, ImportSecret};
+use super::floor::KeyStart;
 use crate::data_key::{current_data_key, data_key_after_barrier};
-use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor, KeyStart};
+use crate::keys::held::held_keys;
+use crate::signer::Signer;
+use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
-use consigner_raft::{Cluster, Logged};
+use consigner_raft::{Committer, Logged};
 use consigner_rules::PublicKey;
 use consigner_rules::command::{Rejection, SealedKey, proposal};
 use std::collections::BTreeMap;
@@ -14,7 +16,7 @@ use std::sync::Arc;
 
 /// Keys sealed and proposed at one time. Each takes about 400 bytes with its history, so a batch
 /// stays far below the size limit of a log entry, and sign intents can pass between two batches.
-pub(crate) const BATCH: usize = 200;
+pub const IMPORT_BATCH: usize = 200;
 
 /// The result of importing one secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,197 +40,114 @@ pub enum ImportStatus {
     Failed(String),
 }
 
-/// The origin of an import, for the audit.
-#[derive(Clone, Copy)]
-pub struct ImportOrigin<'a> {
-    pub audit: &'a Auditor,
-    /// The importer.
-    pub actor: &'a Actor,
-    /// Where the keys come from, in words for the audit log.
-    pub reason: &'a str,
-}
-
-impl ImportOrigin<'_> {
-    /// Writes to the audit log that the import of these keys is about to be proposed.
-    pub(crate) fn record_all_begun<'k>(
-        &self,
-        keys: impl Iterator<Item = &'k PublicKey>,
-    ) -> DurableWrite {
-        let Self {
-            audit,
-            actor,
-            reason,
-        } = *self;
-        let begun = audit::Event::new(
-            actor,
-            audit::Operation::KeyImport,
-            audit::Outcome::Begun,
-            reason,
-        );
-
-        audit.record_all_begun(keys.map(|key| begun.with_key(Some(key))))
-    }
-}
-
-/// A snapshot of how often each key has been deleted. The default counts no deletions, so an import
-/// that uses it never restores a deleted key.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Deletions(BTreeMap<PublicKey, u64>);
-
-impl Deletions {
-    /// The counts in this node's state. Take them after a barrier at the start of a call.
-    #[must_use]
-    pub fn seen(cluster: &Cluster) -> Self {
-        cluster.read(|state| {
-            let all = state
-                .validators()
-                .map(|(key, validator)| (*key, validator.deletions));
-            Self(all.filter(|(_, deletions)| *deletions > 0).collect())
-        })
-    }
-
-    pub(crate) fn of(&self, key: &PublicKey) -> u64 {
-        self.0.get(key).copied().unwrap_or_default()
-    }
-}
-
-/// Imports keys, each with its history, and returns one result per key, in order. A key that was
-/// deleted after the `deletions` snapshot was taken stays deleted.
-///
-/// Keys are sealed under a data key that every member can unseal, which is created if necessary.
-/// The results describe the replicated state: nodes may still be unsealing the keys.
-///
-/// Each key is recorded durably in the audit before it is proposed; only development keys have no
-/// `origin`. The caller records the outcomes ([`Auditor::record_outcomes`]).
-///
-/// Fails if the audit cannot be written; keys of earlier batches may be imported by then.
-pub async fn import_keys(
-    cluster: &Cluster,
-    key_loader: &Arc<KeyLoader>,
-    floor: &KeyFloor,
-    deletions: &Deletions,
-    origin: Option<&ImportOrigin<'_>>,
-    candidates: Vec<ImportCandidate>,
-) -> Result<Vec<ImportResult>, AuditError> {
-    let keys: Vec<PublicKey> = candidates
-        .iter()
-        .map(|candidate| candidate.public_key)
-        .collect();
-    let all_failed = |reason: String| {
-        Ok(keys
+impl Signer {
+    /// Imports keys, each with its history and its floor, and returns one result per key, in order.
+    ///
+    /// Keys are sealed under a data key that every member can unseal, which is created if
+    /// necessary. The results describe the replicated state: nodes may still be unsealing the keys.
+    pub async fn import_keys(&self, candidates: Vec<ImportCandidate>) -> Vec<ImportResult> {
+        let Self { cluster, floor, .. } = self;
+        let key_loader = &self.keys.loader;
+        let keys: Vec<PublicKey> = candidates
             .iter()
-            .map(|key| failed_result(*key, reason.clone()))
-            .collect())
-    };
+            .map(|candidate| candidate.public_key)
+            .collect();
+        let all_failed = |reason: String| {
+            keys.iter()
+                .map(|key| failed_result(*key, reason.clone()))
+                .collect()
+        };
 
-    // The barrier ensures that this node sees every key imported before this call, even through
-    // another node.
-    if let Err(reason) = cluster.barrier(BARRIER_DEADLINE).await {
-        return all_failed(reason.to_string());
-    }
-    if keys.is_empty() {
-        return Ok(Vec::new());
-    }
-
-    if let Err(reason) = floor.check_clocks(cluster).await {
-        return all_failed(reason);
-    }
-
-    let mut existing = held_keys(cluster, &keys);
-    let mut data_key = match current_data_key(cluster, key_loader).await {
-        Ok(data_key) => data_key,
-        Err(reason) => return all_failed(reason),
-    };
-
-    let mut results = Vec::with_capacity(keys.len());
-    let mut abort_reason: Option<String> = None;
-    let mut candidates = candidates.into_iter().peekable();
-    while candidates.peek().is_some() {
-        let mut batch: Vec<ImportCandidate> = candidates.by_ref().take(BATCH).collect();
-        if let Some(reason) = &abort_reason {
-            results.extend(
-                batch
-                    .iter()
-                    .map(|candidate| failed_result(candidate.public_key, reason.clone())),
-            );
-            continue;
+        // The barrier ensures that this node sees every key imported before this call, even through
+        // another node.
+        if let Err(reason) = cluster.barrier(BARRIER_DEADLINE).await {
+            return all_failed(reason.to_string());
+        }
+        if keys.is_empty() {
+            return Vec::new();
         }
 
-        if let Some(origin) = origin {
-            origin
-                .record_all_begun(batch.iter().map(|candidate| &candidate.public_key))
-                .await?;
+        if let Err(reason) = floor.check_clocks(cluster).await {
+            return all_failed(reason);
         }
 
-        let key_starts = floor.prepare_import(cluster, &existing, &mut batch).await;
-        let batch = Arc::new(batch);
-        let mut attempts = seal_and_propose(
-            cluster,
-            key_loader,
-            data_key,
-            deletions,
-            &batch,
-            &key_starts,
-        )
-        .await;
-        if was_data_key_removed(&attempts) {
-            // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
-            match data_key_after_barrier(cluster, key_loader).await {
-                Ok(current) => {
-                    data_key = current;
-                    attempts = seal_and_propose(
-                        cluster,
-                        key_loader,
-                        data_key,
-                        deletions,
-                        &batch,
-                        &key_starts,
-                    )
-                    .await;
+        let mut existing = held_keys(cluster, &keys);
+        let mut data_key = match current_data_key(cluster, key_loader).await {
+            Ok(data_key) => data_key,
+            Err(reason) => return all_failed(reason),
+        };
+
+        let mut results = Vec::with_capacity(keys.len());
+        let mut abort_reason: Option<String> = None;
+        let mut candidates = candidates.into_iter().peekable();
+        while candidates.peek().is_some() {
+            let mut batch: Vec<ImportCandidate> = candidates.by_ref().take(IMPORT_BATCH).collect();
+            if let Some(reason) = &abort_reason {
+                results.extend(
+                    batch
+                        .iter()
+                        .map(|candidate| failed_result(candidate.public_key, reason.clone())),
+                );
+                continue;
+            }
+
+            let key_starts = floor.prepare_import(cluster, &existing, &mut batch).await;
+            let batch = Arc::new(batch);
+            let mut attempts =
+                seal_and_propose(cluster, key_loader, data_key, &batch, &key_starts).await;
+            if was_data_key_removed(&attempts) {
+                // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
+                match data_key_after_barrier(cluster, key_loader).await {
+                    Ok(current) => {
+                        data_key = current;
+                        attempts =
+                            seal_and_propose(cluster, key_loader, data_key, &batch, &key_starts)
+                                .await;
+                    }
+                    Err(reason) => tracing::warn!(
+                        error = reason,
+                        "could not get a replacement data key for an import"
+                    ),
                 }
-                Err(reason) => tracing::warn!(
-                    error = reason,
-                    "could not get a replacement data key for an import"
-                ),
             }
+
+            abort_reason = attempts.iter().find_map(|key_attempt| {
+                if let KeyAttempt::Unknown(reason) = key_attempt {
+                    Some(reason.clone())
+                } else {
+                    None
+                }
+            });
+
+            results.extend(batch.iter().zip(attempts).map(|(candidate, key_attempt)| {
+                let public_key = candidate.public_key;
+                let log_index = if let KeyAttempt::Committed(logged) = &key_attempt {
+                    Some(logged.index)
+                } else {
+                    None
+                };
+
+                let status = key_attempt.into_status(existing.contains(&public_key));
+                if !matches!(status, ImportStatus::Failed(_)) {
+                    // If the request contains the same key again, report that copy as a duplicate.
+                    existing.insert(public_key);
+                }
+
+                let note = key_starts
+                    .get(&public_key)
+                    .filter(|_| status == ImportStatus::Imported)
+                    .map(|start| start.note.clone());
+                ImportResult {
+                    public_key,
+                    status,
+                    log_index,
+                    note,
+                }
+            }));
         }
 
-        abort_reason = attempts.iter().find_map(|key_attempt| {
-            if let KeyAttempt::Unknown(reason) = key_attempt {
-                Some(reason.clone())
-            } else {
-                None
-            }
-        });
-
-        results.extend(batch.iter().zip(attempts).map(|(candidate, key_attempt)| {
-            let public_key = candidate.public_key;
-            let log_index = if let KeyAttempt::Committed(logged) = &key_attempt {
-                Some(logged.index)
-            } else {
-                None
-            };
-
-            let status = key_attempt.into_status(existing.contains(&public_key));
-            if !matches!(status, ImportStatus::Failed(_)) {
-                // If the request contains the same key again, report that copy as a duplicate.
-                existing.insert(public_key);
-            }
-
-            let note = key_starts
-                .get(&public_key)
-                .filter(|_| status == ImportStatus::Imported)
-                .map(|start| start.note.clone());
-            ImportResult {
-                public_key,
-                status,
-                log_index,
-                note,
-            }
-        }));
+        results
     }
-
-    Ok(results)
 }
 
 /// The result for one key of a batch.
@@ -272,10 +191,10 @@ fn was_data_key_removed(attempts: &[KeyAttempt]) -> bool {
 
 /// Seals and proposes one batch. Returns one result per key, in order.
 async fn seal_and_propose(
-    cluster: &Cluster,
+    cluster: &Committer,
     key_loader: &Arc<KeyLoader>,
     data_key: [u8; 16],
-    deletions: &Deletions,
+
     batch: &Arc<Vec<ImportCandidate>>,
     key_starts: &BTreeMap<PublicKey, KeyStart>,
 ) -> Vec<KeyAttempt> {
@@ -289,7 +208,7 @@ async fn seal_and_propose(
             sealed.clone(),
             candidate.history.clone(),
             floor,
-            deletions.of(&sealed.public_key),
+            candidate.deletions_seen,
         )
     };
     let sealed_ok = batch
@@ -350,7 +269,17 @@ async fn seal_all(
         };
         secrets
             .iter()
-            .map(|candidate| seal(candidate).map_err(not_sealed))
+            .map(|candidate| {
+                let sealed = seal(candidate).map_err(not_sealed)?;
+                // Under another name, the key would miss its floor and its history.
+                if sealed.public_key != candidate.public_key {
+                    return Err(KeyAttempt::NotSealed {
+                        why: "the secret does not belong to this public key".to_owned(),
+                        is_closed: false,
+                    });
+                }
+                Ok(sealed)
+            })
             .collect()
     });
 

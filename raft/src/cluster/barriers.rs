@@ -1,12 +1,17 @@
-//! Keyrings, keyholders, and erasing what was removed.
+//! Waits for what was committed, and rules versions.
 
 use super::Cluster;
-use crate::keyring::relay::ask_keyholder;
 use crate::keyring::wait::Settlement;
-use crate::types::{Member, Unavailable};
+use crate::types::Unavailable;
 use std::time::Duration;
 
 impl Cluster {
+    /// Returns once this node has applied everything that was committed when it was called. Fails
+    /// if no leader confirms, or this node does not catch up, within the deadline.
+    pub async fn barrier(&self, timeout: Duration) -> Result<(), Unavailable> {
+        self.parts.barriers.barrier(timeout).await
+    }
+
     /// Waits until every reachable member (voters, learners and this node) has applied everything
     /// that was committed before this call, and has updated its keyring. Members that do not answer
     /// are listed in the result and not waited for.
@@ -28,29 +33,14 @@ impl Cluster {
         self.parts.settler.settle_strictly(timeout).await
     }
 
-    /// While this is set on the leader, followers sign for their clients instead of redirecting
-    /// them.
-    pub fn set_lacks_keys(&self, lacks_keys: bool) {
-        self.liveness.set_lacks_keys(lacks_keys)
+    /// Ids of the members that do not support the given rules version, or that do not answer.
+    pub async fn members_lacking_rules(&self, needed: u32) -> Vec<u64> {
+        self.parts.proposer.members_lacking_rules(needed).await
     }
 
-    /// Asks the keyholder of another member.
-    pub async fn ask_keyholder(
-        &self,
-        member: (u64, &Member),
-        request: Vec<u8>,
-    ) -> Result<Vec<u8>, String> {
-        ask_keyholder(&self.peers, member, request).await
-    }
-
-    /// Erases from this node's files everything that the cluster had removed from its state before
-    /// this call. Afterwards the node cannot send the removed data to a new member either. It is
-    /// safe to interrupt and to repeat.
-    ///
-    /// # Errors
-    /// The disk has no room for a snapshot, or the node does not catch up and compact its log
-    /// within `timeout`.
-    pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
-        self.parts.eraser.erase_earlier_states(timeout).await
+    /// Whether commands that need this rules version can be proposed: the cluster already uses it,
+    /// or is about to because all members support it.
+    pub async fn supports_rules(&self, needed: u32) -> bool {
+        self.parts.proposer.supports_rules(needed).await
     }
 }

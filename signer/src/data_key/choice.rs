@@ -5,12 +5,9 @@
 //! because the member needs it anyway; so is any data key in a cluster without keys, where the
 //! member has nothing to lose.
 
+use crate::keys::describe::BEING_OPENED;
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
-
-/// The [`consigner_raft::SealerHealth::error`] of a member that is still making its first attempt
-/// to unseal a data key.
-pub(super) const BEING_OPENED: &str = "being opened";
 
 /// The prefix of [`consigner_keys::Keyholder::trouble`].
 const NO_KEYHOLDER: &str = "no keyholder";

@@ -1,13 +1,11 @@
 //! Computes the floor with which a key is imported, because it may have signed more than its
 //! history shows.
 
-use crate::archive::ArchiveAccess;
-use crate::cluster::held_keys;
-use crate::error::ApiError;
-use consigner_base::error::one_line;
-use consigner_base::time::{format_clock_time, now_ms};
-use consigner_keys::SecretKey;
-use consigner_keys::keyholder::Parcel;
+use super::candidate::ImportCandidate;
+use super::note::Outlook;
+use crate::error::SignerError;
+use crate::keys::held::held_keys;
+use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
 use consigner_raft::restore::newest_epoch;
 use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
@@ -16,6 +14,7 @@ use consigner_rules::network::SlotClock;
 use consigner_rules::timeline::operator::{NewKey, NotJustified, check_justified, is_long_ago};
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root, State};
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,42 +30,20 @@ const LAST_ENTRIES: u64 = 32;
 /// This is five weeks on mainnet, by which time the inactivity leak has ended any stall.
 const STALL_EPOCHS_MAX: u64 = 8_192;
 
+/// Reads from an archive the highest slots and epochs that these validators have signed.
+pub type ReadArchive = Arc<
+    dyn Fn(Vec<PublicKey>) -> BoxFuture<'static, Result<Vec<HistoryImport>, String>> + Send + Sync,
+>;
+
 /// Computes the floors of new keys.
+#[derive(Clone)]
 pub struct KeyFloor {
     /// Gives the current epoch; `None` if the genesis time is unknown.
     pub clock: Option<Arc<Network>>,
     /// The keys of a development cluster may sign any epoch: they get no floor from the clock.
     pub is_development: bool,
     /// Consulted for a key's archived history.
-    pub archive: Option<Arc<dyn ArchiveAccess>>,
-}
-
-/// A validator key that is about to be imported.
-pub struct ImportCandidate {
-    pub public_key: PublicKey,
-    pub secret: ImportSecret,
-    /// What the key has signed elsewhere.
-    pub history: Option<HistoryImport>,
-    /// The highest justified epoch, if the operator supplied it. It becomes the source epoch of the
-    /// key's floor.
-    pub justified: Option<Epoch>,
-    /// See [`NewKey::is_signer_stopped`].
-    pub is_signer_stopped: bool,
-}
-
-/// The secret of an [`ImportCandidate`].
-pub enum ImportSecret {
-    /// The secret in plain text.
-    Plain(SecretKey),
-    /// The secret, encrypted to this node's keyholder. The keyholder also checks that it matches
-    /// the public key.
-    Encrypted(Parcel),
-}
-
-impl From<SecretKey> for ImportSecret {
-    fn from(secret: SecretKey) -> Self {
-        Self::Plain(secret)
-    }
+    pub archive: Option<ReadArchive>,
 }
 
 /// When a new key may start signing.
@@ -115,7 +92,7 @@ impl KeyFloor {
         let mut key_starts = BTreeMap::new();
         for new in &mut new_keys {
             let public_key = new.public_key;
-            let has_history = new.history.is_some();
+            let came_with_history = new.history.is_some();
             let facts = NewKey {
                 justified: new.justified,
                 ..self.describe_key(new.history.as_ref(), new.is_signer_stopped)
@@ -147,29 +124,16 @@ impl KeyFloor {
                 continue;
             }
 
-            let last_target = (floor.iter().chain(&cluster_floor))
-                .map(|floor| floor.target)
-                .chain(
-                    new.history
-                        .as_ref()
-                        .and_then(|history| Some(history.attestation?.max_target_epoch)),
-                )
-                .max();
-            let first_duty = if is_awaiting_floor {
-                AWAITS_RESUME.to_owned()
-            } else {
-                self.describe_first_duty(last_target, now_ms)
+            let outlook = Outlook {
+                floors: [floor, cluster_floor],
+                history: new.history.as_ref(),
+                came_with_history,
+                is_awaiting_floor,
+                needs_justified,
             };
-
-            let preface = if has_history {
-                ""
-            } else {
-                "without a history: "
-            };
-            let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
             let start = KeyStart {
                 floor: floor.filter(|_| stores_floors_separately),
-                note: format!("{preface}{first_duty}{hint}"),
+                note: outlook.describe(self.slot_clock(), now_ms),
             };
             key_starts.insert(public_key, start);
         }
@@ -216,22 +180,6 @@ impl KeyFloor {
         }
     }
 
-    /// Tells the operator when a key signs whose history and floors end with this target.
-    fn describe_first_duty(&self, last_target: Option<Epoch>, now_ms: u64) -> String {
-        let Some(clock) = self.slot_clock() else {
-            return NO_GENESIS_TIME.to_owned();
-        };
-
-        let epoch = last_target.map_or(0, |target| target.saturating_add(1));
-        let start_ms = clock.epoch_start_ms(epoch);
-        if start_ms <= now_ms {
-            return "signs at once".to_owned();
-        }
-
-        let start = format_clock_time(start_ms, now_ms);
-        format!("signs from epoch {epoch} on, which begins at {start}")
-    }
-
     /// The source and target epochs of the highest recorded attestation that is not in the future.
     pub(crate) fn highest_vote(&self, state: &State) -> Option<(Epoch, Epoch)> {
         state.highest_vote(Floor::covering(self.slot_clock()?, now_ms())?.target)
@@ -270,7 +218,7 @@ impl KeyFloor {
         cluster: &Cluster,
         justified: Option<Epoch>,
         allow_lower_source: bool,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), SignerError> {
         let clock = self.clock.as_deref().and_then(Network::clock);
         let (Some(justified), Some(clock)) = (justified, clock) else {
             return Ok(());
@@ -283,12 +231,12 @@ impl KeyFloor {
 
         match check_justified(justified, Some(clock.epoch_at(now_ms)), signed_source) {
             Ok(()) => Ok(()),
-            Err(NotJustified::InFuture(current_epoch)) => Err(ApiError::BadRequest(format!(
+            Err(NotJustified::InFuture(current_epoch)) => Err(SignerError::Invalid(format!(
                 "epoch {justified} cannot be justified yet: the clock shows epoch {current_epoch}. A \
                  beacon node reports the justified epoch as current_justified in \
                  /eth/v1/beacon/states/head/finality_checkpoints"
             ))),
-            Err(NotJustified::BelowSigned(source)) => Err(ApiError::BadRequest(format!(
+            Err(NotJustified::BelowSigned(source)) => Err(SignerError::Invalid(format!(
                 "epoch {justified} is not the highest justified epoch: this cluster has signed a \
                  vote with source epoch {source}. A beacon node is probably behind, and its epoch \
                  could allow a surround vote. Only if epoch {source} was justified on a fork that \
@@ -311,12 +259,11 @@ impl KeyFloor {
             return Vec::new();
         };
 
-        let reason =
-            match tokio::time::timeout(ARCHIVE_DEADLINE, archive.signed_at_most(keys)).await {
-                Ok(Ok(histories)) => return histories,
-                Ok(Err(error)) => one_line(&error),
-                Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
-            };
+        let reason = match tokio::time::timeout(ARCHIVE_DEADLINE, archive(keys.to_vec())).await {
+            Ok(Ok(histories)) => return histories,
+            Ok(Err(reason)) => reason,
+            Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
+        };
 
         tracing::warn!(
             keys = keys.len(),
@@ -326,14 +273,6 @@ impl KeyFloor {
         Vec::new()
     }
 }
-
-const AWAITS_RESUME: &str = "signs once `consigner cluster resume` has run";
-
-const NO_GENESIS_TIME: &str = "signs at once, because the genesis time of the network is not known; set genesis-time in \
-     the configuration";
-
-const NOT_JUSTIFYING: &str = ", but attests only once the chain justifies again, or after `consigner cluster resume \
-                              --justified-epoch EPOCH`";
 
 /// Merges histories of one validator into one with the highest slot and epochs.
 fn merge_histories<'h>(

@@ -1,0 +1,6 @@
+//! The node's keyring, behind handles that cannot sign.
+
+pub(crate) mod describe;
+pub(crate) mod held;
+pub(crate) mod view;
+pub(crate) mod wiring;

@@ -1,0 +1,60 @@
+//! What the signer holds. Its decisions are in the other modules, by topic.
+
+use crate::import::floor::KeyFloor;
+use crate::keys::view::KeyView;
+use crate::keys::wiring::NodeKeys;
+use consigner_raft::{Cluster, Committer};
+use consigner_rules::command::Rejection;
+use consigner_rules::{Network, Root};
+use std::sync::Arc;
+
+/// Signs, and makes every change to keys, histories, floors, policy and members.
+pub struct Signer {
+    pub(crate) cluster: Committer,
+    pub(crate) keys: NodeKeys,
+    pub(crate) floor: KeyFloor,
+    pub(crate) network: Arc<Network>,
+}
+
+impl Signer {
+    #[must_use]
+    pub const fn new(
+        cluster: Committer,
+        keys: NodeKeys,
+        floor: KeyFloor,
+        network: Arc<Network>,
+    ) -> Self {
+        Self {
+            cluster,
+            keys,
+            floor,
+            network,
+        }
+    }
+
+    /// The handle that only reads.
+    #[must_use]
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// Which keys are open on this node.
+    #[must_use]
+    pub fn keys(&self) -> &KeyView {
+        &self.keys
+    }
+
+    /// The network, if its genesis time is known.
+    #[must_use]
+    pub fn clock(&self) -> Option<&Network> {
+        self.floor.clock.as_deref()
+    }
+
+    /// The genesis validators root of the cluster's chain. `make_error` builds the error if the
+    /// cluster is not initialised yet.
+    pub fn genesis_root<E>(&self, make_error: fn(String) -> E) -> Result<Root, E> {
+        self.cluster
+            .read(|state| Some(state.identity()?.genesis_validators_root))
+            .ok_or_else(|| make_error(Rejection::NotInitialised.to_string()))
+    }
+}
