@@ -18,6 +18,8 @@ pub mod audit;
 mod cached;
 pub mod client;
 pub mod cluster_health;
+#[cfg(doctest)]
+mod door;
 mod duty;
 mod endpoints;
 mod error;
