@@ -447,3 +447,19 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
 fn the_answers_conform_to_the_specification() {
     openapi::with_specification(&[a_new_key_signs_from_the_next_epoch_on_whatever_way_it_comes]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secret_cannot_escape_its_floor_under_another_name() {
+    let floor = floor(Some(clock(60)), None);
+    let (node, _) = with(floor.clone()).await;
+
+    let misnamed =
+        ImportCandidate::without_history(interop_secret(0).public_key(), interop_secret(1));
+    let results = node.signer_with(floor).import_keys(vec![misnamed]).await;
+
+    assert!(
+        matches!(&results[0].status, ImportStatus::Failed(why) if why.contains("does not belong")),
+        "{results:?}"
+    );
+    assert_eq!(node.app.cluster.read(|state| state.keys().count()), 0);
+}
