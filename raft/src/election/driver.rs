@@ -1,5 +1,8 @@
-//! Decides when to stand for election: a state machine without clocks or sockets. Safety is
-//! openraft's job.
+//! Decides when to stand for election: a state machine without clocks or sockets.
+//!
+//! Votes and terms are openraft's job, but [`Driver::answer_poll`] matters to safety. A peer takes
+//! its agreement to mean that this node follows no working leader, and decides from that whether it
+//! may still vouch for a disk (`rejoin::completeness`).
 //!
 //! ```text
 //! Calm --leader silent or gone--> asking, again and again --a quorum agrees, its leases are over--> Standing
