@@ -4,7 +4,7 @@ use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
 use crate::admin::policy::{apply, check, show, tokens};
 use crate::admin::{
     archive, audit_anchors, backup, data_keys, history_explain, history_export, history_import,
-    history_recorded, keyholder, keys, keys_idle, reload, resume, rewrap, watermarks,
+    history_recorded, keyholder, keys, keys_idle, keys_list, reload, resume, rewrap, watermarks,
 };
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
@@ -333,7 +333,7 @@ fn content_administration() -> Vec<Endpoint> {
             LONG,
             post(watermarks::high::clear),
         ),
-        admin(path::KEYS, KeysList, SHORT, get(keys::list)),
+        admin(path::KEYS, KeysList, SHORT, get(keys_list::list)),
         admin(path::KEYS_IDLE, KeysList, SHORT, get(keys_idle::get)),
         admin(path::KEYS_IMPORT, KeysImport, KEYS, post(keys::import)),
         admin(

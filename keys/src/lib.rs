@@ -1,8 +1,8 @@
 //! Turns sealed keys into signatures.
 //!
-//! Only a [`Keyring`] signs. The two exceptions sign nothing of the caller's choice with a real key:
-//! [`development::ReferenceSigner`] uses a key that everybody knows, and [`generate`] signs the
-//! deposit of a key that it has just derived.
+//! Only a [`Keyring`] signs. The two exceptions sign nothing of the caller's choice with a real
+//! key: [`development::ReferenceSigner`] uses a key that everybody knows, and [`generate`] signs
+//! the deposit of a key that it has just derived.
 //!
 //! A keyring takes no bare root,
 //! ```compile_fail,E0308

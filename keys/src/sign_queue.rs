@@ -7,7 +7,8 @@
 /// refused.
 pub(crate) const QUEUE_DEFAULT: usize = 8192;
 
-/// The priority of a queued request. The variants index the queues, so they must stay in this order.
+/// The priority of a queued request. The variants index the queues, so they must stay in this
+/// order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum SignPriority {
     /// Served first. Use it sparingly: lower priorities wait while any such request is queued.

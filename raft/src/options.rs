@@ -43,7 +43,7 @@ pub struct ClusterOptions {
     /// removed key has ended. Called once per wait; the future is dropped unfinished if that wait
     /// ends first.
     pub on_settle: OnSettle,
-    /// Answers [`crate::Cluster::ask_keyholder`], if this node has a keyholder.
+    /// Answers [`crate::Maintenance::ask_keyholder`], if this node has a keyholder.
     pub on_keyholder_call: Option<OnKeyholderCall>,
     /// Called with the policy and the tokens at startup, and after each change before its index is
     /// reported as applied. Runs under the state lock: it must be short and must not take the lock

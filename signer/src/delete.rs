@@ -33,28 +33,29 @@ impl Signer {
         let disabled = disable(cluster, keys).await?;
 
         if !keys.is_empty() {
-            wait_until_enforced(cluster, "deletion").await.map_err(|reason| {
-            SignerError::Unavailable(format!(
-                "the keys are disabled in the cluster, but not every node has confirmed that it \
-                 stopped signing with them; do not sign with the keys elsewhere yet, and repeat \
-                 the call: {reason}"
-            ))
-        })?;
+            let enforced = wait_until_enforced(cluster, "deletion").await;
+            enforced.map_err(|reason| {
+                SignerError::Unavailable(format!(
+                    "the keys are disabled in the cluster, but not every node has confirmed that \
+                     it stopped signing with them; do not sign with the keys elsewhere yet, and \
+                     repeat the call: {reason}"
+                ))
+            })?;
         }
 
         // Check this before reading the histories. In the other order, missing records could arrive
-        // between the read and the check, and the export would be incomplete. Records never disappear
-        // once present.
+        // between the read and the check, and the export would be incomplete. Records never
+        // disappear once present.
         if let Some(reason) = cluster.lacks_records() {
             return Err(SignerError::Conflict(format!(
                 "the keys are disabled on all nodes, but their signing history is not known: \
-             {reason}; then repeat the call, and do not sign with these keys anywhere until the \
-             call succeeds"
+                 {reason}; then repeat the call, and do not sign with these keys anywhere until the \
+                 call succeeds"
             )));
         }
 
-        // The key manager API specifies: "Slashing protection data must only be returned for keys ..
-        // for which a `deleted` or `not_active` status is returned."
+        // The key manager API specifies: "Slashing protection data must only be returned for keys
+        // .. for which a `deleted` or `not_active` status is returned."
         let exported = disabled.iter().filter(|(_, logged)| {
             matches!(
                 logged.answer,

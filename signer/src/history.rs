@@ -26,7 +26,8 @@ pub struct Export {
 }
 
 impl Export {
-    /// The minimal interchange (EIP-3076), in the form that other signers accept. Slow for many keys.
+    /// The minimal interchange (EIP-3076), in the form that other signers accept. Slow for many
+    /// keys.
     #[must_use]
     pub fn into_json(self) -> String {
         Interchange::for_other_signers(self.root, self.histories).to_json()
@@ -81,8 +82,8 @@ impl Signer {
         })
     }
 
-    /// The validators for which a file contradicts what this cluster signed last. Call it before the
-    /// file is merged.
+    /// The validators for which a file contradicts what this cluster signed last. Call it before
+    /// the file is merged.
     pub fn find_conflicting_keys(&self, file: &Interchange) -> BTreeSet<PublicKey> {
         let mut keys = BTreeSet::new();
         for (key, records) in file.validators() {
@@ -94,8 +95,8 @@ impl Signer {
             }
         }
 
-        // Log the conflict, because the merge erases the evidence and the response may never reach the
-        // caller.
+        // Log the conflict, because the merge erases the evidence and the response may never reach
+        // the caller.
         if let Some(first) = keys.first() {
             tracing::warn!(validators = keys.len(), %first, "an imported history conflicts with what this cluster signed: two signers ran with \
              the same key");
@@ -103,8 +104,8 @@ impl Signer {
         keys
     }
 
-    /// Merges the histories. Returns, for each key, whether a watermark rose or why the merge failed.
-    /// The call itself fails only if the first batch does, so that nothing was merged.
+    /// Merges the histories. Returns, for each key, whether a watermark rose or why the merge
+    /// failed. The call itself fails only if the first batch does, so that nothing was merged.
     ///
     /// `readmit` checks before each further batch that the caller is still admitted.
     pub async fn merge_histories(

@@ -1,14 +1,14 @@
 //! The one door to a node's keys and to its cluster's log.
 //!
 //! [`Signer`] alone holds the keyring and the handle that commits. Each of its methods is one
-//! decision, and none takes a command. The caller says who is admitted and passes on what an
-//! operator has asserted; whatever else it does, it cannot get a key to sign twice.
+//! decision, and none takes a command. The caller is trusted only to say who is admitted, and to
+//! pass on an operator's histories and assertions, such as that another signer has stopped.
 //!
 //! | module | job |
 //! |---|---|
 //! | `sign` | a signature in exchange for a permit, and the last check before its release |
 //! | `import` | which keys may come in, and with which history and floor |
-//! | `delete`, `history`, `watermarks` | keys that leave; histories that are merged, raised or exported |
+//! | `delete`, `history`, `watermarks` | keys that leave; merged, raised and exported histories |
 //! | `resume` | the one way to lower a floor |
 //! | `data_key` | the data keys under which keys are sealed |
 //! | `admin` | policy, tokens and members |
@@ -32,9 +32,10 @@ pub use delete::Disabled;
 pub use error::SignerError;
 pub use history::{Export, Merged};
 pub use import::candidate::{ImportCandidate, ImportSecret};
-pub use import::commit::{IMPORT_BATCH, ImportResult, ImportStatus};
+pub use import::commit::IMPORT_BATCH;
 pub use import::floor::{KeyFloor, ReadArchive};
 pub use import::protection::{Import, Objections, Protection, Screening};
+pub use import::result::{ImportResult, ImportStatus};
 pub use keys::view::{KeyView, KeyholderView, SealerSummary};
 pub use keys::wiring::NodeKeys;
 pub use resume::{ResumePlan, ResumeRequest};

@@ -105,8 +105,8 @@ impl Signer {
         self.cluster.read(highest_floor)
     }
 
-    /// Returns the highest floor that may remain after the call, the time until that floor has passed,
-    /// and the validators whose records lie above it.
+    /// Returns the highest floor that may remain after the call, the time until that floor has
+    /// passed, and the validators whose records lie above it.
     async fn plan_floor(
         &self,
         resume_at: Option<ResumeAt>,
@@ -119,8 +119,8 @@ impl Signer {
                 .await
                 .map_err(|why| SignerError::Conflict(why.to_string()))?;
         } else if let Some(reason) = cluster.lacks_records() {
-            // Do not resume yet: the next log entry may pause the cluster, and the operator must see a
-            // pause before ending it.
+            // Do not resume yet: the next log entry may pause the cluster, and the operator must
+            // see a pause before ending it.
             return Err(SignerError::Unavailable(reason.to_owned()));
         }
 

@@ -61,8 +61,8 @@ impl Signer {
         results
     }
 
-    /// Key, root and duty are the permit's. The request supplies only the message, which the keyring
-    /// checks against them.
+    /// Key, root and duty are the permit's. The request supplies only the message, which the
+    /// keyring checks against them.
     #[expect(
         clippy::disallowed_methods,
         reason = "the one place where a node signs"

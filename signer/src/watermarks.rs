@@ -106,8 +106,8 @@ impl Signer {
                 return Err(Rejection::NotInitialised.to_string());
             }
 
-            // Refused, as in Web3Signer: with the low watermark above the high one, nothing could ever
-            // be signed.
+            // Refused, as in Web3Signer: with the low watermark above the high one, nothing could
+            // ever be signed.
             if let Some(high) = state.cluster().high_watermark
                 && (to.slot > Some(high.slot) || to.target > Some(high.epoch))
             {

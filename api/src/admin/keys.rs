@@ -1,4 +1,4 @@
-//! `GET /admin/v1/keys` and `POST /admin/v1/keys/import`.
+//! `POST /admin/v1/keys/import`.
 //!
 //! The import takes secrets that the operator's machine has already decrypted, so that scrypt does
 //! not slow down a signing node. The secrets arrive in plain text, or encrypted to the node's
@@ -11,55 +11,13 @@ use crate::import_request::{ImportRequest, Item, KeyResult};
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
-use crate::wire::{Data, EncryptedKey, ImportKeys, KeyEntry, PlainKey, SIGNER_STOPPED};
+use crate::wire::{Data, EncryptedKey, ImportKeys, PlainKey, SIGNER_STOPPED};
 use axum::extract::Request;
-use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
 use consigner_keys::remote::SecretText;
 use consigner_rules::{PublicKey, Root};
 use consigner_signer::{IMPORT_BATCH, ImportSecret, Protection};
-use std::collections::BTreeMap;
-
-pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
-    let app = &admin.app;
-    app.barrier().await?;
-
-    let (keys, sealers) = app.cluster.read(|state| {
-        let keys: BTreeMap<PublicKey, [u8; 16]> = state
-            .keys()
-            .map(|sealed| (sealed.public_key, sealed.data_key))
-            .collect();
-        let sealers: BTreeMap<[u8; 16], String> = state
-            .data_keys()
-            .map(|data_key| (data_key.id, data_key.sealer.clone()))
-            .collect();
-        (keys, sealers)
-    });
-    admin.recheck_locally()?;
-
-    // Off the async threads, because 100,000 entries are 20 MB of JSON.
-    run_blocking(move || {
-        let allowed = admin
-            .key_access()?
-            .filter_allowed(keys.keys().copied().collect());
-        let to_entry = |pubkey: PublicKey| {
-            let data_key = keys.get(&pubkey)?;
-            Some(KeyEntry {
-                pubkey,
-                data_key: hex::encode(data_key),
-                sealer: sealers.get(data_key).cloned(),
-                open: admin.app.signer.keys().is_open(&pubkey),
-            })
-        };
-
-        Ok(Json(Data {
-            data: allowed.into_iter().filter_map(to_entry).collect(),
-        })
-        .into_response())
-    })
-    .await?
-}
 
 const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" (optional), \"accept\": \
                      [\"0x..\"] (optional)}";

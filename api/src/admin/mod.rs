@@ -14,6 +14,7 @@ pub(crate) mod history_recorded;
 pub(crate) mod keyholder;
 pub(crate) mod keys;
 pub(crate) mod keys_idle;
+pub(crate) mod keys_list;
 pub(crate) mod policy;
 pub(crate) mod reload;
 mod request;

@@ -12,13 +12,14 @@ mod import_report;
 pub(crate) mod maxima;
 mod sink;
 mod watermark;
+mod watermark_report;
 #[cfg(feature = "postgres")]
 mod web3signer;
 
 pub(crate) use chosen::{KeysArgs, read_key_list};
 pub(crate) use exporter::{Exporter, Totals, WEB3SIGNER_NOTE};
 pub(crate) use files::read_histories;
-pub(crate) use watermark::{floor_note, report_floors};
+pub(crate) use watermark_report::{floor_note, report_floors};
 #[cfg(feature = "postgres")]
 pub(crate) use web3signer::{DbArgs, database_warnings, describe_validators};
 

@@ -79,8 +79,8 @@ pub struct SignRequest {
 }
 
 impl SignRequest {
-    /// Checks that the root is the message's, and that a block, an attestation or an exit was agreed
-    /// and does not pass as anything else.
+    /// Checks that the root is the message's, and that a block, an attestation or an exit was
+    /// agreed and does not pass as anything else.
     pub fn check(&self) -> Result<(), Refusal> {
         let needs_commit = self.signable.object.duty().is_some();
         if !self.signable.fits_domain() {

@@ -31,7 +31,8 @@ use tokio::sync::oneshot;
 pub struct KeyringOptions {
     /// Signing threads; by default one per core, since signing is computation only.
     pub threads: usize,
-    /// The limit of requests waiting for a signing thread; more fail with [`SignError::Overloaded`].
+    /// The limit of requests waiting for a signing thread; more fail with
+    /// [`SignError::Overloaded`].
     pub queue: usize,
     /// How many signing roots have their curve points and tables cached.
     pub hashed_roots: usize,

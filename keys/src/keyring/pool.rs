@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
 
-/// The most requests that a thread signs in one batch. Larger batches save almost nothing, and could
-/// delay a block proposal.
+/// The most requests that a thread signs in one batch. Larger batches save almost nothing, and
+/// could delay a block proposal.
 const BATCH_MAX: usize = 16;
 
 /// An upper bound on the stack that signing uses: blst's own table takes 18 KiB.

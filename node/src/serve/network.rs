@@ -1,9 +1,10 @@
 //! Loads the configured network and its genesis validators root.
 
+mod warnings;
+
 use crate::config::keys::Form;
 use crate::config::{Config, Diagnostics, NetworkConfig};
 use crate::report::no_break_space_hint;
-use consigner_base::time;
 use consigner_raft::{TimeSettings, check_noted_network};
 use consigner_rules::Network;
 use consigner_rules::network::{NetworkError, NetworkSpec};
@@ -11,7 +12,7 @@ use consigner_rules::primitives::Root;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use warnings::mismatch_warnings;
 
 /// Network files have some 10 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -85,70 +86,6 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Optio
         .inspect_err(|error| diagnostics.refuse_with_error("network", error))
         .ok()
         .map(|_| (network, root))
-}
-
-/// Warnings about settings that do not fit the loaded network, each with its key.
-fn mismatch_warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
-    let name = network.name();
-    let mut warnings = Vec::new();
-
-    if let Some(root) = config
-        .genesis_validators_root
-        .filter(|_| borrows_public_schedule(config, network))
-    {
-        let matching_network =
-            public_networks().find(|public| public.genesis_validators_root() == Some(root));
-        let matching_network = matching_network.map_or_else(
-            || "another chain".to_owned(),
-            |public| public.name().to_owned(),
-        );
-        warnings.push((
-            "genesis-validators-root",
-            format!(
-                "{root} is the root of {matching_network}, not of {name}, so {name} duties are refused; \
-                 remove this setting unless you run a custom chain"
-            ),
-        ));
-    }
-
-    let Some((configured, builtin)) = config.genesis_time.zip(network.genesis_time()) else {
-        return warnings;
-    };
-
-    let with_date = |seconds: u64| {
-        let date = UNIX_EPOCH
-            .checked_add(Duration::from_secs(seconds))
-            .map(time::format);
-        format!("{seconds} ({})", date.unwrap_or_default())
-    };
-    let matching_network =
-        public_networks().find(|public| public.genesis_time() == Some(configured));
-
-    if configured != builtin {
-        warnings.push((
-            "genesis-time",
-            format!(
-                "{} does not match network {name}, whose genesis time is {}. The network's \
-                 genesis time is used instead, so remove this setting",
-                with_date(configured),
-                with_date(builtin)
-            ),
-        ));
-    } else if let Some(matching_network) =
-        matching_network.filter(|_| public_genesis_time(network).is_none())
-    {
-        warnings.push((
-            "genesis-time",
-            format!(
-                "{} is the genesis time of {}, which is a different chain; set this chain's \
-                 genesis time (`curl BEACON-NODE/eth/v1/beacon/genesis`)",
-                with_date(configured),
-                matching_network.name()
-            ),
-        ));
-    }
-
-    warnings
 }
 
 fn public_networks() -> impl Iterator<Item = Network> {

@@ -41,7 +41,7 @@ pub enum AdvanceError {
     Unexpected(String),
 }
 
-/// See [`crate::Cluster::advance_archive`].
+/// See [`crate::Maintenance::advance_archive`].
 pub async fn advance_archive(
     consensus: &Consensus,
     proposer: &Proposer,

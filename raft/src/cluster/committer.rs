@@ -106,18 +106,6 @@ impl Committer {
         self.parts.proposer.propose(commands, timeout).await
     }
 
-    /// Like [`Self::propose`], but also returns the log index of each outcome.
-    ///
-    /// # Errors
-    /// [`ProposeError`]; some of the commands may have been committed.
-    pub async fn propose_logged(
-        &self,
-        commands: Vec<Command>,
-        timeout: Duration,
-    ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
-        self.parts.proposer.propose_logged(commands, timeout).await
-    }
-
     /// Makes a new cluster out of these members; called once, on one node, which must be among
     /// them.
     ///

@@ -13,8 +13,8 @@ use consigner_rules::{Command, Outcome};
 use std::ops::Deref;
 use std::time::Duration;
 
-/// Moves the archive's cursor, anchors the audit log, hands over leadership and stops the node. None
-/// of that changes what may be signed.
+/// Moves the archive's cursor, anchors the audit log, hands over leadership and stops the node.
+/// None of that changes what may be signed.
 #[derive(Clone)]
 pub struct Maintenance(pub(super) Cluster);
 

@@ -1,4 +1,4 @@
-//! Backups, and the checks before a restored cluster signs.
+//! Backups, and the checks before a floor is set or a history is exported.
 
 use super::Cluster;
 use crate::restore::backup::BackupSummary;
@@ -28,6 +28,12 @@ impl Cluster {
     #[must_use]
     pub fn lacks_records(&self) -> Option<&'static str> {
         self.parts.readiness.lacks_records()
+    }
+
+    /// Names a peer whose clock has just been seen to differ from this node's, if there is one.
+    #[must_use]
+    pub fn clock_disagreement(&self) -> Option<String> {
+        self.peers.links.clocks.disagreements().into_values().next()
     }
 
     /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.

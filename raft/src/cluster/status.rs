@@ -68,12 +68,6 @@ impl Cluster {
         self.consensus.applied.watch_intents(on_intent);
     }
 
-    /// Names a peer whose clock has just been seen to differ from this node's, if there is one.
-    #[must_use]
-    pub fn clock_disagreement(&self) -> Option<String> {
-        self.peers.links.clocks.disagreements().into_values().next()
-    }
-
     /// The last measurement of this node's disk.
     #[must_use]
     pub fn disk(&self) -> DiskStatus {

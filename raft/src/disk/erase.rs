@@ -28,7 +28,7 @@ pub struct Eraser {
 }
 
 impl Eraser {
-    /// See [`crate::Cluster::erase_earlier_states`].
+    /// See [`crate::Committer::erase_earlier_states`].
     pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
         let deadline = Instant::now() + timeout;
         self.disk.check_room_for_proposals()?;

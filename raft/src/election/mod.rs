@@ -1,6 +1,6 @@
 //! When to stand for election, and how leadership moves on purpose.
 //!
-//! Timing here affects liveness, never safety: votes, terms and logs are openraft's.
+//! Votes, terms and logs are openraft's. Only the `driver`'s answer to a poll matters to safety.
 
 pub mod driver;
 pub mod messages;

@@ -104,7 +104,7 @@ impl Drop for TransferGuard<'_> {
 type Successor = (u64, Member);
 
 impl Handover {
-    /// See [`crate::Cluster::hand_over`].
+    /// See [`crate::Maintenance::hand_over`].
     pub async fn hand_over(
         &self,
         to: Option<u64>,
@@ -160,7 +160,7 @@ impl Handover {
         }
     }
 
-    /// See [`crate::Cluster::step_aside`].
+    /// See [`crate::Maintenance::step_aside`].
     pub async fn step_aside(&self, time_limit: Duration) {
         self.liveness.elections.retire();
 

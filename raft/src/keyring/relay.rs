@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A keyholder answers in milliseconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// See [`crate::Cluster::ask_keyholder`].
+/// See [`crate::Maintenance::ask_keyholder`].
 pub async fn ask_keyholder(
     peers: &Peers,
     member: (u64, &Member),

@@ -204,7 +204,7 @@ impl Settler {
     }
 }
 
-/// See [`crate::Cluster::may_release`].
+/// See [`crate::Committer::may_release`].
 ///
 /// The lease must be checked first. With a live lease, this node has applied every deletion and
 /// policy change that may have been acknowledged. So a process that was frozen between signing

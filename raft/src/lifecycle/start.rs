@@ -38,7 +38,7 @@ use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
-use crate::status::record_elections;
+use crate::status::measurements::record_elections;
 use crate::tasks::Tasks;
 use crate::types::{Member, Timing};
 use consigner_base::error::{Context as _, Error};

@@ -24,7 +24,7 @@ pub struct Liveness {
     pub lease: Lease,
     pub elections: Elections,
     pub stability: Stability,
-    /// See [`crate::Cluster::set_lacks_keys`].
+    /// See [`crate::Maintenance::set_lacks_keys`].
     lacks_keys: AtomicBool,
     /// Whether the leader lacks keys, according to its last answer to a ping.
     leader_lacks_keys: AtomicBool,

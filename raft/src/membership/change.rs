@@ -42,7 +42,7 @@ impl Change {
 }
 
 impl MembershipChanger {
-    /// See [`crate::Cluster::change`].
+    /// See [`crate::Committer::change`].
     pub async fn change(&self, mut change: Change) -> Result<MembershipChange, MembershipError> {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()

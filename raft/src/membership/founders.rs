@@ -69,7 +69,7 @@ impl Initialiser {
             .collect()
     }
 
-    /// See [`crate::Cluster::initialise`].
+    /// See [`crate::Committer::initialise`].
     pub async fn initialise(
         &self,
         members: BTreeMap<u64, Member>,

@@ -43,7 +43,7 @@ pub fn join_token_hash(text: &str) -> [u8; 32] {
 }
 
 impl MembershipChanger {
-    /// See [`crate::Cluster::join_token_create`].
+    /// See [`crate::Committer::join_token_create`].
     pub async fn join_token_create(
         &self,
         node: u64,
@@ -81,7 +81,7 @@ impl MembershipChanger {
         })
     }
 
-    /// See [`crate::Cluster::join_token_revoke`].
+    /// See [`crate::Committer::join_token_revoke`].
     pub async fn join_token_revoke(&self, id: [u8; 8]) -> Result<bool, MembershipError> {
         self.propose_one(proposal::revoke_join_token(id)).await
     }

@@ -44,8 +44,8 @@ pub enum ProposeError {
         /// Ids of the members that do not support the needed version, or that did not answer.
         waiting_for: Vec<u64>,
     },
-    /// The command was committed and changed nothing. Only [`crate::Cluster::commit`] reports this
-    /// as an error.
+    /// The command was committed and changed nothing. Only [`crate::Committer::commit`] reports
+    /// this as an error.
     #[error(transparent)]
     Rejected(Rejection),
 }
@@ -114,7 +114,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// See [`crate::Cluster::commit`].
+    /// See [`crate::Committer::commit`].
     pub async fn commit<T>(
         &self,
         proposal: Proposal<T>,
@@ -128,7 +128,7 @@ impl Proposer {
         })
     }
 
-    /// See [`crate::Cluster::commit_all`].
+    /// See [`crate::Committer::commit_all`].
     pub async fn commit_all<T>(
         &self,
         proposals: Vec<Proposal<T>>,
@@ -152,7 +152,7 @@ impl Proposer {
         Ok(answers)
     }
 
-    /// See [`crate::Cluster::propose`].
+    /// See [`crate::Committer::propose`].
     pub async fn propose(
         &self,
         commands: Vec<Command>,
@@ -162,7 +162,7 @@ impl Proposer {
         Ok(outcomes.into_iter().map(|logged| logged.answer).collect())
     }
 
-    /// See [`crate::Cluster::propose_logged`].
+    /// Like [`Self::propose`], but also returns the log index of each outcome.
     pub async fn propose_logged(
         &self,
         commands: Vec<Command>,

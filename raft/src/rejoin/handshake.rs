@@ -479,7 +479,7 @@ impl Rejoiner {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
     }
 
-    /// See [`crate::Cluster::accept_restart`].
+    /// See [`crate::Committer::accept_restart`].
     pub fn accept_restart(
         &self,
     ) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {

@@ -1,15 +1,11 @@
 //! Computes the first epoch for which a restored cluster may sign. The epoch is derived from the
 //! clock. A record in the future delays only the validator that it belongs to.
 
+use super::report::{AHEAD_MAX, Ahead, FarAhead, FloorError, Wait};
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
-use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
-use consigner_safety::timeline::operator::{RESUME_MARGIN, earliest_resumption};
-use serde::{Deserialize, Serialize};
-
-/// How far a floor or history may be ahead of the clock, in epochs (a day on mainnet). Without this
-/// limit, a mistyped digit could stop keys from signing for years.
-pub const AHEAD_MAX: u64 = 225;
+use consigner_rules::{Epoch, HistoryImport, Network, State};
+use consigner_safety::timeline::operator::earliest_resumption;
 
 /// The largest plausible clock error, in epochs (sixty years on mainnet). Even a clock or genesis
 /// time that was reset to 1970 is not further off.
@@ -38,61 +34,6 @@ impl std::str::FromStr for ResumeAt {
     }
 }
 
-/// Why there is no floor.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FloorError {
-    /// The clock cannot be mapped to an epoch.
-    #[error("the genesis time of the network is not known; set genesis-time in the configuration")]
-    NoGenesisTime,
-    /// The old cluster may already have signed for the requested epoch.
-    #[error(
-        "epoch {asked} is too early: the clock shows epoch {current}, and signing can resume no \
-         sooner than {RESUME_MARGIN} epochs later. The earliest allowed epoch is {least}"
-    )]
-    TooEarly {
-        /// The requested epoch.
-        asked: Epoch,
-        /// The current epoch according to the clock.
-        current: Epoch,
-        /// The earliest that is allowed.
-        least: Epoch,
-    },
-    /// Most validators have already signed for the epoch, which suggests a slow clock.
-    #[error(
-        "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of \
-         {validators} validators have records for that epoch or a later one. Check the clock and \
-         genesis-time, and retry. If both are right, {}pass --allow-future (\"allow_future\": \
-         true), so that only these validators wait",
-        least.map(|least| format!("resume at epoch {least}, or ")).unwrap_or_default()
-    )]
-    SlowClock {
-        /// The requested epoch.
-        asked: Epoch,
-        /// The current time according to the clock.
-        now: String,
-        /// Validators with records from that epoch on.
-        ahead: usize,
-        /// All validators.
-        validators: usize,
-        /// The earliest allowed epoch, if it is near enough to wait for.
-        least: Option<Epoch>,
-    },
-    /// The epoch is far ahead, probably mistyped.
-    #[error(
-        "epoch {asked} begins at {begins}, and no validator would sign until then. It is more \
-         than {AHEAD_MAX} epochs after the earliest allowed epoch, {least}. Specify an earlier \
-         epoch, or `now`"
-    )]
-    TooLate {
-        /// The requested epoch.
-        asked: Epoch,
-        /// When the requested epoch begins.
-        begins: String,
-        /// The earliest that the clock allows.
-        least: Epoch,
-    },
-}
-
 /// When a restored cluster signs again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resumption {
@@ -104,87 +45,6 @@ pub struct Resumption {
     pub wait: Wait,
     /// The validators that can sign only later.
     pub ahead: Vec<Ahead>,
-}
-
-/// How long it is until an epoch.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wait {
-    /// The epoch by the clock.
-    pub current_epoch: Epoch,
-    /// Epochs between the current epoch and the awaited one.
-    pub epochs: u64,
-    /// Seconds from now.
-    pub seconds: u64,
-    /// When the awaited epoch begins.
-    pub until: String,
-}
-
-impl std::fmt::Display for Wait {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self {
-            current_epoch,
-            epochs,
-            seconds,
-            until,
-        } = self;
-        let minutes = seconds.div_ceil(60);
-        let hours = if minutes < 60 {
-            String::new()
-        } else {
-            format!("{} h ", minutes / 60)
-        };
-
-        write!(
-            formatter,
-            "{epochs} epochs after the current epoch {current_epoch}: at {until}, in {hours}{} min",
-            minutes % 60
-        )
-    }
-}
-
-/// A validator with records in the future.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ahead {
-    /// The validator.
-    pub pubkey: PublicKey,
-    /// The greatest epoch that its history names.
-    pub epoch: Epoch,
-    /// The date of that epoch.
-    pub date: String,
-}
-
-impl std::fmt::Display for Ahead {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self {
-            pubkey,
-            epoch,
-            date,
-        } = self;
-        write!(
-            formatter,
-            "{pubkey} has records in the future, up to epoch {epoch} ({date}), and signs nothing \
-             below those records"
-        )
-    }
-}
-
-/// A history that would keep its validator from signing for long.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the history of {public_key} ends in epoch {epoch}{}, but the last plausible epoch according \
-     to the clock is {latest}. The validator could not sign before the end of this history, and a \
-     history can never be lowered again",
-    date.as_ref().map(|date| format!(" ({date})")).unwrap_or_default()
-)]
-pub struct FarAhead {
-    /// The validator.
-    pub public_key: PublicKey,
-    /// The greatest epoch that its history names.
-    pub epoch: Epoch,
-    /// The date of that epoch, if the network has a clock.
-    pub date: Option<String>,
-    /// The last acceptable epoch.
-    pub latest: Epoch,
 }
 
 /// The greatest epoch of a block, source or target.

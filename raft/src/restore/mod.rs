@@ -12,6 +12,7 @@ mod clock;
 mod floor;
 mod merge;
 pub(crate) mod old_members;
+mod report;
 mod source;
 pub(crate) mod take_backup;
 #[cfg(test)]
@@ -20,10 +21,8 @@ mod write;
 
 pub use crate::consensus::digests::Divergence;
 pub use clock::check_clock;
-pub use floor::{
-    AHEAD_MAX, Ahead, FarAhead, FloorError, ResumeAt, Resumption, Wait, ahead, check_ahead,
-    newest_epoch, resume_floor,
-};
+pub use floor::{ResumeAt, Resumption, ahead, check_ahead, newest_epoch, resume_floor};
 pub use merge::{Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys};
+pub use report::{AHEAD_MAX, Ahead, FarAhead, FloorError, Wait};
 pub use source::{Source, SourceKind};
 pub use write::{NewNode, check_vacant, write};

@@ -4,6 +4,7 @@ pub mod activity;
 pub mod audit_search;
 pub mod description;
 pub mod floor;
+pub mod measurements;
 pub mod readiness;
 pub mod telemetry;
 pub mod time;
@@ -15,16 +16,13 @@ use crate::consensus::raft_types::Metrics;
 use crate::disk::guard::DiskGuard;
 use crate::liveness::Liveness;
 use crate::local::LocalNode;
-use crate::peer::latency::Work;
-use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
-use crate::status::activity::{ActivityLog, Elected};
-use crate::status::description::{Description, DiskUse};
+use crate::status::activity::ActivityLog;
+use crate::status::description::Description;
 use crate::status::readiness::Readiness;
 use crate::status::time::{possible_gap_reason, time_status};
-use crate::status::warnings::current_warnings;
 use crate::types::{Member, NodeStatus, Role};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -55,35 +53,11 @@ impl StatusReporter {
     /// See [`crate::Cluster::status`].
     pub fn status(&self) -> NodeStatus {
         let ready = self.readiness.ready_to_sign();
-        let disk = self.disk.status();
-        let disk_used_percent = (disk.total_bytes > 0).then_some(disk.used_percent);
-        let disk = Some(DiskUse {
-            free_bytes: disk.free_bytes,
-            total_bytes: disk.total_bytes,
-        });
-
-        let latencies = &self.peers.links.latencies;
-        let links = self.peers.link_qualities(&self.consensus);
-        let reliable_links = links.iter().filter(|(_, link)| !link.is_lossy());
-        let timeout = |node| micros(latencies.time_limit(node, Work::Write, CALL_TIMEOUT_MIN));
         let description = Description {
-            disk,
-            disk_used_percent,
-            disk_write_us: latencies
-                .mean_latency(self.consensus.node_id, Work::Write)
-                .map(micros),
-            round_trips_us: reliable_links
-                .filter_map(|(node, link)| Some((*node, micros(link.round_trip?))))
-                .collect(),
-            lease_us: Some(micros(self.liveness.lease.length())),
-            timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
-            warnings: current_warnings(&self.consensus, &self.peers, &self.network)
-                .into_values()
-                .collect(),
             network: self.network.own.clone(),
             time: Some(time_status(&self.local, &self.consensus)),
             is_in_contact: Some(self.keeps_up()),
-            ..(self.local.describe)()
+            ..self.measurements()
         };
 
         let (digest, keys, rules, applied) =
@@ -219,31 +193,6 @@ impl StatusReporter {
             .await;
         response.map_err(|error| one_line(&error))
     }
-}
-
-/// Records the leader of each term after `known_term` in the activity log. Runs until it is
-/// cancelled.
-pub async fn record_elections(consensus: Consensus, activity: Arc<ActivityLog>, known_term: u64) {
-    let mut server_metrics = consensus.raft.server_metrics();
-    loop {
-        let vote = server_metrics.borrow_and_update().vote;
-        let leader = vote.leader_id();
-        if vote.is_committed() && leader.term > known_term {
-            activity.record_election(Elected {
-                time_ms: now_ms(),
-                term: leader.term,
-                leader: leader.node_id,
-            });
-        }
-
-        if server_metrics.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 const fn role(metrics: &Metrics) -> Role {

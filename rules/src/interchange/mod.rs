@@ -9,6 +9,7 @@ mod parse;
 mod raw;
 mod reduce;
 mod report;
+mod warning;
 mod write;
 
 #[cfg(test)]
@@ -18,9 +19,10 @@ use crate::command::HistoryImport;
 use crate::network::Network;
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
 pub use complete::{Floors, add_change, add_history};
-pub use report::{ValidatorReport, Warning};
+pub use report::ValidatorReport;
 use std::collections::BTreeMap;
 use std::fmt;
+pub use warning::Warning;
 pub use write::adjust_for_other_signers;
 
 /// The only supported format version. In version 4 and older the same fields had other meanings.

@@ -11,6 +11,7 @@ mod digest;
 mod floor;
 mod keys;
 mod nodes;
+mod outlook;
 mod records;
 mod rules;
 #[cfg(test)]
@@ -30,13 +31,13 @@ use crate::timeline::Timeline;
 use digest::Digest;
 pub use floor::RestoreInput;
 pub use nodes::NodeRecord;
+pub use outlook::FloorInForce;
 pub use records::CorruptRecord;
 use rules::INITIAL_RULES_VERSION;
 pub use rules::{RULES_VERSION, TooNew, simulate_next_release, supported_rules};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-pub use time::FloorInForce;
 
 /// Everything that the cluster agrees on.
 #[derive(Debug, Clone, Default)]

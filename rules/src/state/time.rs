@@ -6,17 +6,7 @@ use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejec
 use crate::network::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{ActiveFloor, AttestationMark, FloorCause, History};
-use crate::timeline::outlook::{BlockedVote, FloorEnd, floor_end};
 use crate::timeline::{Correction, Edition, Timeline, stalled_at};
-
-/// The highest floor of any key that the cluster holds, while it refuses duties.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FloorInForce {
-    pub floor: ActiveFloor,
-    pub end: FloorEnd,
-    /// How many keys have a floor at the current epoch or a later one.
-    pub waiting_keys: u64,
-}
 
 impl State {
     /// Whether the rules are new enough to have a timeline.
@@ -80,35 +70,6 @@ impl State {
             .values()
             .filter_map(|validator| validator.history.attestation)
             .filter(move |watermark| watermark.max_target <= epoch)
-    }
-
-    /// Which floor is in force, why, and what ends it. Reads every validator.
-    #[must_use]
-    pub fn floor_in_force(&self, clock: SlotClock, now_ms: u64) -> Option<FloorInForce> {
-        let floors = self
-            .validators
-            .values()
-            .filter(|validator| validator.key.is_some())
-            .filter_map(|validator| self.floor_of(validator));
-
-        let current_epoch = clock.epoch_at(now_ms);
-        let mut highest = None;
-        let mut waiting_keys = 0;
-        for floor in floors {
-            highest = Some(floor.max(highest));
-            waiting_keys += u64::from(floor.marks.target >= current_epoch);
-        }
-
-        let floor = highest?;
-        let blocked = self.timeline.blocked_vote().map(|vote| BlockedVote {
-            source_and_target: vote,
-            signed_source: self.highest_signed_source(clock, now_ms),
-        });
-        Some(FloorInForce {
-            floor,
-            end: floor_end(floor, blocked, clock, now_ms)?,
-            waiting_keys,
-        })
     }
 }
 

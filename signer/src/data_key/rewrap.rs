@@ -82,8 +82,8 @@ impl Signer {
         Ok(report)
     }
 
-    /// Unseals the target data key on this node, since another node may have created it only a moment
-    /// ago. Fails if the cluster does not have that data key.
+    /// Unseals the target data key on this node, since another node may have created it only a
+    /// moment ago. Fails if the cluster does not have that data key.
     async fn open_target_data_key(&self, target_data_key: [u8; 16]) -> Result<(), SignerError> {
         let data_key: Option<DataKey> = self
             .cluster

@@ -2,13 +2,14 @@
 
 use super::candidate::{ImportCandidate, ImportSecret};
 use super::floor::KeyStart;
+use super::result::{ImportResult, ImportStatus, KeyAttempt, failed_result};
 use crate::data_key::{current_data_key, data_key_after_barrier};
 use crate::keys::held::held_keys;
 use crate::signer::Signer;
 use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
-use consigner_raft::{Committer, Logged};
+use consigner_raft::Committer;
 use consigner_rules::PublicKey;
 use consigner_rules::command::{Rejection, SealedKey, proposal};
 use std::collections::BTreeMap;
@@ -17,28 +18,6 @@ use std::sync::Arc;
 /// Keys sealed and proposed at one time. Each takes about 400 bytes with its history, so a batch
 /// stays far below the size limit of a log entry, and sign intents can pass between two batches.
 pub const IMPORT_BATCH: usize = 200;
-
-/// The result of importing one secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportResult {
-    pub public_key: PublicKey,
-    pub status: ImportStatus,
-    /// The log index of the import, if known.
-    pub log_index: Option<u64>,
-    /// Tells the operator when a new key starts signing.
-    pub note: Option<String>,
-}
-
-/// Whether the cluster holds a key after its import.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ImportStatus {
-    /// The key is new.
-    Imported,
-    /// The key was held already; the history that came with it was merged.
-    Duplicate,
-    /// The import failed or could not be confirmed; it may be repeated.
-    Failed(String),
-}
 
 impl Signer {
     /// Imports keys, each with its history and its floor, and returns one result per key, in order.
@@ -147,35 +126,6 @@ impl Signer {
         }
 
         results
-    }
-}
-
-/// The result for one key of a batch.
-enum KeyAttempt {
-    Committed(Logged<Result<(), Rejection>>),
-    /// The key could not be sealed, so it was not proposed.
-    NotSealed {
-        why: String,
-        /// Whether the cause is that this node does not have the data key unsealed.
-        is_closed: bool,
-    },
-    /// It may or may not have been committed.
-    Unknown(String),
-}
-
-impl KeyAttempt {
-    /// A batch is proposed again if its response is lost, and the retry finds all of its keys
-    /// present. So a key counts as a duplicate only if the cluster had it before the call.
-    fn into_status(self, was_held: bool) -> ImportStatus {
-        match self {
-            Self::Committed(Logged { answer: Ok(()), .. }) if was_held => ImportStatus::Duplicate,
-            Self::Committed(Logged { answer: Ok(()), .. }) => ImportStatus::Imported,
-            Self::Committed(Logged {
-                answer: Err(rejection),
-                ..
-            }) => ImportStatus::Failed(rejection.to_string()),
-            Self::NotSealed { why, .. } | Self::Unknown(why) => ImportStatus::Failed(why),
-        }
     }
 }
 
@@ -298,18 +248,10 @@ async fn seal_all(
     })
 }
 
-const fn failed_result(public_key: PublicKey, reason: String) -> ImportResult {
-    ImportResult {
-        public_key,
-        status: ImportStatus::Failed(reason),
-        log_index: None,
-        note: None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_raft::Logged;
 
     #[test]
     fn a_removed_data_key_is_noticed_wherever_it_shows() {
@@ -328,18 +270,5 @@ mod tests {
         ] {
             assert_eq!(was_data_key_removed(&[logged(Ok(())), answer]), is_gone);
         }
-    }
-
-    #[test]
-    fn what_counts_is_whether_the_key_was_held_before_the_call() {
-        let status = |answer, was_held| {
-            KeyAttempt::Committed(Logged { index: 7, answer }).into_status(was_held)
-        };
-        assert_eq!(status(Ok(()), false), ImportStatus::Imported);
-        assert_eq!(status(Ok(()), true), ImportStatus::Duplicate);
-        assert!(matches!(
-            status(Err(Rejection::UnknownDataKey), true),
-            ImportStatus::Failed(_)
-        ));
     }
 }

@@ -6,3 +6,4 @@ pub(crate) mod commit;
 pub(crate) mod floor;
 mod note;
 pub(crate) mod protection;
+pub(crate) mod result;

@@ -228,7 +228,7 @@ impl Import {
             .map_err(|reason| {
                 format!(
                     "{reason}; if this is intended, import the history first: consigner history \
-                 import --allow-future"
+                     import --allow-future"
                 )
             })
     }

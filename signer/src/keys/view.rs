@@ -1,5 +1,5 @@
-//! What the rest of a node may know of its keys. Nothing here signs, or returns a secret or a handle
-//! that could.
+//! What the rest of a node may know of its keys. Nothing here signs, or returns a secret or a
+//! handle that could.
 
 use super::describe::describe_keys;
 use consigner_base::error::one_line;
@@ -95,9 +95,9 @@ impl KeyView {
         let _elapsed = tokio::time::timeout(REFRESH_DEADLINE, probes).await;
     }
 
-    /// Asks the remote sealers for their current master key, because an alias may have been moved or a
-    /// key rotated. Returns the errors by sealer kind; a sealer that fails keeps its previous master
-    /// key.
+    /// Asks the remote sealers for their current master key, because an alias may have been moved
+    /// or a key rotated. Returns the errors by sealer kind; a sealer that fails keeps its previous
+    /// master key.
     pub async fn refresh_master_keys(&self) -> BTreeMap<&'static str, String> {
         let remote_sealers = self
             .loader

@@ -9,6 +9,7 @@ mod fingerprint;
 pub mod memory;
 mod run;
 mod state;
+mod summary;
 
 use super::parts::Parts;
 use crate::config::{Config, SourceConfig};

@@ -3,7 +3,8 @@
 //! Keys are imported in batches while later ones are still being decrypted, so an interrupted run
 //! loses nothing.
 
-use super::state::{Entry, Failure, Reading, SourceState};
+use super::state::SourceState;
+use super::summary::{NAMED_MAX, Summary};
 use super::{Sources, access};
 use crate::source;
 use consigner_api::audit::{self, AuditError};
@@ -17,22 +18,6 @@ use std::sync::Arc;
 /// The number of secrets imported at a time. They fit in one command batch, and take a second or
 /// two to decrypt from fast keystores.
 const IMPORT_BATCH_SIZE: usize = 100;
-
-/// Keys that one run logs by name; the rest are only counted.
-const NAMED_MAX: usize = 20;
-
-/// What a run did.
-#[derive(Debug, Default)]
-struct Summary {
-    imported: usize,
-    held: usize,
-    /// Keys skipped because they were once deleted from the cluster.
-    left_alone: usize,
-    sources_failed: usize,
-    keys_failed: usize,
-    /// The results for the source that is being read.
-    reading: Reading,
-}
 
 /// A secret to import, with its origin.
 type PendingImport = (String, ImportCandidate);
@@ -246,68 +231,5 @@ impl Sources {
                 .validator(public_key)
                 .is_some_and(|validator| validator.key.is_some())
         })
-    }
-}
-
-impl Summary {
-    fn record_key_done(&mut self, origin: String) {
-        self.reading.keys.push(Entry {
-            origin,
-            failure: None,
-        });
-    }
-
-    fn record_key_failure(&mut self, origin: &str, reason: &str, is_transient: bool) {
-        self.keys_failed += 1;
-        self.reading
-            .keys
-            .push(self.log_failure(origin, reason, is_transient));
-    }
-
-    fn record_source_failure(&mut self, source: &str, reason: &str, is_transient: bool) {
-        self.sources_failed += 1;
-        self.reading.unreadable = Some(self.log_failure(source, reason, is_transient));
-    }
-
-    fn log_failure(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
-        if self.sources_failed + self.keys_failed <= NAMED_MAX {
-            tracing::error!(origin, why, "cannot import a key source or one of its keys");
-        }
-
-        Entry {
-            origin: origin.to_owned(),
-            failure: Some(Failure {
-                why: why.to_owned(),
-                is_transient,
-            }),
-        }
-    }
-
-    fn log(&self) {
-        for (outcome, count) in [("imported", self.imported), ("failed", self.keys_failed)] {
-            metrics::counter!("consigner_source_keys_total", "outcome" => outcome)
-                .increment(count as u64);
-        }
-
-        let Self {
-            imported,
-            held,
-            left_alone,
-            sources_failed,
-            keys_failed,
-            ..
-        } = self;
-        if sources_failed + keys_failed > 0 {
-            tracing::warn!(
-                imported,
-                held,
-                left_alone,
-                sources_failed,
-                keys_failed,
-                "key sources read, with errors"
-            );
-        } else {
-            tracing::info!(imported, held, left_alone, "key sources read");
-        }
     }
 }

@@ -1,3 +1,4 @@
+use super::campaign::HEAD_START;
 use super::*;
 use crate::rejoin::guard::RejoinGuard;
 use crate::tests::simulation::{LEASE, Sim, X, ms};

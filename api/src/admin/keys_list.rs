@@ -1,0 +1,50 @@
+//! `GET /admin/v1/keys`.
+
+use crate::admission::Admin;
+use crate::error::ApiError;
+use crate::json::Json;
+use crate::offload::run_blocking;
+use crate::wire::{Data, KeyEntry};
+use axum::response::{IntoResponse as _, Response};
+use consigner_rules::PublicKey;
+use std::collections::BTreeMap;
+
+pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
+    let app = &admin.app;
+    app.barrier().await?;
+
+    let (keys, sealers) = app.cluster.read(|state| {
+        let keys: BTreeMap<PublicKey, [u8; 16]> = state
+            .keys()
+            .map(|sealed| (sealed.public_key, sealed.data_key))
+            .collect();
+        let sealers: BTreeMap<[u8; 16], String> = state
+            .data_keys()
+            .map(|data_key| (data_key.id, data_key.sealer.clone()))
+            .collect();
+        (keys, sealers)
+    });
+    admin.recheck_locally()?;
+
+    // Off the async threads, because 100,000 entries are 20 MB of JSON.
+    run_blocking(move || {
+        let allowed = admin
+            .key_access()?
+            .filter_allowed(keys.keys().copied().collect());
+        let to_entry = |pubkey: PublicKey| {
+            let data_key = keys.get(&pubkey)?;
+            Some(KeyEntry {
+                pubkey,
+                data_key: hex::encode(data_key),
+                sealer: sealers.get(data_key).cloned(),
+                open: admin.app.signer.keys().is_open(&pubkey),
+            })
+        };
+
+        Ok(Json(Data {
+            data: allowed.into_iter().filter_map(to_entry).collect(),
+        })
+        .into_response())
+    })
+    .await?
+}
