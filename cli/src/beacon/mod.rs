@@ -160,6 +160,16 @@ impl Chain {
             );
         }
 
+        // An old head has an old justified epoch, which would be taken for a stall.
+        if status.head_slot < earliest {
+            bail!(
+                "the head of {} is {} slots old: wait until it has caught up, or name another. If \
+                 the whole chain has no blocks, leave out --beacon-url and give --justified-epoch",
+                node.name(),
+                status.sync_distance
+            );
+        }
+
         Ok(status.head_slot / self.clock.slots_per_epoch())
     }
 

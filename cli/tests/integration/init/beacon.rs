@@ -14,6 +14,7 @@ pub struct Beacon {
     pub genesis_later_s: u64,
     pub is_syncing: bool,
     pub slots_ahead: i64,
+    pub sync_distance: u64,
     pub stalled_at: Option<u64>,
     /// The validators, by index, each with the last epoch in which it was live.
     pub validators: Vec<(PublicKey, u64)>,
@@ -95,8 +96,8 @@ impl Beacon {
                 })
             }
             "/eth/v1/node/syncing" => json!({
-                "head_slot": slot.saturating_add_signed(self.slots_ahead).to_string(),
-                "sync_distance": "0",
+                "head_slot": (slot - self.sync_distance).saturating_add_signed(self.slots_ahead).to_string(),
+                "sync_distance": self.sync_distance.to_string(),
                 "is_syncing": self.is_syncing,
             }),
             "/eth/v1/beacon/states/head/finality_checkpoints" => {

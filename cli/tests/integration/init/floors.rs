@@ -130,6 +130,7 @@ async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
         (beacon(|it| it.genesis_later_s = 1), "correct genesis-time"),
         (beacon(|it| it.slots_ahead = 5), "set the clocks"),
         (beacon(|it| it.slots_ahead = -40), "set the clocks"),
+        (beacon(|it| it.sync_distance = 40), "is 40 slots old"),
     ] {
         for command in [IMPORT, RESUME] {
             let said = site.ends(1, &format!("{command} --beacon-url {url}"));
