@@ -98,7 +98,7 @@ pub(crate) struct Chain {
     cluster: ClusterClient,
     clock: SlotClock,
     cluster_ahead_ms: i64,
-    allow_live_keys: bool,
+    pub(crate) allow_live_keys: bool,
 }
 
 /// Keys that were live, each with the last epoch in which it was.

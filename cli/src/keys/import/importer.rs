@@ -177,6 +177,15 @@ impl Importer {
         }
     }
 
+    /// Whether stopping the signer that wrote a history makes that history complete. It does not if
+    /// the operator lets in keys that were live beyond it.
+    #[cfg(feature = "postgres")]
+    pub(in crate::keys) fn may_waive_floor(&self) -> bool {
+        self.chain
+            .as_ref()
+            .is_none_or(|chain| !chain.allow_live_keys)
+    }
+
     /// The weakest encryption with which any secret was sent; `None` if no secret was sent.
     pub(in crate::keys) fn weakest_encryption(&self) -> Option<Encryption> {
         self.weakest_used.get()

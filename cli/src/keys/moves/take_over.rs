@@ -229,9 +229,10 @@ async fn run_preflight(
     for batch in [moving, &result.behind].concat().chunks(BATCH) {
         let history = sides.web3signer_history_of(batch, result.root).to_json();
         let terms = ImportTerms {
-            is_signer_stopped: batch.iter().all(|key| {
-                sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_held(key)
-            }),
+            is_signer_stopped: importer.may_waive_floor()
+                && batch.iter().all(|key| {
+                    sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_held(key)
+                }),
             ..importer.terms(Some(&history), accept)
         };
         for KeyStatus {

@@ -4,6 +4,7 @@
 use super::dev;
 use super::web3signer::{DATABASE, SCHEMA};
 use crate::common::{self, START, attestation, consigner, deployment, mainnet, patiently};
+use crate::init::beacon::Beacon;
 use consigner_api::client::ClusterClient;
 use consigner_base::time::now_ms;
 use consigner_dev::signing::{Chain, Signed};
@@ -383,12 +384,10 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
     let instance = instance.split_whitespace().next().unwrap();
     for statement in [
         format!("CALL attest({}, {}, {THEIRS})", epoch - 2, epoch - 1),
+        create_moves_table(),
         // What a command leaves behind that was killed, or whose cluster has lost the import.
         format!(
-            "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL,
-                 off_since timestamptz, asked_at timestamptz);
-             GRANT ALL ON consigner_moves TO {ROLE};
-             UPDATE validators SET enabled = false WHERE id <= 2;
+            "UPDATE validators SET enabled = false WHERE id <= 2;
              INSERT INTO consigner_moves SELECT id, '{instance}', now() FROM validators WHERE id <= 2"
         ),
     ] {
@@ -408,6 +407,49 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
         };
         assert!(line.unwrap().contains(expected), "{printed}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
+async fn a_key_that_was_live_beyond_its_history_moves_only_with_a_flag_and_a_floor() {
+    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let postgres = Postgres::start(server.path());
+    let _node = production_node(dir.path());
+    let site = Site::new(dir.path(), files.path(), postgres);
+    common::output(&["cluster", "status", "--dir", &site.dir, "--wait", "2min"]);
+
+    let epoch = site.chain.network().epoch_at_time(now_ms()).unwrap();
+    let attest = format!("CALL attest({}, {}, {THEIRS})", epoch - 2, epoch - 1);
+    site.postgres.sql(DATABASE, &attest);
+    site.postgres.sql(DATABASE, &create_moves_table());
+    let beacon = Beacon {
+        validators: site.keys.iter().map(|key| (*key, u64::MAX)).collect(),
+        ..Beacon::default()
+    };
+    let url = beacon.serve();
+
+    let mut flags = Vec::from_iter(site.source.iter().map(String::as_str));
+    flags.extend(["--yes", "--beacon-url", &url]);
+    let (code, printed) = site.run("take-over", &flags);
+    assert!(
+        code != 0 && printed.contains("signs elsewhere"),
+        "{printed}"
+    );
+
+    flags.push("--allow-live-keys");
+    let (code, printed) = site.run("take-over", &flags);
+    assert_eq!(code, 0, "{printed}");
+    let with_floor = printed.matches("signs from epoch").count();
+    assert_eq!(with_floor, site.keys.len(), "{printed}");
+}
+
+/// What the owner of the database runs before the first move.
+fn create_moves_table() -> String {
+    format!(
+        "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL,
+             off_since timestamptz, asked_at timestamptz);
+         GRANT ALL ON consigner_moves TO {ROLE}"
+    )
 }
 
 /// A single node without keys, which is no development node.

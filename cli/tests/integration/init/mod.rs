@@ -2,7 +2,7 @@
 //! first cluster.
 
 mod access;
-mod beacon;
+pub(crate) mod beacon;
 mod credentials;
 mod explain;
 mod files;
