@@ -16,7 +16,7 @@ pub enum FloorEnd {
     ByItself { epoch: Epoch, at_ms: u64 },
     /// The floor was set by a clock that was ahead of this one, which shows this epoch.
     AheadOfClock { current_epoch: Epoch },
-    /// Votes with this source are refused, and no record shows that a later epoch is justified.
+    /// Votes with this source are refused, and no record shows that the floor's is justified.
     AwaitsJustification { asked: Epoch },
     /// Votes with this source are refused, and other votes were signed with a later one.
     BeaconNodeBehind { asked: Epoch, signed: Epoch },
@@ -53,12 +53,19 @@ pub fn floor_end(
         return Some(FloorEnd::AheadOfClock { current_epoch });
     }
 
+    // A source from before the floor does not show that any vote gets past it. But none can until
+    // the floor's epoch is over.
+    let others_may_pass =
+        |signed| signed >= floor.marks.source || current_epoch <= floor.marks.target;
+
     // A validator that is still blocked asks again in every epoch.
     let earlier_epoch = clock.epoch_at(now_ms.saturating_sub(BLOCKED_MIN_MS));
     let by_source = blocked.and_then(|blocked| {
         let (asked, target) = blocked.source_and_target;
         (earlier_epoch <= target.saturating_add(1)).then_some(match blocked.signed_source {
-            Some(signed) if signed > asked => FloorEnd::BeaconNodeBehind { asked, signed },
+            Some(signed) if signed > asked && others_may_pass(signed) => {
+                FloorEnd::BeaconNodeBehind { asked, signed }
+            }
             Some(_) | None => FloorEnd::AwaitsJustification { asked },
         })
     });
@@ -133,17 +140,18 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_vote_needs_the_operator_unless_a_later_source_was_signed() {
+    fn a_blocked_vote_needs_the_operator_unless_others_get_past_the_floor() {
         let stalled = Some(FloorEnd::AwaitsJustification { asked: 50 });
         let behind = Some(FloorEnd::BeaconNodeBehind {
             asked: 50,
-            signed: 51,
+            signed: 90,
         });
 
         for (floor_target, blocked_target, signed_source, expected) in [
             (90, 100, None, stalled),
             (90, 100, Some(50), stalled),
-            (90, 100, Some(51), behind),
+            (90, 100, Some(51), stalled),
+            (90, 100, Some(90), behind),
             (90, 98, None, stalled),
             (90, 97, None, None),
             (100, 100, Some(50), stalled),
