@@ -189,7 +189,8 @@ impl PeerService {
             })?;
         }
 
-        if wire::is_raft(path) || path == wire::PING {
+        // A node that refuses appends cannot settle either, and must not be waited for.
+        if wire::is_raft(path) || [wire::PING, wire::SETTLE].contains(&path) {
             self.check_clock(headers)?;
         }
 

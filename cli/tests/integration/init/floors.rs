@@ -260,6 +260,10 @@ async fn a_follower_with_a_wrong_clock_sets_no_floor_and_is_no_spare() {
     assert_says(&status, &["One more failure stops all signing"]);
     let removed = site.ends(1, "cluster remove --dir cluster --id 2");
     assert_says(&removed, &["node 3 is down"]);
+
+    // An import waits for every member that is not down.
+    site.write_keys(&[interop_secret(1)]);
+    site.ends(0, IMPORT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
