@@ -139,6 +139,7 @@ pub async fn place_leader(placement: Placement) {
         let statuses: BTreeMap<u64, NodeStatus> = statuses
             .into_iter()
             .filter_map(|(id, status)| Some((id, status.ok()?)))
+            .filter(|(id, _)| !placement.reporter.readiness.has_clock_drifted(*id))
             .collect();
         let better = better_leader(placement.consensus.node_id, &statuses);
 

@@ -91,15 +91,11 @@ pub async fn resign_if_unfit(resignation: Resignation) {
                 })
                 .await;
             led_since = Instant::now();
-        } else if outages.are_frequent(Instant::now())
+        } else if let Some(reason) = resignation.reason_to_yield(&outages)
             && resignation.others_have_a_quorum().await
             && resignation.leads_in_raft()
         {
-            // Otherwise each brief reconnection would restart the followers' timeouts, and some
-            // followers would rarely reach this leader.
-            tracing::warn!(
-                "this leader's links to the other members keep failing, so it resigns: check the network"
-            );
+            tracing::warn!("{reason}");
             let time_limit = resignation.liveness.lease.length() * SUCCESSION_LEASES;
             resignation
                 .resign_while(time_limit, || resignation.leads_in_raft())
@@ -143,6 +139,22 @@ impl Resignation {
     /// long to find a route to the leader as it needed to find one to them.
     fn expects_calls(&self) -> bool {
         self.leads_in_raft() && !self.liveness.elections.lacks_quorum()
+    }
+
+    /// Why another leader would do better, provided that the others have a quorum.
+    fn reason_to_yield(&self, outages: &Outages) -> Option<&'static str> {
+        // Each brief reconnection would restart the followers' timeouts, and some followers would
+        // rarely reach this leader.
+        if outages.are_frequent(Instant::now()) {
+            return Some(
+                "this leader's links to the other members keep failing, so it resigns: check the \
+                 network",
+            );
+        }
+
+        let readiness = &self.reporter.readiness;
+        (self.expects_calls() && readiness.has_clock_drifted(self.consensus.node_id))
+            .then_some("this leader's clock is far from the other members', so it resigns: set it")
     }
 
     /// Whether no quorum calls this leader, although enough voters are up to elect another.

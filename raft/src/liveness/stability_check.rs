@@ -46,6 +46,7 @@ impl StabilityCheck {
         !needs_tick
             && self.liveness.lease.is_fresh_under(leader)
             && self.readiness.ready_to_sign().is_ok()
+            && !self.readiness.has_clock_drifted(leader)
             && membership
                 .voter_ids()
                 .all(|node| node == self.consensus.node_id || self.is_link_in_order(node))

@@ -172,6 +172,15 @@ impl Clocks {
         })
     }
 
+    /// How far each peer's clock has just been seen to be ahead of this node's.
+    pub fn offsets_ms(&self) -> BTreeMap<u64, i64> {
+        let state = self.state.lock();
+        state
+            .recent_readings()
+            .map(|(node, peer_ms, own_ms)| (node, peer_ms.wrapping_sub(own_ms).cast_signed()))
+            .collect()
+    }
+
     /// A warning for each peer whose clock has just been seen to differ from this node's.
     pub fn disagreements(&self) -> BTreeMap<u64, String> {
         let state = self.state.lock();

@@ -11,6 +11,7 @@ use crate::same_network::SameNetwork;
 use crate::status::time::possible_gap_reason;
 use crate::types::Unavailable;
 use consigner_rules::State;
+use consigner_safety::drift::has_drifted;
 use std::sync::Arc;
 
 /// Judges whether this node can serve.
@@ -91,6 +92,14 @@ impl Readiness {
         let time = self.local.time;
         self.consensus.read(|state| time.needs_agreed_time(state))
             || (self.rejoin.doubt).awaits_gap_rule(&self.local, &self.consensus)
+    }
+
+    /// Whether a member's clock makes it unfit to lead: see [`has_drifted`].
+    pub fn has_clock_drifted(&self, node: u64) -> bool {
+        let mut offsets_ms = self.peers.links.clocks.offsets_ms();
+        offsets_ms.insert(self.consensus.node_id, 0);
+        let membership = self.consensus.membership();
+        has_drifted(node, membership.get_joint_config(), &offsets_ms) && self.relies_on_clocks()
     }
 
     /// See [`crate::Cluster::is_in_contact`].

@@ -340,3 +340,38 @@ async fn under_older_rules_nothing_is_imported_while_a_clock_is_wrong() {
     assert_says(&said, &["s apart", "repeat the import"]);
     assert!(watermarks(&site).is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn a_leader_resigns_before_its_clock_reaches_the_tolerance() {
+    let mut site = Site::new();
+    site.init_three("");
+    site.form_three();
+    site.ends(0, "cluster transfer-leader --dir cluster --to 1");
+
+    site.kill("node3");
+    let mut run = site.command("run --config cluster/node3/consigner.yaml");
+    site.spawn(
+        "node3",
+        run.envs(need::wrong_clock(0)).env("FAKETIME", "+3.7s"),
+    );
+    eventually("node 3 to lead and resign", || {
+        let transfer = "cluster transfer-leader --dir cluster --to 3";
+        site.command(transfer).output().unwrap();
+        site.read("node3.log")
+            .contains("clock is far from")
+            .then_some(())
+    });
+
+    eventually("another leader", || {
+        let status = site.command("cluster status --dir cluster --json").output();
+        let status: Value = serde_json::from_slice(&status.unwrap().stdout).ok()?;
+        let leader = status["nodes"][0]["status"]["leader"].as_u64();
+        leader.filter(|leader| *leader != 3)
+    });
+    let secret = interop_secret(0);
+    let epoch = current_epoch();
+    site.take_over(&secret, epoch).await;
+    let signed = vote(&site, secret.public_key(), epoch - 1, epoch).await;
+    assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
+}

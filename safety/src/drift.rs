@@ -1,0 +1,63 @@
+//! Decides when a node's clock is too close to the tolerance for it to lead.
+//!
+//! Every reading of another clock is a little old. So at the edge of the tolerance, followers still
+//! accept a leader's heartbeats while it finds no quorum that confirms its time. It would stay in
+//! office and write nothing, and every clock that drifts away passes that edge.
+
+use crate::clock::CLOCKS_APART_MAX_MS;
+use crate::quorum::is_quorum;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The age of a reading that a leader must be able to afford: a lease renewal and a distant link.
+const READING_AGE_MS: u64 = 400;
+
+/// Whether `node` should leave leading to others: no quorum's clocks agree with its own with room to
+/// spare, but those of a quorum without it agree with another's. `offsets_ms` says how far each
+/// known clock is ahead of any one of them.
+pub fn has_drifted(node: u64, voters: &[BTreeSet<u64>], offsets_ms: &BTreeMap<u64, i64>) -> bool {
+    let close_to = |offset_ms: &i64| {
+        let offset_ms = *offset_ms;
+        offsets_ms
+            .iter()
+            .filter(move |(_, other_ms)| {
+                offset_ms.abs_diff(**other_ms) <= CLOCKS_APART_MAX_MS - READING_AGE_MS
+            })
+            .map(|(id, _)| *id)
+    };
+    let is_confirmed = |offset_ms| is_quorum(voters, &close_to(offset_ms).collect());
+    let is_confirmed_by_others = |offset_ms| {
+        is_quorum(
+            voters,
+            &close_to(offset_ms).filter(|id| *id != node).collect(),
+        )
+    };
+
+    !offsets_ms.get(&node).is_none_or(is_confirmed)
+        && offsets_ms.values().any(is_confirmed_by_others)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_near_the_tolerance_yields_only_to_a_quorum_that_would_do_better() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        let cases: [(&[i64], &[u64]); 8] = [
+            (&[0, 0, 0], &[]),
+            (&[3_600, 0, 0], &[]),
+            (&[3_601, 0, 0], &[1]),
+            (&[0, 0, -4_000], &[3]),
+            (&[0, 9_000, 9_000], &[1]),
+            (&[4_000, 2_000, 0], &[]),
+            (&[3_800, 0, -3_800], &[]),
+            (&[3_800, 0], &[]),
+        ];
+
+        for (offsets, expected) in cases {
+            let offsets = (1..).zip(offsets.iter().copied()).collect();
+            let drifted = Vec::from_iter((1..=3).filter(|id| has_drifted(*id, &voters, &offsets)));
+            assert_eq!(drifted, expected, "{offsets:?}");
+        }
+    }
+}
