@@ -35,8 +35,9 @@ pub struct LeaderView<'a> {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Preamble {
     pub note: Option<TimeNote>,
-    /// The floor of an entry that turns the gap rule on: until then, the log may have lost records
-    /// without showing a gap. It is a command, so that rules version 5 applies it too.
+    /// The floor of an entry that turns the gap rule on, or corrects its slot clock. Until then, the
+    /// log may have lost records without showing a gap, or its floors were for the wrong slots. It
+    /// is a command, so that rules version 5 applies it too.
     pub floor: Option<Floor>,
 }
 
@@ -117,7 +118,8 @@ impl Proposer {
         let needs_note = rules != timeline.rules()
             || timeline.is_gap(now_ms, None)
             || term > timeline.lineage().branch_term(now_ms);
-        let needs_floor = timeline.rules().is_none() && has_validators;
+        let is_new_clock = timeline.rules().is_none_or(|rules| rules.clock != clock);
+        let needs_floor = is_new_clock && has_validators;
         Ok(Preamble {
             note: needs_note.then_some(TimeNote {
                 rules,
@@ -142,7 +144,7 @@ mod tests {
             pauses: false,
         });
 
-        let log_until = |newest_ms| {
+        let log_with = |rules, newest_ms| {
             let mut timeline = Timeline::default();
             timeline.advance(
                 (newest_ms, Edition::Current),
@@ -156,7 +158,13 @@ mod tests {
             timeline
         };
 
-        let [recent, old, older] = [99_000, 50_000, 40_000].map(log_until);
+        let [recent, old, older] =
+            [99_000, 50_000, 40_000].map(|newest_ms| log_with(rules, newest_ms));
+        let late_genesis = SlotClock::new(60, 12_000, 32).map(|clock| TimeRules {
+            clock,
+            pauses: false,
+        });
+        let corrected = log_with(late_genesis, 99_000);
         let upgraded = Timeline::default();
 
         let report = Report {
@@ -176,6 +184,7 @@ mod tests {
         for (second, timeline, present, term, expected) in [
             (0, &upgraded, 1, 1, Ok(None)),
             (1, &upgraded, 2, 1, with_note(1)),
+            (1, &corrected, 2, 1, with_note(1)),
             (2, &recent, 1, 1, Err(Delay::UnconfirmedClock)),
             (3, &recent, 2, 100, Ok(None)),
             (3, &recent, 2, 101, with_note(101)),
@@ -196,8 +205,8 @@ mod tests {
                     voters: &[[1, 2, 3].into()],
                     reports,
                 };
-                let turns_rule_on = second == 1;
-                let floor = (turns_rule_on && has_validators).then_some(Floor {
+                let is_new_clock = second == 1;
+                let floor = (is_new_clock && has_validators).then_some(Floor {
                     slot: 10,
                     source: 0,
                     target: 0,
