@@ -1,10 +1,11 @@
 //! The state and the settings that handlers share.
 
-use crate::admission::memory;
+use crate::admission::memory::{self, Item, Reservation};
 use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
+use crate::error::ApiError;
 use crate::eth2::preference::PreferredClient;
 use crate::eth2::unsigned::UnsignedDuties;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
@@ -16,10 +17,11 @@ use consigner_keys::DecryptPool;
 use consigner_net::oauth::TokenVerifier;
 use consigner_net::{Balancers, Budget, HostAllowlist, LogThrottle};
 use consigner_raft::{Cluster, Unavailable};
-use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
+use consigner_rules::{Network, PublicKey};
 use consigner_signer::Signer;
 use consigner_signer::waits::BARRIER_DEADLINE;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -80,6 +82,21 @@ impl App {
     /// Waits until this node has applied everything that was committed before the call.
     pub(crate) async fn barrier(&self) -> Result<(), Unavailable> {
         self.cluster.barrier(BARRIER_DEADLINE).await
+    }
+
+    /// Reserves the memory for an answer about these validators, or about all, with a key or not.
+    pub(crate) fn reserve_per_validator(
+        &self,
+        only: Option<&BTreeSet<PublicKey>>,
+        item: Item,
+    ) -> Result<Reservation, ApiError> {
+        let all = || self.cluster.read(|state| state.validators().len());
+        Reservation::for_answer(only.map_or_else(all, BTreeSet::len), item)
+    }
+
+    /// Reserves the memory for an answer about the keys that the cluster holds.
+    pub(crate) fn reserve_per_key(&self, item: Item) -> Result<Reservation, ApiError> {
+        Reservation::for_answer(self.cluster.read(|state| state.keys().count()), item)
     }
 }
 

@@ -4,6 +4,7 @@
 //! The caller encrypts the backup, so that the nodes never learn the passphrase.
 
 use crate::admission::Admin;
+use crate::admission::memory::Item;
 use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
@@ -19,6 +20,7 @@ const OCTET_STREAM: HeaderValue = HeaderValue::from_static("application/octet-st
 pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     admin.take_history_permit()?;
     admin.key_access()?.require_all_keys()?;
+    let memory = admin.app.reserve_per_validator(None, Item::Validator)?;
 
     let (summary, content) = admin
         .app
@@ -40,7 +42,7 @@ pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
         .await?;
 
     metrics::record_backup(summary.taken_at_ms);
-    Ok(([(CONTENT_TYPE, OCTET_STREAM)], content).into_response())
+    Ok(([(CONTENT_TYPE, OCTET_STREAM)], memory.into_body(content)).into_response())
 }
 
 fn backup_error(error: BackupError) -> ApiError {

@@ -6,6 +6,7 @@
 
 use super::history_query;
 use crate::admission::Admin;
+use crate::admission::memory::Item;
 use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
 use crate::json::JSON;
@@ -25,12 +26,15 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     admin
         .key_access()?
         .require_requested_keys(key_filter.as_ref())?;
+    let memory = admin
+        .app
+        .reserve_per_validator(key_filter.as_ref(), Item::History)?;
     let signer = &admin.app.signer;
     let export = signer.export_histories(key_filter.as_ref()).await?;
     admin.recheck_locally()?;
 
     let reason = format!("{} validators", export.histories.len());
-    let text = run_blocking(move || export.into_json()).await?;
+    let text = run_blocking(move || memory.into_body(export.into_json().into())).await?;
 
     admin
         .app

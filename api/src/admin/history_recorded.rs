@@ -11,6 +11,7 @@
 
 use super::history_query;
 use crate::admission::Admin;
+use crate::admission::memory::{Item, Reservation};
 use crate::app::App;
 use crate::archive::ArchiveAccess;
 use crate::audit;
@@ -53,15 +54,14 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     admin.app.signer.check_records_complete()?;
 
     let upto = params.upto.unwrap_or_else(|| cluster.applied_index());
-    let root = cluster.read(|state| {
-        state
-            .identity()
-            .map(|identity| identity.genesis_validators_root)
-    });
-    let root =
-        root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
+    let root = admin.app.signer.genesis_root(ApiError::Conflict)?;
 
+    // An entry has about one record for each validator at most.
     let after = params.after;
+    let entries = usize::try_from(upto.saturating_sub(after)).unwrap_or(usize::MAX);
+    let records = entries.saturating_mul(cluster.read(|state| state.validators().len()));
+    let memory = Reservation::for_answer(records.min(PAGE_RECORDS), Item::Entry)?;
+
     let page = Page::read(&admin.app, root, params, upto).await?;
     admin.recheck_locally()?;
 
@@ -85,7 +85,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
 
     Ok((
         [(CONTENT_TYPE, JSON)],
-        page.to_json(cluster.node_id(), upto),
+        memory.into_body(page.to_json(cluster.node_id(), upto).into()),
     )
         .into_response())
 }

@@ -3,12 +3,12 @@
 
 use super::history_query::pairs;
 use crate::admission::Admin;
+use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::idle::{self, IDLE_EPOCHS};
-use crate::json::Json;
 use crate::offload::run_blocking;
 use axum::extract::RawQuery;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 
 pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
@@ -21,13 +21,13 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
 
     admin.app.barrier().await?;
     admin.recheck_locally()?;
+    let memory = admin.app.reserve_per_key(Item::Entry)?;
 
     run_blocking(move || {
         let access = admin.key_access()?;
-        Ok(Json(idle::report(&admin.app, epochs, |keys| {
+        memory.into_json(&idle::report(&admin.app, epochs, |keys| {
             access.filter_allowed(keys)
         }))
-        .into_response())
     })
     .await?
 }

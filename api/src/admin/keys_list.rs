@@ -1,17 +1,18 @@
 //! `GET /admin/v1/keys`.
 
 use crate::admission::Admin;
+use crate::admission::memory::Item;
 use crate::error::ApiError;
-use crate::json::Json;
 use crate::offload::run_blocking;
 use crate::wire::{Data, KeyEntry};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use consigner_rules::PublicKey;
 use std::collections::BTreeMap;
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
     app.barrier().await?;
+    let memory = app.reserve_per_key(Item::Entry)?;
 
     let (keys, sealers) = app.cluster.read(|state| {
         let keys: BTreeMap<PublicKey, [u8; 16]> = state
@@ -41,10 +42,9 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             })
         };
 
-        Ok(Json(Data {
+        memory.into_json(&Data {
             data: allowed.into_iter().filter_map(to_entry).collect(),
         })
-        .into_response())
     })
     .await?
 }

@@ -1,4 +1,4 @@
-//! Admits large bodies only if this node has the memory to answer them.
+//! Admits a call with a large body or a large answer only if this node has the memory for it.
 //!
 //! The kernel kills a node that passes its memory limit, and such a call takes many times its size.
 //! So a call reserves an estimate, which is a little more than was measured. The estimate is made
@@ -6,15 +6,24 @@
 
 use super::body::BodyLimits;
 use crate::error::ApiError;
+use crate::json::JSON;
 use axum::body::HttpBody as _;
 use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
 use consigner_keys::keystore::{MemoryLimit, SPARE_BYTES};
 use consigner_net::{BodyReader, BufferedBody};
+use http::header::CONTENT_TYPE;
+use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A call that takes less fits into what other calls leave spare. So a node that is short of memory
 /// goes on with the usual duties, and with batches of 4,000 keys.
 const NEGLIGIBLE: u64 = 4 << 20;
+
+/// Small answers may together take half of the spare memory, so that validator clients can list their
+/// keys on a node that is short of memory, or busy with a large call.
+const ANSWERS_IN_SPARE: u64 = SPARE_BYTES / 2;
 
 /// For each byte of a sign request. A quarter of the limit is for all their bodies and one client
 /// gets half of that, so a body that exceeds that share also fails this estimate.
@@ -22,6 +31,9 @@ const PER_MESSAGE_BYTE: u64 = 8;
 
 /// What the calls in flight have reserved. It belongs to the process, as the limit does.
 static RESERVED: AtomicU64 = AtomicU64::new(0);
+
+/// What small answers have taken of [`ANSWERS_IN_SPARE`].
+static RESERVED_IN_SPARE: AtomicU64 = AtomicU64::new(0);
 
 /// What a body lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +63,29 @@ impl List {
         body.len() as u64 * self.memory_per_byte()
             + (items + marks.lists) * 1024
             + marks.objects * 320
+    }
+}
+
+/// What an answer has one of for each validator or record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Item {
+    PublicKey,
+    /// A few fields.
+    Entry,
+    /// A key with its watermarks, in a backup or a list.
+    Validator,
+    /// A validator in an interchange file, or with its watermarks before and after.
+    History,
+}
+
+impl Item {
+    const fn memory(self) -> u64 {
+        match self {
+            Self::PublicKey => 320,
+            Self::Entry => 768,
+            Self::Validator => 1280,
+            Self::History => 2048,
+        }
     }
 }
 
@@ -90,29 +125,89 @@ impl Marks {
 
 /// Memory that other calls must not count on. It is released when dropped.
 #[derive(Debug)]
-pub(crate) struct Reservation(u64);
+pub(crate) struct Reservation {
+    bytes: u64,
+    total: &'static AtomicU64,
+}
 
 impl Reservation {
     /// Reserves `needed` bytes, of which `held` are in use already.
     fn new(needed: u64, held: usize) -> Result<Self, ApiError> {
         if needed <= NEGLIGIBLE {
-            return Ok(Self(0));
+            return Ok(Self {
+                bytes: 0,
+                total: &RESERVED,
+            });
         }
 
         let memory = MemoryLimit::now();
         let others = RESERVED.fetch_add(needed, Ordering::Relaxed);
-        let reservation = Self(needed);
+        let reservation = Self {
+            bytes: needed,
+            total: &RESERVED,
+        };
         if let Some(mut memory) = memory {
             memory.in_use = memory.in_use.saturating_sub(held as u64);
             check_fits(&memory, needed, others)?;
         }
         Ok(reservation)
     }
+
+    /// Reserves the memory for an answer with `count` items.
+    pub(crate) fn for_answer(count: usize, item: Item) -> Result<Self, ApiError> {
+        let needed = count as u64 * item.memory();
+        if let Some(reservation) = Self::in_spare(&RESERVED_IN_SPARE, needed) {
+            return Ok(reservation);
+        }
+
+        let others = RESERVED.fetch_add(needed, Ordering::Relaxed);
+        let reservation = Self {
+            bytes: needed,
+            total: &RESERVED,
+        };
+        if let Some(memory) = MemoryLimit::now() {
+            check_answer_fits(&memory, needed, others)?;
+        }
+        Ok(reservation)
+    }
+
+    fn in_spare(total: &'static AtomicU64, bytes: u64) -> Option<Self> {
+        let add = |taken| Some(taken + bytes).filter(|sum| *sum <= ANSWERS_IN_SPARE);
+        total
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .ok()?;
+        Some(Self { bytes, total })
+    }
+
+    /// A body that keeps the reservation until it is sent, however slowly the caller reads.
+    pub(crate) fn into_body(self, content: Vec<u8>) -> Bytes {
+        struct Reserved {
+            content: Vec<u8>,
+            _reservation: Reservation,
+        }
+
+        impl AsRef<[u8]> for Reserved {
+            fn as_ref(&self) -> &[u8] {
+                &self.content
+            }
+        }
+
+        Bytes::from_owner(Reserved {
+            content,
+            _reservation: self,
+        })
+    }
+
+    /// [`Self::into_body`] for JSON.
+    pub(crate) fn into_json(self, value: &impl Serialize) -> Result<Response, ApiError> {
+        let text = serde_json::to_vec(value).map_err(|_| ApiError::Internal)?;
+        Ok(([(CONTENT_TYPE, JSON)], self.into_body(text)).into_response())
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        RESERVED.fetch_sub(self.0, Ordering::Relaxed);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -175,20 +270,42 @@ fn check_fits(memory: &MemoryLimit, needed: u64, others: u64) -> Result<(), ApiE
         return Ok(());
     }
 
-    let shortage = format!(
-        "this call needs {} MiB of memory, but the node's limit ({}) leaves {} MiB for it",
-        needed.div_ceil(1 << 20),
-        memory.source.display(),
-        room.saturating_sub(others) >> 20
-    );
+    let shortage = describe_shortage(memory, needed, room.saturating_sub(others));
     Err(
         if needed <= room.saturating_add(others).min(memory.limit) && others > 0 {
-            ApiError::Unavailable(format!("{shortage} while other large calls run; try again"))
+            ApiError::Unavailable(format!("{shortage} while other large calls run"))
         } else {
             ApiError::NoMemory(format!(
                 "{shortage}: send fewer keys or records at a time, or raise the limit"
             ))
         },
+    )
+}
+
+/// The refusal is 503, because the request is not at fault and another node may have room.
+fn check_answer_fits(memory: &MemoryLimit, needed: u64, others: u64) -> Result<(), ApiError> {
+    let left = room(memory).saturating_sub(others);
+    if needed <= left {
+        return Ok(());
+    }
+
+    let shortage = describe_shortage(memory, needed, left);
+    let advice = if others > 0 {
+        "wait for other large calls"
+    } else {
+        "ask for fewer keys at a time"
+    };
+    Err(ApiError::Unavailable(format!(
+        "{shortage}: raise the limit, or {advice}"
+    )))
+}
+
+fn describe_shortage(memory: &MemoryLimit, needed: u64, left: u64) -> String {
+    format!(
+        "this call needs {} MiB of memory, but the node's limit ({}) leaves {} MiB for it",
+        needed.div_ceil(1 << 20),
+        memory.source.display(),
+        left >> 20
     )
 }
 
@@ -237,6 +354,33 @@ mod tests {
         let key = format!("\"0x{}\",", "ab".repeat(48));
         assert!(message_memory(key.repeat(4_000).as_bytes()) <= NEGLIGIBLE);
         assert!(message_memory(r#"{"a":0},"#.repeat(125_000).as_bytes()) > 40 << 20);
+    }
+
+    #[test]
+    fn large_answers_count_together() {
+        let small = &small_node();
+        let error = check_answer_fits(small, 80_000 * Item::History.memory(), 0).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "this call needs 157 MiB of memory, but the node's limit (memory.max) leaves 68 MiB for \
+             it: raise the limit, or ask for fewer keys at a time; try again"
+        );
+
+        let keys = 30_000 * Item::PublicKey.memory();
+        check_answer_fits(small, keys, 6 * keys).unwrap();
+        check_answer_fits(small, keys, 7 * keys).unwrap_err();
+    }
+
+    #[test]
+    fn a_large_answer_leaves_the_spare_memory_to_lists_of_keys() {
+        static TOTAL: AtomicU64 = AtomicU64::new(0);
+        let reserve = |item: Item| Reservation::in_spare(&TOTAL, 30_000 * item.memory());
+
+        assert!(reserve(Item::History).is_none());
+        let first = reserve(Item::PublicKey).unwrap();
+        assert!(reserve(Item::PublicKey).is_none());
+        drop(first);
+        assert!(reserve(Item::PublicKey).is_some());
     }
 
     #[test]

@@ -3,12 +3,13 @@
 use super::attempt::record_not_admitted;
 use super::steps;
 use crate::admission::Client;
+use crate::admission::memory::Item;
 use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_blocking;
 use axum::extract::{Request, State};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use consigner_raft::Routing;
 use consigner_rules::policy::Operation;
 use consigner_rules::{PublicKey, SignRequest, Signature, SigningType};
@@ -35,6 +36,7 @@ struct KeyWithProxies {
 pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
     let app = &client.shared.app;
     app.barrier().await?;
+    let memory = app.reserve_per_key(Item::Entry)?;
 
     let (keys, policy) = app.cluster.read(|state| {
         client
@@ -55,12 +57,11 @@ pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
             proxy_ecdsa: [],
         });
 
-        Json(KeyList {
+        memory.into_json(&KeyList {
             keys: keys.collect(),
         })
-        .into_response()
     })
-    .await
+    .await?
 }
 
 /// Answers with the signature as a JSON string.

@@ -2,10 +2,11 @@
 
 use crate::accept;
 use crate::admission::Client;
+use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_blocking;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
 use http::HeaderMap;
@@ -23,6 +24,7 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
 
     let app = &client.shared.app;
     app.barrier().await?;
+    let memory = app.reserve_per_key(Item::PublicKey)?;
     let (keys, policy) = app.cluster.read(|state| {
         let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
         (keys, state.policy().cloned())
@@ -34,16 +36,14 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
 
     // Filtering and serializing 100,000 keys takes tens of milliseconds, too long for an async
     // task.
-    run_blocking(move || match policy {
-        Some(policy) => Json(
-            client
-                .authorizer()
-                .allowed_keys(&policy, Operation::ListKeys, keys),
-        )
-        .into_response(),
-        None => Json(keys).into_response(),
+    run_blocking(move || {
+        let authorizer = client.authorizer();
+        memory.into_json(&match policy {
+            Some(policy) => authorizer.allowed_keys(&policy, Operation::ListKeys, keys),
+            None => keys,
+        })
     })
-    .await
+    .await?
 }
 
 /// The high watermark that an operator set for all validators; `{}` if there is none.

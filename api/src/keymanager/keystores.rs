@@ -4,7 +4,7 @@
 //! not decrypt fails only that key. An interrupted import can be repeated, and skips the keys that
 //! the cluster already has.
 
-use crate::admission::{BodyLimits, List, Manager};
+use crate::admission::{BodyLimits, List, Manager, memory};
 use crate::app::App;
 use crate::error::ApiError;
 use crate::import_request::{ImportRequest, Item};
@@ -14,7 +14,7 @@ use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
 use crate::wire::Data;
 use axum::extract::Request;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use consigner_base::error::one_line;
 use consigner_keys::keystore::{Keystore, Password};
 use consigner_keys::remote::SecretText;
@@ -62,6 +62,7 @@ struct KeystoreEntry {
 /// this node is still unsealing keys.
 pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> {
     admin.app.barrier().await?;
+    let memory = admin.app.reserve_per_key(memory::Item::Entry)?;
     let keys = admin
         .app
         .cluster
@@ -82,7 +83,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
             .map(entry)
             .collect();
 
-        Ok(Json(Data { data }).into_response())
+        memory.into_json(&Data { data })
     })
     .await?
 }

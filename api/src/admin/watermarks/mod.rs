@@ -9,12 +9,12 @@ pub(crate) mod raise;
 
 use super::history_query;
 use crate::admission::Admin;
+use crate::admission::memory::Item;
 use crate::error::ApiError;
-use crate::json::Json;
 use crate::offload::run_blocking;
 use crate::wire::{ValidatorFloor, ValidatorWatermarks, Watermarks};
 use axum::extract::RawQuery;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
 use consigner_rules::slashing::ActiveFloor;
@@ -34,6 +34,9 @@ pub(crate) async fn show(
     admin
         .key_access()?
         .require_requested_keys(key_filter.as_ref())?;
+    let memory = admin
+        .app
+        .reserve_per_validator(key_filter.as_ref(), Item::Validator)?;
 
     let (high, validators) = cluster.read(|state| {
         let is_requested =
@@ -53,13 +56,12 @@ pub(crate) async fn show(
     admin.recheck_locally()?;
 
     run_blocking(move || {
-        Json(Watermarks {
+        memory.into_json(&Watermarks {
             high_watermark: high.map(high_mark),
             data: validators.into_iter().map(watermarks_entry).collect(),
         })
-        .into_response()
     })
-    .await
+    .await?
 }
 
 /// What is copied from the state for one validator, so that formatting does not hold the lock.

@@ -2,6 +2,7 @@
 //! each raised independently, and never lowered.
 
 use crate::admin::request::parse;
+use crate::admission::memory::Item;
 use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
@@ -96,6 +97,12 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     admin
         .key_access()?
         .require_requested_keys(raise.only.as_ref())?;
+
+    // A list of keys has reserved its memory as it was read.
+    let _memory = match raise.only {
+        Some(_) => None,
+        None => Some(admin.app.reserve_per_validator(None, Item::History)?),
+    };
 
     let signer = &admin.app.signer;
     let plans = signer
