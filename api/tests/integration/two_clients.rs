@@ -44,6 +44,7 @@ fn preferring_after(node: &Node, seconds: u64) -> (axum::Router, u64) {
     let app = node.app_with(|app| {
         app.clients = consigner_api::ClientPolicy::AnyAccepted;
         app.preferred_client = Some(preferred);
+        app.unsigned_duties = node.app.unsigned_duties.clone();
     });
     (router(app), slot_start * 1000)
 }
