@@ -19,6 +19,7 @@ const PERMITTED: &str = "eth2_slashingprotection_permitted_signings_total";
 const PREVENTED: &str = "eth2_slashingprotection_prevented_signings_total";
 const SIGN_REQUESTS: &str = "consigner_sign_requests_total";
 const SIGN_DURATION: &str = "consigner_sign_duration_seconds";
+const SIGN_TIMEOUTS: &str = "consigner_sign_timeouts_total";
 const REFUSALS: &str = "consigner_refusals_total";
 const DUTIES_LOST: &str = "consigner_duties_lost_total";
 const UNKNOWN_FORK: &str = "consigner_unknown_fork_requests_total";
@@ -64,6 +65,10 @@ const REASONS: [&str; 12] = [
 /// refused.
 const FAILURES: [&str; 3] = ["unavailable", "internal", "abandoned"];
 
+/// A caller that leaves this late has run out of time, which is a failure of this node. One that got
+/// its signature from another node leaves much sooner.
+const TIMED_OUT_AFTER: Duration = Duration::from_millis(2_500);
+
 /// Registers the help texts and starts counters at 0; call once, after the recorder is installed.
 pub fn describe() {
     start_at_zero();
@@ -95,6 +100,10 @@ pub fn describe() {
         SIGN_DURATION,
         Unit::Seconds,
         "Time from receiving the request headers to the response, by type"
+    );
+    describe_counter!(
+        SIGN_TIMEOUTS,
+        "Sign requests that their caller gave up after 2.5 s or more"
     );
     describe_counter!(REFUSALS, "Sign requests refused permanently, by reason");
     describe_counter!(
@@ -147,6 +156,7 @@ fn start_at_zero() {
     }
 
     for name in [
+        SIGN_TIMEOUTS,
         MISSING_IDENTIFIER,
         MALFORMED,
         PERMITTED,
@@ -231,6 +241,7 @@ pub(crate) fn record_sign_abandoned(signing_type: Option<SigningType>, elapsed: 
     histogram!(SIGNING_DURATION).record(elapsed);
     let name = signing_type.map_or("unknown", SigningType::name);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => "abandoned").increment(1);
+    counter!(SIGN_TIMEOUTS).increment(u64::from(elapsed >= TIMED_OUT_AFTER));
 }
 
 /// Counts a sign request that was rejected because of its caller or host, before its body was read.
@@ -290,5 +301,27 @@ const fn violation_label(violation: &Violation) -> &'static str {
         Violation::BelowFloor(_) => "floor",
         Violation::SourceBelowFloor { .. } => "floor_source",
         Violation::AboveCeiling(_) => "ceiling",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metrics_exporter_prometheus::PrometheusBuilder;
+
+    #[test]
+    fn a_request_that_is_given_up_at_its_deadline_counts_as_a_timeout() {
+        for (elapsed_ms, count) in [(400, 0), (2_750, 1)] {
+            let recorder = PrometheusBuilder::new().build_recorder();
+            ::metrics::with_local_recorder(&recorder, || {
+                record_sign_abandoned(
+                    Some(SigningType::BlockV2),
+                    Duration::from_millis(elapsed_ms),
+                );
+            });
+
+            let text = recorder.handle().render();
+            assert!(text.contains(&format!("{SIGN_TIMEOUTS} {count}")), "{text}");
+        }
     }
 }

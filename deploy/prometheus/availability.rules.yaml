@@ -105,14 +105,17 @@ groups:
             overload. Follow docs/runbooks/troubleshooting.md.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesunanswered
       - alert: ConsignerRequestsFail
-        expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
+        expr: |
+          sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
+          or increase(consigner_sign_timeouts_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503 or 500 in five minutes"
+          summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503, with 500 or too late in five minutes"
           description: >-
             The sidecar asks another node after such an answer, so a few of them during a failover need no action. But a duty is missed if
             the client has no sidecar, or if every node failed. Search the node's log for `a duty is not answered`, which gives the
             reason. If the failures go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
+            A request that its caller gave up after 2.5 s or more is only in the audit log.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerrequestsfail
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.

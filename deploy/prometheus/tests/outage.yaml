@@ -119,3 +119,14 @@ tests:
           - {labels: '{alertname="ConsignerDutiesNotUnderstood", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerDiskRefused", instance="node1"}', value: 1}
           - {labels: '{alertname="ConsignerDiskRefused", instance="node2"}', value: 1}
+
+  - name: one request times out
+    interval: 15s
+    input_series:
+      - {series: 'consigner_sign_timeouts_total{instance="node1"}', values: 0x3 1x4}
+      - {series: 'consigner_sign_timeouts_total{instance="node2"}', values: 0x8}
+    promql_expr_test:
+      - eval_time: 1m30s
+        expr: 'count by (instance) (ALERTS{alertname="ConsignerRequestsFail", alertstate="firing"})'
+        exp_samples:
+          - {labels: '{instance="node1"}', value: 1}
