@@ -55,6 +55,11 @@ impl KeyLoader {
                 .map(|error| one_line(&error));
         }
 
+        // A keyholder that hung or ended meanwhile has failed the probe, and the sealer has not.
+        if self.keyholder_unavailable_reason().is_some() {
+            return;
+        }
+
         let transition = self.index().record_probe(kind, fault, probe_errors);
         match transition {
             Some(Err(reason)) => {
