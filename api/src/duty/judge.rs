@@ -364,7 +364,7 @@ impl<'a> Evidence<'a> {
         if let Some(rival) = self.records(duty).find(is_rival) {
             summary += &format!(
                 " A conflicting request of client {} was refused: is the validator running in \
-                 two places?",
+                 two places? With a standby client, that is normal.",
                 rival.client
             );
         }

@@ -453,8 +453,13 @@ impl Facts<'_> {
 
     /// Gives the number of signatures for comparison, and the cause of the newest matching refusal.
     fn unsigned_cause(&self, signed: u64, matches: impl Fn(&Refusal) -> bool) -> String {
+        let caveat = if self.overview.missing.is_empty() {
+            ""
+        } else {
+            " (not counting what a node did before it stopped)"
+        };
         let comparison = format!(
-            "That was in the last {RECENT_MINUTES} minutes, during which the cluster made {}",
+            "That was in the last {RECENT_MINUTES} minutes, during which the cluster made {}{caveat}",
             count(signed, "signature")
         );
 
