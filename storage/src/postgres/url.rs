@@ -31,6 +31,11 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
 
     let (url, sslmode) = for_driver(url);
     let mode = match sslmode {
+        Some("require" | "verify-ca" | "verify-full") if *server == ServerProof::None => {
+            return refuse(
+                "its sslmode or ssl=true needs TLS; give a CA, or remove that parameter",
+            );
+        }
         Some("verify-ca") => Verify::Ca,
         None | Some("verify-full" | "require") => Verify::Full,
         Some(_) if *server == ServerProof::None => Verify::Full,
@@ -96,11 +101,11 @@ fn for_driver(url: &str) -> (String, Option<&str>) {
     for pair in query.split('&') {
         match pair.split_once('=').unwrap_or_default() {
             ("sslmode", mode) => sslmode = Some(mode),
+            ("ssl", "true") => sslmode = sslmode.or(Some("require")),
             ("target_session_attrs", "primary") => kept.push("target_session_attrs=read-write"),
             ("target_session_attrs", "standby") => kept.push("target_session_attrs=read-only"),
             ("target_session_attrs", "prefer-standby")
             | ("gssencmode", "disable" | "prefer")
-            | ("ssl", "true")
             | ("ssl_min_protocol_version", "TLSv1" | "TLSv1.1" | "TLSv1.2") => {}
             (name, _) if IGNORED.contains(&name) => {}
             _ => kept.push(pair),
@@ -113,6 +118,23 @@ fn for_driver(url: &str) -> (String, Option<&str>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_url_that_demands_tls_is_not_used_without_it() {
+        for (query, is_refused) in [
+            ("sslmode=require", true),
+            ("sslmode=verify-ca", true),
+            ("sslmode=verify-full", true),
+            ("ssl=true", true),
+            ("channel_binding=require", true),
+            ("sslmode=prefer", false),
+            ("sslmode=disable", false),
+        ] {
+            let url = format!("postgres://signer@db/web3signer?{query}");
+            let result = config(&url, &ServerProof::None);
+            assert_eq!(result.is_err(), is_refused, "{query}");
+        }
+    }
 
     #[test]
     fn a_url_names_user_host_and_database_and_asks_for_nothing_weak() {
