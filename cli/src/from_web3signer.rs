@@ -366,7 +366,7 @@ impl Node {
 
     fn next_steps(&self, target_dir: Option<&Path>) -> Vec<String> {
         let dir = target_dir.unwrap_or(Path::new("DIR"));
-        let path = |name: &str| output::shell_word(&dir.join(name).display().to_string());
+        let path = |name: &str| output::shell_path(&dir.join(name));
         let profile = format!("--profile {}", path(PROFILE));
         let peer = self.settings.text("peer.listen").unwrap_or_default();
         let api = self.api;

@@ -4,6 +4,7 @@
 use super::plan::Plan;
 use super::steps::{HAND_OUT_SCRIPT, Steps};
 use crate::exit::{CommandResult, usage};
+use crate::output::shell_path;
 use consigner_base::durable::PUBLIC;
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
@@ -94,7 +95,7 @@ pub(super) fn check_none_pending(dir: &Path, step: &str) -> CommandResult<()> {
          yet. Run `sh {}` first. If every host has received the files by other means, \
          delete {}",
         pending.trim(),
-        dir.join(HAND_OUT_SCRIPT).display(),
+        shell_path(&dir.join(HAND_OUT_SCRIPT)),
         marker_file.display()
     )))
 }

@@ -1,5 +1,6 @@
 //! After a restore run as root, transfers ownership of the files to the node's user.
 
+use crate::output::shell_path;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
@@ -25,7 +26,7 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     };
     Some(format!(
         "the restored files belong to root{reason}; if the node runs as another user: chown -R USER: {}",
-        dir.display()
+        shell_path(&dir)
     ))
 }
 

@@ -146,7 +146,7 @@ impl RestoreReport {
     }
 
     fn next_steps(&self) -> Vec<String> {
-        let config = self.config.display();
+        let config = output::shell_path(&self.config);
         let mut steps = vec![format!(
             "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, \
              lock its disks and its key file away. Keep the old disks until the new cluster is \

@@ -3,6 +3,7 @@
 
 use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
+use crate::output::shell_path;
 use consigner_keys::FileUser;
 use consigner_keys::source::Passwords;
 use consigner_node::config::SourceConfig;
@@ -75,7 +76,7 @@ fn check_secret_file(node: &NodeSetup, what: &str, path: &Path, reader: &FileUse
         match reader.loose_mode(path, metadata) {
             Some(_) => CheckResult::fail(
                 format!("{mode_text}; others can read or change it"),
-                format!("chmod 600 {}", path.display()),
+                format!("chmod 600 {}", shell_path(path)),
             ),
             None => CheckResult::pass(mode_text),
         }
@@ -90,7 +91,7 @@ pub fn check_config_file(node: &NodeSetup) -> CheckResult {
             0 => CheckResult::pass("others cannot change it"),
             _ => CheckResult::fail(
                 format!("{mode_text}; others can change it"),
-                format!("chmod go-w {}", path.display()),
+                format!("chmod go-w {}", shell_path(path)),
             ),
         }
     })
@@ -132,7 +133,7 @@ pub fn check_data_dir(node: &NodeSetup) -> CheckResult {
         return CheckResult::skip(format!("{} does not exist yet", dir.display()));
     }
 
-    let fix = format!("chmod 700 {}", dir.display());
+    let fix = format!("chmod 700 {}", shell_path(dir));
     check_file(node, "node.data-dir", dir, |metadata, mode_text| {
         match metadata.mode() & FOREIGN_MODE_BITS {
             0 => CheckResult::pass(mode_text),

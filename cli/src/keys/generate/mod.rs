@@ -125,7 +125,7 @@ async fn import(
         };
 
         if let Some(failure) = failure {
-            let out = out.display();
+            let out = output::shell_path(out);
             output::stderr_line(&format!(
                 "not all keys are imported: {failure}. To retry, run: consigner keys import \
                  --from {out}"

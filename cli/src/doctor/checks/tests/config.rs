@@ -1,5 +1,6 @@
 //! Tests of the configuration checks, setting by setting.
 
+use crate::doctor::checks::files::check_data_dir;
 use crate::doctor::checks::keyholder;
 use crate::doctor::host::Host;
 use crate::doctor::local::examine_node;
@@ -329,6 +330,17 @@ fn modes_and_ages_of_files_count() {
             "{mode:o}"
         );
     }
+}
+
+#[test]
+fn the_path_in_a_fix_is_quoted() {
+    let dir = tempfile::Builder::new().prefix("r&d").tempdir().unwrap();
+    std::fs::set_permissions(&dir, Permissions::from_mode(0o755)).unwrap();
+    let path = dir.path().display();
+
+    let result = check_data_dir(&setup(&format!("node.data-dir={path}")));
+
+    assert_eq!(result.fix, Some(format!("chmod 700 '{path}'")));
 }
 
 #[test]
