@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
-use super::pending::SOURCE_SHARE;
-
 /// A handshake cannot be evicted for this long, which covers two round trips between continents.
 /// After that it may be evicted in favour of a waiting connection.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
@@ -22,6 +20,8 @@ pub struct ListenerLimits {
     /// Connections that have sent no byte yet, at most a quarter of them from one source. A further
     /// one evicts the oldest.
     pub waiting_max: usize,
+    /// Whether one source may take all of `waiting_max`.
+    pub has_one_caller: bool,
     /// From accept to the first byte.
     pub first_byte_timeout: Duration,
     /// From the first byte to the end of the TLS handshake.
@@ -62,6 +62,7 @@ impl Default for ListenerLimits {
             // callers takes to push out an honest one, whose first byte follows within a
             // millisecond.
             waiting_max: 1024,
+            has_one_caller: false,
             // A client on a busy machine may take seconds. A long wait is harmless, because silent
             // callers are evicted when others arrive.
             first_byte_timeout: Duration::from_secs(10),
@@ -146,7 +147,8 @@ impl ListenerLimits {
     pub fn one_caller(connections_max: usize) -> Self {
         Self {
             connections_max,
-            waiting_max: connections_max * SOURCE_SHARE,
+            waiting_max: connections_max,
+            has_one_caller: true,
             ..Self::default()
         }
     }

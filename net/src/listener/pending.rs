@@ -15,11 +15,13 @@ use tokio_util::sync::CancellationToken;
 
 /// One source may hold at most `1 / SOURCE_SHARE` of the slots, so that it cannot fill the pool,
 /// while a whole site behind one address still gets many.
-pub(super) const SOURCE_SHARE: usize = 4;
+const SOURCE_SHARE: usize = 4;
 
 /// A bounded set of pending connections.
 pub(super) struct PendingPool {
     capacity: usize,
+    /// The most slots that one source may hold.
+    share: usize,
     /// A connection younger than this is not evicted.
     grace: Duration,
     entries: Mutex<Entries>,
@@ -52,8 +54,14 @@ pub(super) struct PendingSlot {
 impl PendingPool {
     /// A `capacity` of zero counts as one. No connection is evicted within `grace` of entering.
     pub(super) fn new(capacity: usize, grace: Duration) -> Arc<Self> {
+        Self::with_share(capacity, capacity / SOURCE_SHARE, grace)
+    }
+
+    /// A pool in which one source may hold `share` of the slots.
+    pub(super) fn with_share(capacity: usize, share: usize, grace: Duration) -> Arc<Self> {
         Arc::new(Self {
             capacity: capacity.max(1),
+            share: share.max(1),
             grace,
             entries: Mutex::default(),
             slot_freed: Notify::new(),
@@ -85,7 +93,7 @@ impl PendingPool {
         let source = source_of(addr);
         let mut entries = self.entries();
 
-        if let Some(victim) = entries.victim_for(source, self.capacity) {
+        if let Some(victim) = entries.victim_for(source, self.capacity, self.share) {
             let evictable_at = entries.all[victim].since + self.grace;
             if evictable_at > now {
                 return Err(evictable_at);
@@ -125,8 +133,7 @@ impl Entries {
     /// The connection to evict, if one must go. The victim belongs to `source` if that source has
     /// reached its share, otherwise to the source with the most slots. Silent connections go first,
     /// and among those the oldest.
-    fn victim_for(&self, source: IpAddr, capacity: usize) -> Option<usize> {
-        let share = (capacity / SOURCE_SHARE).max(1);
+    fn victim_for(&self, source: IpAddr, capacity: usize, share: usize) -> Option<usize> {
         let victim_source = if self.held_by(source) >= share {
             source
         } else if self.all.len() >= capacity {

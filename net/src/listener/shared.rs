@@ -42,11 +42,17 @@ impl Shared {
         tls: Option<Arc<ReloadableTls>>,
         limits: ListenerLimits,
     ) -> Self {
+        let waiting = if limits.has_one_caller {
+            PendingPool::with_share(limits.waiting_max, limits.waiting_max, Duration::ZERO)
+        } else {
+            PendingPool::new(limits.waiting_max, Duration::ZERO)
+        };
+
         Self {
             addresses: AddressRules::new(IpAllowlist::default()),
             balancers: None,
             on_refusal: None,
-            waiting: PendingPool::new(limits.waiting_max, Duration::ZERO),
+            waiting,
             handshaking: PendingPool::new(limits.handshakes_max, HANDSHAKE_GRACE),
             established: ConnectionPool::new(limits.connections_max),
             counters: Arc::default(),

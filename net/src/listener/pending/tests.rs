@@ -1,4 +1,6 @@
 use super::*;
+use crate::listener::limits::ListenerLimits;
+use crate::listener::shared::Shared;
 
 const GRACE: Duration = Duration::from_millis(500);
 
@@ -29,6 +31,19 @@ fn a_source_beyond_its_part_displaces_its_own_oldest() {
     );
     assert!(!is_out(&other), "older, but of another source");
     assert_eq!(pool.len(), 3);
+}
+
+#[test]
+fn the_only_caller_gets_every_slot_that_the_descriptors_allow() {
+    let limits = ListenerLimits {
+        waiting_max: 8,
+        ..ListenerLimits::one_caller(100)
+    };
+    let listener = Shared::new("sidecar".to_owned(), None, limits);
+
+    let slots: Vec<PendingSlot> = (0..8).map(|_| enter(&listener.waiting, 1)).collect();
+
+    assert!(!slots.iter().any(is_out));
 }
 
 #[test]
