@@ -4,6 +4,7 @@
 //! errors are dropped.
 
 use std::io::Write as _;
+use std::path::Path;
 
 /// Prints one line of command output.
 pub fn line(text: &str) {
@@ -36,4 +37,20 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
             .map(|row| format_row(&mut row.iter().map(String::as_str))),
     );
     lines.join("\n")
+}
+
+/// A path as a single word of a printed command.
+#[must_use]
+pub fn shell_path(path: &Path) -> String {
+    shell_word(&path.to_string_lossy())
+}
+
+/// Quotes `text`, if necessary, as a single word for a shell or for HAProxy.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -1,7 +1,6 @@
 //! What commands print: results on stdout, errors on stderr.
 
-pub use consigner_base::output::{line, table};
-use std::path::Path;
+pub use consigner_base::output::{line, shell_path, shell_word, table};
 
 /// Prints one line to stderr, prefixed with the program's name.
 pub fn stderr_line(text: &str) {
@@ -24,18 +23,4 @@ pub fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
 /// A table cell: the value, or a dash.
 pub fn cell(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
-}
-
-/// A path as a single word of a printed command.
-pub(crate) fn shell_path(path: &Path) -> String {
-    shell_word(&path.to_string_lossy())
-}
-
-/// Quotes `text`, if necessary, as a single word for a shell or for HAProxy.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

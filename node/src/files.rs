@@ -1,5 +1,6 @@
 //! Opens files that only their owner may access.
 
+use consigner_base::output::shell_path;
 use consigner_keys::FileUser;
 use consigner_keys::source::{LoosePermissions, Warning};
 use rustix::fs::OFlags;
@@ -21,7 +22,11 @@ pub enum PrivateFileError {
     #[error("{} is not a regular file", .0.display())]
     NotAFile(PathBuf),
     /// Other users have access.
-    #[error("{0} has mode {mode:03o}; only its owner may have access: chmod 600 {0}", path.display())]
+    #[error(
+        "{} has mode {mode:03o}; only its owner may have access: chmod 600 {}",
+        path.display(),
+        shell_path(path)
+    )]
     Mode {
         /// The file.
         path: PathBuf,

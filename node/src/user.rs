@@ -1,6 +1,7 @@
 //! The user that a node runs as, and which files that user may read and write. This lets root check
 //! a configuration on that user's behalf.
 
+use consigner_base::output::shell_path;
 use consigner_keys::FileUser;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -166,13 +167,13 @@ impl User {
         }
 
         let name = self.name();
-        let path = path.display();
         let advice = if required_access == ENTER {
             format!("give {name} execute permission on that directory")
         } else {
-            format!("chown {name} {path}")
+            format!("chown {name} {}", shell_path(path))
         };
 
+        let path = path.display();
         let owner = name_in(USERS, metadata.uid());
         let group = name_in(GROUPS, metadata.gid());
         let mode = metadata.mode() & 0o777;

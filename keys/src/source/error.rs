@@ -5,6 +5,7 @@ use crate::bls::BadSecret;
 use crate::keystore::KeystoreError;
 use crate::remote::CallError;
 use consigner_base::error::one_line;
+use consigner_base::output::shell_path;
 use consigner_rules::PublicKey;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,9 +18,10 @@ pub enum SourceError {
     Read(PathBuf, #[source] io::Error),
     /// A file with a secret has this mode, which gives other users access.
     #[error(
-        "{path} has mode {mode:03o}; other users can read or change it: chmod 600 {path} (or allow it with \
+        "{path} has mode {mode:03o}; other users can read or change it: chmod 600 {quoted} (or allow it with \
          keys.source.allow-loose-permissions)",
         path = .0.display(),
+        quoted = shell_path(.0),
         mode = .1
     )]
     OpenToOthers(PathBuf, u32),
