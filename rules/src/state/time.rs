@@ -148,17 +148,12 @@ impl BatchApplier<'_> {
             (_, Edition::Current) => FloorCause::NewKey,
         };
         let key_floor = &mut self.state.validators.entry(public_key).or_default().floor;
-        // Slot and target only rise. The source is replaced even if it is lower, because the
-        // operator may have stated it and the earlier one may have been a guess.
-        let marks = key_floor.map_or(marks, |earlier| Floor {
-            source: marks.source,
-            ..earlier.marks.max(marks)
-        });
         let floor = ActiveFloor {
             marks,
             cause,
             set_at_ms: self.now_ms,
-        };
+        }
+        .replacing(*key_floor);
 
         let before = key_floor
             .replace(floor)

@@ -136,6 +136,19 @@ pub struct ActiveFloor {
 }
 
 impl ActiveFloor {
+    /// The floor of a key that is imported again. Slot and target only rise. The source is replaced
+    /// even if it is lower, because the operator may have stated it and the earlier one may have
+    /// been a guess.
+    #[must_use]
+    pub fn replacing(self, earlier: Option<Self>) -> Self {
+        let highest = earlier.map_or(self.marks, |earlier| earlier.marks.max(self.marks));
+        let marks = Floor {
+            source: self.marks.source,
+            ..highest
+        };
+        Self { marks, ..self }
+    }
+
     /// Covers both floors, with the cause and time of the one that lasts longer.
     pub fn max(self, other: Option<Self>) -> Self {
         let Some(other) = other else { return self };

@@ -408,3 +408,21 @@ fn a_branch_outranks_the_term_that_fast_clocks_have_left() {
         fast_term + 13
     );
 }
+
+#[test]
+fn a_second_import_replaces_the_source_and_lowers_neither_slot_nor_target() {
+    let floor = |slot, source, target| ActiveFloor {
+        marks: Floor {
+            slot,
+            source,
+            target,
+        },
+        cause: FloorCause::NewKey,
+        set_at_ms: source,
+    };
+
+    let new = floor(320, 5, 10);
+    assert_eq!(new.replacing(None), new);
+    assert_eq!(new.replacing(Some(floor(288, 8, 9))), new);
+    assert_eq!(new.replacing(Some(floor(640, 19, 20))), floor(640, 5, 20));
+}

@@ -90,7 +90,7 @@ impl World {
                 cause: FloorCause::NewKey,
                 set_at_ms: now_ms,
             };
-            log.key_floor = Some(floor.max(log.key_floor));
+            log.key_floor = Some(floor.replacing(log.key_floor));
         }
     }
 }
