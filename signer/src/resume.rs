@@ -127,23 +127,24 @@ impl Signer {
         let (is_awaiting_floor, current_floor) =
             cluster.read(|state| (state.awaiting_floor(), highest_floor(state)));
         match (resume_at, is_awaiting_floor, current_floor) {
-        (_, false, None) => Err(Rejection::NotAwaitingFloor.into()),
-        (None, false, Some(floor)) => Ok((floor, None, Vec::new())),
-        (None, true, _) => Err(SignerError::Conflict(
-            "the cluster is waiting to be resumed, so a justified epoch alone is not enough: see \
-             `consigner cluster status`, then repeat the call with \"at\" (--at-epoch) as well"
-                .to_owned(),
-        )),
-        (Some(resume_at), _, _) => {
-            let clock = self.clock();
-            let resumption =
-                cluster.read(|state| resume_floor(clock, resume_at, now_ms(), state, allow_future));
-            let Resumption {
-                floor, wait, ahead, ..
-            } = resumption.map_err(|error| SignerError::Invalid(error.to_string()))?;
-            Ok((floor, Some(wait), ahead))
+            (_, false, None) => Err(Rejection::NotAwaitingFloor.into()),
+            (None, false, Some(floor)) => Ok((floor, None, Vec::new())),
+            (None, true, _) => Err(SignerError::Conflict(
+                "the cluster is waiting to be resumed, so a justified epoch alone is not enough: \
+                 see `consigner cluster status`, then repeat the call with \"at\" (--at-epoch) as \
+                 well"
+                    .to_owned(),
+            )),
+            (Some(resume_at), _, _) => {
+                let clock = self.clock();
+                let resumption = cluster
+                    .read(|state| resume_floor(clock, resume_at, now_ms(), state, allow_future));
+                let Resumption {
+                    floor, wait, ahead, ..
+                } = resumption.map_err(|error| SignerError::Invalid(error.to_string()))?;
+                Ok((floor, Some(wait), ahead))
+            }
         }
-    }
     }
 }
 
