@@ -99,7 +99,8 @@ pub fn marks(text: &[u8]) -> Result<BTreeMap<PublicKey, Marks>, String> {
 
 fn raise(mark: &mut Option<(u64, Option<Root>)>, number: u64, root: Option<Root>) {
     if mark.is_none_or(|(greatest, _)| number > greatest) {
-        *mark = Some((number, root));
+        // An export has zeros where it knows no root.
+        *mark = Some((number, root.filter(|root| *root != Root([0; 32]))));
     }
 }
 
@@ -182,6 +183,13 @@ mod tests {
             BTreeMap::from([(key, expected)])
         );
         assert!(marks(b"{}").is_err());
+
+        let unknown_roots = text.replace(&root.to_string(), &Root([0; 32]).to_string());
+        let found = marks(unknown_roots.as_bytes()).unwrap()[&key];
+        assert_eq!(
+            (found.block, found.target),
+            (Some((5, None)), Some((4, None)))
+        );
     }
 
     #[test]
