@@ -1,6 +1,6 @@
 //! Decides whether a leader may timestamp an entry. The ceiling and the gap rule rely on that time.
 
-use crate::clock::clocks_agree;
+use crate::clock::{SlotClock, clocks_agree};
 use crate::slashing::Floor;
 use crate::timeline::{GAP_MS, TimeNote, TimeRules, Timeline};
 use crate::witness::{Report, quiet_since};
@@ -11,6 +11,19 @@ use std::time::Duration;
 /// voter that ran throughout can prove that nothing was lost, which saves validators the rest of an
 /// epoch.
 pub const VOTERS_WAIT: Duration = Duration::from_secs(2);
+
+/// Whether a node may compute floors from its `own` slot clock. That must be the timeline's, unless
+/// most voters were seen to share it while the timeline had the `outvoted` one. Otherwise a node that
+/// missed a correction of the genesis time could undo it.
+pub fn may_use_slot_clock(
+    own: SlotClock,
+    timeline: &Timeline,
+    outvoted: Option<SlotClock>,
+) -> bool {
+    timeline
+        .rules()
+        .is_none_or(|rules| rules.clock == own || Some(rules.clock) == outvoted)
+}
 
 /// What a leader knows when it wants to write an entry.
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +38,8 @@ pub struct LeaderView<'a> {
     pub timeline: &'a Timeline,
     /// Whether those entries know any validator.
     pub has_validators: bool,
+    /// See [`may_use_slot_clock`].
+    pub outvoted_clock: Option<SlotClock>,
     /// Two sets while the membership changes.
     pub voters: &'a [BTreeSet<u64>],
     /// The latest report of each node, its own included.
@@ -44,7 +59,7 @@ pub struct Preamble {
 /// Why no entry may be written yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delay {
-    /// No quorum confirms the leader's clock.
+    /// No quorum confirms the leader's time, or its slot clock.
     UnconfirmedClock,
     /// The entry would follow a gap, and absent voters may still arrive.
     AbsentVoters,
@@ -68,6 +83,7 @@ impl Proposer {
             rules,
             timeline,
             has_validators,
+            outvoted_clock,
             voters,
             reports,
         } = view;
@@ -80,6 +96,10 @@ impl Proposer {
             });
             return Ok(Preamble { note, floor: None });
         };
+
+        if !may_use_slot_clock(clock, timeline, outvoted_clock) {
+            return Err(Delay::UnconfirmedClock);
+        }
 
         let quiet_since_ms = quiet_since(voters, reports, now_ms);
         if quiet_since_ms.is_none() {
@@ -134,7 +154,7 @@ impl Proposer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::SlotClock;
+
     use crate::timeline::Edition;
 
     #[test]
@@ -185,6 +205,7 @@ mod tests {
             (0, &upgraded, 1, 1, Ok(None)),
             (1, &upgraded, 2, 1, with_note(1)),
             (1, &corrected, 2, 1, with_note(1)),
+            (2, &corrected, 3, 1, Err(Delay::UnconfirmedClock)),
             (2, &recent, 1, 1, Err(Delay::UnconfirmedClock)),
             (3, &recent, 2, 100, Ok(None)),
             (3, &recent, 2, 101, with_note(101)),
@@ -202,6 +223,8 @@ mod tests {
                     rules,
                     timeline,
                     has_validators,
+                    outvoted_clock: if second == 1 { late_genesis } else { rules }
+                        .map(|rules| rules.clock),
                     voters: &[[1, 2, 3].into()],
                     reports,
                 };

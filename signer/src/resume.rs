@@ -46,6 +46,7 @@ impl Signer {
         let cluster = &self.cluster;
         let justified_epoch = request.justified_epoch;
         cluster.barrier(BARRIER_DEADLINE).await?;
+        cluster.check_slot_clock()?;
         self.floor
             .check_justified(cluster, justified_epoch, request.allow_lower_source)?;
 

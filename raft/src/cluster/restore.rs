@@ -3,6 +3,7 @@
 use super::Cluster;
 use crate::restore::backup::BackupSummary;
 use crate::restore::take_backup::{BackupError, take_backup};
+use crate::types::Unavailable;
 use consigner_base::error::Error;
 use std::time::Duration;
 
@@ -34,6 +35,11 @@ impl Cluster {
     #[must_use]
     pub fn clock_disagreement(&self) -> Option<String> {
         self.peers.links.clocks.disagreements().into_values().next()
+    }
+
+    /// Fails unless this node may compute floors from its configured genesis time.
+    pub fn check_slot_clock(&self) -> Result<(), Unavailable> {
+        self.network.check_slot_clock(&self.consensus)
     }
 
     /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.

@@ -176,6 +176,7 @@ impl Cluster {
                 &consensus,
                 &links,
                 Arc::clone(&liveness),
+                Arc::clone(&same_network),
                 options.time,
                 &options.on_fatal,
             )),
@@ -187,7 +188,7 @@ impl Cluster {
                 options.on_settle,
                 options.on_keyholder_call,
             )),
-            network: Arc::new(same_network),
+            network: same_network,
             disk: Arc::new(DiskGuard::new(options.disk, options.data_dir)),
             outbox: Arc::new(OutboxGuard::new(options.outbox)),
             activity: Arc::new(ActivityLog::new(consigner_base::time::now_ms())),
@@ -258,12 +259,12 @@ impl Cluster {
 }
 
 /// Recovers the data directory, checks its network, and gives up any earlier leadership.
-async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNetwork), Error> {
+async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, Arc<SameNetwork>), Error> {
     let recovered = recover_blocking(options).await?;
     match SameNetwork::open(options.network.clone(), &options.data_dir, &recovered.state) {
         Ok(network) => {
             recover::renounce_leadership(&recovered.wal, options.node_id).await?;
-            Ok((recovered, network))
+            Ok((recovered, Arc::new(network)))
         }
         Err(error) => {
             // Nothing was applied since the store was opened.

@@ -5,6 +5,7 @@ use crate::clock::since_boot;
 use crate::consensus::Consensus;
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
+use crate::same_network::SameNetwork;
 use crate::types::TimeSettings;
 use consigner_rules::Command;
 use consigner_safety::proposal::{Delay, LeaderView, Preamble, Proposer};
@@ -14,15 +15,22 @@ use std::sync::Arc;
 pub struct EntryClock {
     consensus: Consensus,
     links: Arc<Links>,
+    network: Arc<SameNetwork>,
     settings: TimeSettings,
     proposer: Proposer,
 }
 
 impl EntryClock {
-    pub fn new(consensus: Consensus, links: Arc<Links>, settings: TimeSettings) -> Self {
+    pub fn new(
+        consensus: Consensus,
+        links: Arc<Links>,
+        network: Arc<SameNetwork>,
+        settings: TimeSettings,
+    ) -> Self {
         Self {
             consensus,
             links,
+            network,
             settings,
             proposer: Proposer::default(),
         }
@@ -50,6 +58,7 @@ impl EntryClock {
             rules,
             timeline: &timeline,
             has_validators,
+            outvoted_clock: self.network.outvoted_clock(),
             voters: membership.membership().get_joint_config(),
             reports: &reports,
         };
@@ -59,7 +68,7 @@ impl EntryClock {
                 let commands = note.into_iter().chain(floor.map(Command::RaiseFloor));
                 return Ok((own_report.clock_ms, commands.collect()));
             }
-            Err(Delay::UnconfirmedClock) => "no quorum confirms its clock",
+            Err(Delay::UnconfirmedClock) => "no quorum confirms its clock and genesis time",
             Err(Delay::AbsentVoters) => "it is waiting for the other voters after an outage",
             Err(Delay::LowTerm) => {
                 self.consensus.enter_branch_term().await;

@@ -22,6 +22,7 @@ use crate::proposals::batcher::Batcher;
 use crate::proposals::entry_time::EntryClock;
 use crate::proposals::forward::Forwarder;
 use crate::proposals::single_flight::SingleFlight;
+use crate::same_network::SameNetwork;
 use crate::types::{OnFatal, TimeSettings};
 use std::sync::Arc;
 
@@ -43,11 +44,12 @@ impl Proposals {
         consensus: &Consensus,
         links: &Arc<Links>,
         liveness: Arc<Liveness>,
+        network: Arc<SameNetwork>,
         time: TimeSettings,
         on_fatal: &OnFatal,
     ) -> Self {
         let applied = Arc::clone(&consensus.applied);
-        let clock = EntryClock::new(consensus.clone(), Arc::clone(links), time);
+        let clock = EntryClock::new(consensus.clone(), Arc::clone(links), network, time);
 
         Self {
             batcher: Batcher::start(

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// different fork schedule.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Replaces [`POLL_INTERVAL`] until enough members have answered for the network to be recorded.
+/// Replaces [`POLL_INTERVAL`] until enough members have confirmed the network.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Stops this node if its cluster has another network.
@@ -58,12 +58,20 @@ impl NetworkWatch {
                 self.record_network().await;
             }
 
-            let interval = if self.network.is_recorded() {
-                POLL_INTERVAL
-            } else {
-                INITIAL_POLL_INTERVAL
-            };
-            tokio::time::sleep(interval).await;
+            let _poll_anyway = tokio::time::timeout(POLL_INTERVAL, self.until_unconfirmed()).await;
+        }
+    }
+
+    /// Returns once this node needs the members' agreement. The log may bring another slot clock at
+    /// any time.
+    async fn until_unconfirmed(&self) {
+        loop {
+            tokio::time::sleep(INITIAL_POLL_INTERVAL).await;
+            if !self.network.is_recorded()
+                || self.network.check_slot_clock(&self.consensus).is_err()
+            {
+                return;
+            }
         }
     }
 
@@ -71,7 +79,7 @@ impl NetworkWatch {
     ///
     /// If a majority contradicts it and it is not recorded on disk yet, this node stops. A recorded
     /// network was once confirmed as the cluster's, so in that case it is the differing member that
-    /// has changed or missed a fork.
+    /// has changed or missed a fork. But if the slot clocks differ, this node has missed a correction.
     async fn compare_networks(&self) -> bool {
         let network = &self.network;
         let Some(own_network) = &network.own else {
@@ -79,7 +87,9 @@ impl NetworkWatch {
         };
 
         let voters: Vec<u64> = self.consensus.membership().voter_ids().collect();
+        let rules = self.consensus.read(|state| state.timeline().rules());
         let mut agreeing = 0;
+        let mut sharing_clock = 0;
         let mut voter_conflicts = Vec::new();
         let mut differing = BTreeMap::new();
 
@@ -106,8 +116,14 @@ impl NetworkWatch {
                 );
             }
 
+            if !voters.contains(&node) {
+                continue;
+            }
+
+            let clocks = own_network.clock().zip(peer_network.clock());
+            let shares_clock = clocks.is_none_or(|(own, peer)| own == peer);
+            sharing_clock += usize::from(shares_clock);
             match compatibility {
-                _ if !voters.contains(&node) => {}
                 // A member that lacks a past fork is compatible, but does not count as agreeing. So
                 // while most voters lack the fork, the network recorded on disk remains one that
                 // their release can start with.
@@ -115,13 +131,16 @@ impl NetworkWatch {
                     agreeing +=
                         usize::from(peer_network.agrees_on_past_forks(own_network, now_ms()))
                 }
+                Err(_) if network.is_recorded() && shares_clock => {}
                 Err(conflict) => voter_conflicts.push(conflict),
             }
         }
 
         *network.differing() = differing;
+        if sharing_clock * 2 > voters.len() {
+            *network.outvoted_clock.lock() = rules.map(|rules| rules.clock);
+        }
         if voter_conflicts.len() * 2 > voters.len()
-            && !network.is_recorded()
             && let Some(conflict) = voter_conflicts.pop()
         {
             self.stop_for_wrong_network(&WrongNetwork::Cluster(Box::new(conflict)));

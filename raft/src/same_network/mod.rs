@@ -7,7 +7,8 @@ use crate::consensus::Consensus;
 use crate::types::Unavailable;
 use consigner_base::time::now_ms;
 use consigner_rules::State;
-use consigner_rules::network::{NetworkSpec, OtherNetwork};
+use consigner_rules::network::{NetworkSpec, OtherNetwork, SlotClock};
+use consigner_safety::proposal::may_use_slot_clock;
 use consigner_storage::network as note;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -64,6 +65,7 @@ pub struct SameNetwork {
     is_recorded: AtomicBool,
     /// How each member's network differs, as a warning.
     differing: Mutex<BTreeMap<u64, String>>,
+    outvoted_clock: Mutex<Option<SlotClock>>,
 }
 
 impl SameNetwork {
@@ -74,6 +76,7 @@ impl SameNetwork {
             dir: dir.to_owned(),
             is_recorded: AtomicBool::new(false),
             differing: Mutex::default(),
+            outvoted_clock: Mutex::default(),
         };
 
         same.check_state(state)?;
@@ -95,6 +98,27 @@ impl SameNetwork {
         consensus
             .read(|state| self.check_state(state))
             .map_err(|error| Unavailable::because(error.to_string()))
+    }
+
+    /// The slot clock that the timeline had when most voters were last seen to share this node's.
+    pub fn outvoted_clock(&self) -> Option<SlotClock> {
+        *self.outvoted_clock.lock()
+    }
+
+    /// Fails unless this node may compute floors from its configured genesis time.
+    pub fn check_slot_clock(&self, consensus: &Consensus) -> Result<(), Unavailable> {
+        let Some(own) = self.own.as_ref().and_then(NetworkSpec::clock) else {
+            return Ok(());
+        };
+        let outvoted = self.outvoted_clock();
+        if consensus.read(|state| may_use_slot_clock(own, state.timeline(), outvoted)) {
+            return Ok(());
+        }
+
+        Err(Unavailable::because(
+            "this node's genesis-time or slot length is not the cluster's, and no majority has \
+             confirmed it: give all nodes the same network settings",
+        ))
     }
 
     fn check_state(&self, state: &State) -> Result<(), WrongNetwork> {

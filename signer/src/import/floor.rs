@@ -146,9 +146,13 @@ impl KeyFloor {
         key_starts
     }
 
-    /// Refuses an import whose floor may come from a wrong clock and could never be corrected,
-    /// because the cluster's rules merge it into the history.
+    /// Refuses an import whose floor may come from a wrong genesis time. Also refuses one from a wrong
+    /// clock that could never be corrected, because the cluster's rules merge it into the history.
     pub(crate) async fn check_clocks(&self, cluster: &Cluster) -> Result<(), String> {
+        cluster
+            .check_slot_clock()
+            .map_err(|error| error.to_string())?;
+
         match cluster.clock_disagreement() {
             Some(problem)
                 if self.slot_clock().is_some()

@@ -254,6 +254,37 @@ fn a_node_joins_with_one_more_fork_to_come_and_with_no_other_difference() {
     site.cluster("status", 0, warning);
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_node_that_missed_a_correction_of_the_genesis_time_stops() {
+    let site = Site::new();
+    let file = site.dir.path().join("devnet.yaml");
+    std::fs::write(
+        &file,
+        "GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n",
+    )
+    .unwrap();
+    let [wrong, right] = [1_700_000_600, 1_700_000_000].map(|time| {
+        format!(
+            "network: {}\ngenesis-validators-root: \"0x{}\"\ngenesis-time: {time}",
+            file.display(),
+            "07".repeat(32)
+        )
+    });
+
+    let nodes = [1, 2, 3].map(|node| site.start(node, &wrong));
+    site.cluster(&site.init(3), 0, "is initialised");
+    (1..=3).for_each(|node| site.until_noted(node));
+    drop(nodes);
+
+    let _corrected = [1, 2].map(|node| {
+        std::fs::remove_file(site.file(node, "data/network")).unwrap();
+        site.start(node, &right)
+    });
+    site.run(3, &wrong)
+        .ends_with(1, "genesis-time is 1700000600, not 1700000000");
+}
+
 /// Sepolia up to Fulu, as releases before its Gloas row know it.
 fn sepolia_without_gloas(site: &Site) -> String {
     let sepolia = consigner_rules::Network::by_name("sepolia").unwrap();

@@ -88,6 +88,7 @@ impl Node {
             rules: rules(),
             timeline: &self.disk.timeline,
             has_validators: true,
+            outvoted_clock: None,
             voters: &self.voters,
             reports: &self.reports,
         };

@@ -505,6 +505,7 @@ impl World {
             rules,
             timeline: &log.timeline,
             has_validators: !log.entries.is_empty(),
+            outvoted_clock: None,
             voters: &voters,
             reports: &reports,
         };
