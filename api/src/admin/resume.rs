@@ -34,6 +34,8 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
         allow_lower_source: options.allow_lower_source,
     };
     let mut plan = signer.plan_resume(request).await?;
+    admin.recheck_locally()?;
+
     let max_floor = plan.max_floor;
     let wait = plan.wait.take();
     let ahead = std::mem::take(&mut plan.ahead);
