@@ -203,6 +203,8 @@ async fn two_nodes_that_nobody_vouches_for_go_on_after_a_gap_and_sign_no_rival()
         refusal(&lab, away, signed - 1, signed).await,
         Violation::BelowFloor(_)
     ));
+    // A follower may get the refusal from the leader before it has applied the floor.
+    until_floor_has_passed(&lab, away).await;
     let floor = timeline(&lab, away).floor().unwrap();
     assert_eq!(floor.cause, FloorCause::Gap);
     attests(&lab, away, None).await;
