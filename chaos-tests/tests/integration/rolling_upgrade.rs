@@ -107,7 +107,12 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
     harness.until_floors_pass(1).await;
     let load = harness.duties();
 
-    let mut signed = Vec::new();
+    // The key needs both kinds of record. With only one, 0.2.0 exports the other's floor one too high.
+    let mut signed = vec![harness.next_vote(), harness.next_block()];
+    for duty in &signed {
+        assert_eq!(harness.verdict(1, *duty, 1).await, 200);
+    }
+
     harness.fleet.upgrade(&binary::under_test().unwrap());
     for upgraded in NODES {
         roll(&harness, &load, upgraded).await;
@@ -124,9 +129,9 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
                     200,
                     "node {node} under leader {leader}"
                 );
-                for vote in &signed {
+                for duty in &signed {
                     assert_eq!(
-                        harness.verdict(node, *vote, 2).await,
+                        harness.verdict(node, *duty, 2).await,
                         412,
                         "node {node} under leader {leader}"
                     );
