@@ -2,6 +2,7 @@
 
 use crate::primitives::{Epoch, Slot};
 use serde::{Deserialize, Serialize};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 /// The one tolerance for clocks. Nodes whose clocks differ by more refuse to work together.
@@ -10,6 +11,11 @@ pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
 /// Whether two readings could come from correct clocks at one moment.
 pub const fn clocks_agree(one_ms: u64, other_ms: u64) -> bool {
     one_ms.abs_diff(other_ms) <= CLOCKS_APART_MAX_MS
+}
+
+/// Whether a time in seconds lies further ahead than clocks may differ.
+pub const fn is_dated_ahead(seconds: u64, now_ms: u64) -> bool {
+    seconds > now_ms.saturating_add(CLOCKS_APART_MAX_MS) / 1000
 }
 
 /// A reading of both clocks of a machine.
@@ -37,35 +43,34 @@ impl Moment {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SlotClock {
     genesis_ms: u64,
-    slot_duration_ms: u64,
-    slots_per_epoch: u64,
+    slot_duration_ms: NonZeroU64,
+    slots_per_epoch: NonZeroU64,
 }
 
 impl SlotClock {
     /// Returns `None` if slots or epochs have no length.
     pub fn new(genesis_seconds: u64, slot_duration_ms: u64, slots_per_epoch: u64) -> Option<Self> {
-        let genesis_ms = genesis_seconds.saturating_mul(1000);
-        (slot_duration_ms > 0 && slots_per_epoch > 0).then_some(Self {
-            genesis_ms,
-            slot_duration_ms,
-            slots_per_epoch,
+        Some(Self {
+            genesis_ms: genesis_seconds.saturating_mul(1000),
+            slot_duration_ms: NonZeroU64::new(slot_duration_ms)?,
+            slots_per_epoch: NonZeroU64::new(slots_per_epoch)?,
         })
     }
 
     /// How far ahead of a node's clock a duty may be: one slot, but at least the tolerated clock
     /// skew.
     pub fn margin_ms(self) -> u64 {
-        self.slot_duration_ms.max(CLOCKS_APART_MAX_MS)
+        self.slot_duration_ms.get().max(CLOCKS_APART_MAX_MS)
     }
 
     /// Never 0.
     pub const fn slot_duration_ms(self) -> u64 {
-        self.slot_duration_ms
+        self.slot_duration_ms.get()
     }
 
     /// Never 0.
     pub const fn slots_per_epoch(self) -> u64 {
-        self.slots_per_epoch
+        self.slots_per_epoch.get()
     }
 
     /// Whether the chain has reached its genesis at this time.
@@ -75,23 +80,23 @@ impl SlotClock {
 
     /// Any time before genesis is in slot 0.
     pub const fn slot_at(self, unix_ms: u64) -> Slot {
-        unix_ms.saturating_sub(self.genesis_ms) / self.slot_duration_ms
+        unix_ms.saturating_sub(self.genesis_ms) / self.slot_duration_ms.get()
     }
 
     /// Any time before genesis is in epoch 0.
     pub const fn epoch_at(self, unix_ms: u64) -> Epoch {
-        self.slot_at(unix_ms) / self.slots_per_epoch
+        self.slot_at(unix_ms) / self.slots_per_epoch.get()
     }
 
     /// Saturates at `u64::MAX`.
     pub const fn slot_start_ms(self, slot: Slot) -> u64 {
         self.genesis_ms
-            .saturating_add(slot.saturating_mul(self.slot_duration_ms))
+            .saturating_add(slot.saturating_mul(self.slot_duration_ms.get()))
     }
 
     /// Saturates at `u64::MAX`.
     pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
-        self.slot_start_ms(epoch.saturating_mul(self.slots_per_epoch))
+        self.slot_start_ms(epoch.saturating_mul(self.slots_per_epoch.get()))
     }
 }
 

@@ -12,5 +12,6 @@ pub mod primitives;
 pub mod proposal;
 pub mod quorum;
 pub mod slashing;
+pub mod threshold;
 pub mod timeline;
 pub mod witness;

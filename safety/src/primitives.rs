@@ -148,6 +148,16 @@ byte_string!(
     20
 );
 byte_string!(
+    /// Identifies a holder of shares. A host that was reinstalled or replaced has a new one.
+    HolderId,
+    16
+);
+byte_string!(
+    /// The random id of an order to holders.
+    OrderId,
+    16
+);
+byte_string!(
     /// The random id of a cluster. Listeners and storage reject any other cluster's id.
     ClusterId,
     16

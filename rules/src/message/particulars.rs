@@ -1,6 +1,6 @@
 //! Request details that are checked on admission. The slashing rule does not use them.
 
-use crate::clock::CLOCKS_APART_MAX_MS;
+use crate::clock::is_dated_ahead;
 use crate::primitives::{Address, Epoch, Slot};
 
 /// Details checked on admission, besides the request's type and key.
@@ -18,9 +18,8 @@ impl RequestDetails {
     /// Refuses a registration that is dated further ahead than clocks may differ. Builders keep the
     /// newest one, so it would outlast the access of the client that asked for it.
     pub fn check_timestamp(&self, now_ms: u64) -> Result<(), String> {
-        let latest = now_ms.saturating_add(CLOCKS_APART_MAX_MS) / 1000;
         match self.timestamp {
-            Some(timestamp) if timestamp > latest => Err(format!(
+            Some(timestamp) if is_dated_ahead(timestamp, now_ms) => Err(format!(
                 "the registration's timestamp is {} s in the future, and would override every \
                  registration until then; check the clocks of the client and the nodes",
                 timestamp - now_ms / 1000

@@ -21,8 +21,8 @@ mod time;
 use crate::archive::ArchiveCursor;
 pub use crate::command::{AUDIT_ANCHORS_MAX, JOIN_TOKENS_MAX, NODES_MAX};
 use crate::command::{
-    AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport,
-    ImportedAttestation, ImportedBlock, JoinToken, NodePosition, Outcome, SealedKey,
+    AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, JoinToken,
+    NodePosition, Outcome, SealedKey,
 };
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
@@ -230,13 +230,13 @@ impl State {
     pub fn histories(&self) -> impl Iterator<Item = HistoryImport> {
         self.validators
             .iter()
-            .map(|(public_key, validator)| history_as_import(public_key, &validator.history))
+            .map(|(public_key, validator)| validator.history.as_import(*public_key))
     }
 
     /// Every history raised to its floor: what another signer must import to be safe.
     pub fn covered_histories(&self) -> impl Iterator<Item = HistoryImport> {
         self.validators.iter().map(|(public_key, validator)| {
-            history_as_import(public_key, &self.history_with_floor(validator))
+            self.history_with_floor(validator).as_import(*public_key)
         })
     }
 
@@ -249,22 +249,7 @@ impl State {
         chosen.iter().filter_map(|public_key| {
             self.validators
                 .get(public_key)
-                .map(|validator| history_as_import(public_key, &self.history_with_floor(validator)))
+                .map(|validator| self.history_with_floor(validator).as_import(*public_key))
         })
-    }
-}
-
-fn history_as_import(public_key: &PublicKey, history: &History) -> HistoryImport {
-    HistoryImport {
-        public_key: *public_key,
-        block: history.block.map(|watermark| ImportedBlock {
-            slot: watermark.max_slot,
-            signing_root: watermark.signed_root,
-        }),
-        attestation: history.attestation.map(|watermark| ImportedAttestation {
-            max_source_epoch: watermark.max_source,
-            max_target_epoch: watermark.max_target,
-            at_max_target: watermark.newest.map(|newest| (newest.source, newest.root)),
-        }),
     }
 }

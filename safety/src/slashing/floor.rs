@@ -1,7 +1,7 @@
 //! Floors: what a validator may have signed without a record. A floor is an assumption, so it is
 //! kept apart from the history and can be corrected.
 
-use super::{AgreedDuty, HistoryImport, ImportedAttestation, ImportedBlock};
+use super::{AgreedDuty, HistoryImport, ImportedAttestation, ImportedBlock, Violation};
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use crate::primitives::{Epoch, PublicKey, Slot};
 use serde::{Deserialize, Serialize};
@@ -63,6 +63,16 @@ impl Floor {
             } => source_epoch <= self.source && target_epoch <= self.target,
             AgreedDuty::VoluntaryExit { .. } => true,
         }
+    }
+
+    /// Refuses a duty above this ceiling. No floor would cover what was signed before genesis, so
+    /// that is refused too.
+    pub const fn check_below(self, duty: &AgreedDuty, has_begun: bool) -> Result<(), Violation> {
+        let is_slashable = !matches!(duty, AgreedDuty::VoluntaryExit { .. });
+        if !self.covers(duty) || (is_slashable && !has_begun) {
+            return Err(Violation::AboveCeiling(self));
+        }
+        Ok(())
     }
 
     /// Whether slot and target are at least the other's. The source is left out because an operator
@@ -136,6 +146,27 @@ pub struct ActiveFloor {
 }
 
 impl ActiveFloor {
+    /// Refuses a duty that could conflict with a message under this floor.
+    pub const fn check_above(self, duty: &AgreedDuty) -> Result<(), Violation> {
+        match *duty {
+            AgreedDuty::Block { slot } if slot <= self.marks.slot => {
+                Err(Violation::BelowFloor(self))
+            }
+            AgreedDuty::Attestation { target_epoch, .. } if target_epoch <= self.marks.target => {
+                Err(Violation::BelowFloor(self))
+            }
+            AgreedDuty::Attestation { source_epoch, .. } if source_epoch < self.marks.source => {
+                Err(Violation::SourceBelowFloor {
+                    asked: source_epoch,
+                    floor: self,
+                })
+            }
+            AgreedDuty::Block { .. }
+            | AgreedDuty::Attestation { .. }
+            | AgreedDuty::VoluntaryExit { .. } => Ok(()),
+        }
+    }
+
     /// The floor of a key that is imported again. Slot and target only rise. The source is replaced
     /// even if it is lower, because the operator may have stated it and the earlier one may have
     /// been a guess.

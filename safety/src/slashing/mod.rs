@@ -235,6 +235,23 @@ impl History {
         *self != before
     }
 
+    /// The watermarks in the form in which they are exported and merged.
+    #[must_use]
+    pub fn as_import(&self, public_key: PublicKey) -> HistoryImport {
+        HistoryImport {
+            public_key,
+            block: self.block.map(|watermark| ImportedBlock {
+                slot: watermark.max_slot,
+                signing_root: watermark.signed_root,
+            }),
+            attestation: self.attestation.map(|watermark| ImportedAttestation {
+                max_source_epoch: watermark.max_source,
+                max_target_epoch: watermark.max_target,
+                at_max_target: watermark.newest.map(|newest| (newest.source, newest.root)),
+            }),
+        }
+    }
+
     /// Whether an import reaches the newest block and attestation that this cluster signed. That is
     /// true of the history of a signer that took over from this one.
     #[must_use]

@@ -217,44 +217,29 @@ impl Timeline {
         duty: &AgreedDuty,
     ) -> Result<(), Violation> {
         if let Some(TimeRules { clock, .. }) = self.rules {
-            let ceiling = Floor::ceiling(clock, now_ms);
-            let is_slashable = !matches!(duty, AgreedDuty::VoluntaryExit { .. });
-            // No floor would cover what was signed before genesis.
-            if !ceiling.covers(duty) || (is_slashable && !edition.has_begun(clock, now_ms)) {
-                return Err(Violation::AboveCeiling(ceiling));
-            }
+            Floor::ceiling(clock, now_ms).check_below(duty, edition.has_begun(clock, now_ms))?;
         }
 
         let Some(floor) = self.floor_with(key_floor) else {
             return Ok(());
         };
 
-        match *duty {
-            AgreedDuty::Block { slot } if slot <= floor.marks.slot => {
-                Err(Violation::BelowFloor(floor))
-            }
-            AgreedDuty::Attestation { target_epoch, .. } if target_epoch <= floor.marks.target => {
-                Err(Violation::BelowFloor(floor))
-            }
-            AgreedDuty::Attestation {
-                source_epoch,
-                target_epoch,
-            } if source_epoch < floor.marks.source => {
+        let result = floor.check_above(duty);
+        if let AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        } = *duty
+        {
+            if matches!(result, Err(Violation::SourceBelowFloor { .. })) {
                 self.blocked_vote = Some((source_epoch, target_epoch));
-                Err(Violation::SourceBelowFloor {
-                    asked: source_epoch,
-                    floor,
-                })
-            }
-            AgreedDuty::Attestation { target_epoch, .. } => {
+            } else if result.is_ok() {
                 // A validator that is still blocked is refused again in every epoch, so the last
                 // refusal can be forgotten after a whole epoch without another.
                 self.blocked_vote
                     .take_if(|(_, blocked)| target_epoch.saturating_sub(*blocked) > 1);
-                Ok(())
             }
-            AgreedDuty::Block { .. } | AgreedDuty::VoluntaryExit { .. } => Ok(()),
         }
+        result
     }
 
     /// Corrects the floor, and lets a cluster sign again that was waiting for its operator after a

@@ -1,0 +1,216 @@
+//! What an import or a deletion concludes about one validator from the holders' reports, of which
+//! any one may be a lie.
+//!
+//! Each function takes one entry for each listed holder, which is `None` without a report.
+
+use super::holder::{Holder, Record};
+use super::{HolderSet, threshold};
+use crate::primitives::{HolderId, PublicKey};
+use crate::slashing::{Floor, History, HistoryImport};
+use crate::timeline::operator::is_long_ago;
+use std::collections::BTreeSet;
+
+/// What a holder says about a validator.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Report {
+    pub holder: Holder,
+    pub record: Record,
+    pub watermarks: History,
+}
+
+/// Why the reports do not show that the key has stopped signing. The numbers are positions in the
+/// list of holders.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Too many holders gave no report, or one with watermarks that nobody else can account for.
+    TooFew {
+        silent: Vec<usize>,
+        ahead: Vec<usize>,
+    },
+    /// These holders know of a set, too few of whose holders have reported.
+    OtherHolders { named_by: Vec<usize> },
+}
+
+/// Whether all listed holders, and no others, have shares of one dealing.
+pub fn is_dealt(reports: &[Option<Report>]) -> bool {
+    let Some(Some(first)) = reports.first() else {
+        return false;
+    };
+    let Some(order) = &first.record.last_stop else {
+        return false;
+    };
+
+    let ids = reports.iter().flatten().map(|report| report.holder.id);
+    let has_share = |Report { holder, record, .. }: &Report| {
+        let share = record.share_of(holder.id);
+        share.is_some() && share == order.share_of(holder.id)
+    };
+    order.next == HolderSet::try_from(Vec::from_iter(ids)).ok()
+        && reports.iter().all(|it| it.as_ref().is_some_and(has_share))
+}
+
+/// Whether the key was deleted, and `history` does not show what it has signed since. Only the
+/// operator can let such a key back in.
+pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryImport>) -> bool {
+    let is_up_to_date = |report: &Report, history: &HistoryImport| {
+        let Holder { clock, now_ms, .. } = report.holder;
+        let end = highest_marks(history);
+        let has_ended_long_ago = clock.is_some_and(|clock| {
+            let block_epoch = end.slot / clock.slots_per_epoch();
+            is_long_ago(clock, end.target.max(block_epoch), now_ms)
+        });
+        report.watermarks.is_covered_by(history) && !has_ended_long_ago
+    };
+
+    reports.iter().flatten().any(|report| {
+        report.record.deleted_at_ms().is_some()
+            && !history.is_some_and(|history| is_up_to_date(report, history))
+    })
+}
+
+/// Checks the answers to an import's stop, and returns the watermarks that the new shares start
+/// from. `history` is the operator's, and may be empty.
+pub fn check_import(
+    reports: &[Option<Report>],
+    history: &HistoryImport,
+    are_others_stopped: bool,
+) -> Result<HistoryImport, Obstacle> {
+    let credible = Credible::among(reports, history);
+    // (f)
+    if credible.reports.len() < reports.len() {
+        return Err(credible.too_few());
+    }
+    credible.check_sets(are_others_stopped)?;
+
+    Ok(credible.merge_into(history).as_import(history.public_key))
+}
+
+/// Checks the answers to a deletion's stop, and returns the history for the next signer.
+pub fn check_deletion(
+    reports: &[Option<Report>],
+    key: PublicKey,
+    are_others_stopped: bool,
+) -> Result<HistoryImport, Obstacle> {
+    let nothing = History::default().as_import(key);
+    let credible = Credible::among(reports, &nothing);
+
+    // (h) A holder that never had a share need not know of any set.
+    let experienced = credible
+        .reports
+        .iter()
+        .filter(|(_, report)| report.record.accepted_as == Some(report.holder.id));
+    if credible.reports.len() < reports.len() && experienced.count() < threshold(reports.len()) {
+        return Err(credible.too_few());
+    }
+    credible.check_sets(are_others_stopped)?;
+
+    // The floors stand for the signer before this cluster, of which the next one knows nothing.
+    let mut merged = credible.merge_into(&nothing);
+    for (position, report) in &credible.reports {
+        let floor = report.record.floor.map(|floor| floor.marks.as_import(key));
+        if let Some(floor) = floor.filter(|it| is_credible(it, *position, reports, &nothing)) {
+            merged.merge(&floor);
+        }
+    }
+    Ok(merged.as_import(key))
+}
+
+/// The reports that count, by position.
+#[derive(Default)]
+struct Credible<'a> {
+    reports: Vec<(usize, &'a Report)>,
+    silent: Vec<usize>,
+    ahead: Vec<usize>,
+}
+
+impl<'a> Credible<'a> {
+    fn among(reports: &'a [Option<Report>], history: &HistoryImport) -> Self {
+        let mut credible = Self::default();
+        for (position, report) in reports.iter().enumerate() {
+            let Some(report) = report else {
+                credible.silent.push(position);
+                continue;
+            };
+
+            let claim = report.watermarks.as_import(history.public_key);
+            if is_credible(&claim, position, reports, history) {
+                credible.reports.push((position, report));
+            } else {
+                credible.ahead.push(position);
+            }
+        }
+        credible
+    }
+
+    fn too_few(self) -> Obstacle {
+        Obstacle::TooFew {
+            silent: self.silent,
+            ahead: self.ahead,
+        }
+    }
+
+    /// (g) If a threshold of a set has stopped, the rest cannot sign, and an honest one among those
+    /// that stopped knows each signature of that set.
+    fn check_sets(&self, are_others_stopped: bool) -> Result<(), Obstacle> {
+        let stopped: BTreeSet<HolderId> = self.reports.iter().map(|(_, it)| it.holder.id).collect();
+        let may_sign =
+            |set: &HolderSet| set.ids().intersection(&stopped).count() < threshold(set.ids().len());
+
+        let named_by: Vec<usize> = self
+            .reports
+            .iter()
+            .filter(|(_, report)| report.record.sets.iter().any(may_sign))
+            .map(|(position, _)| *position)
+            .collect();
+        // The operator vouches only for holders that are not listed.
+        let is_waived = are_others_stopped && self.silent.is_empty() && self.ahead.is_empty();
+        if named_by.is_empty() || is_waived {
+            return Ok(());
+        }
+        Err(Obstacle::OtherHolders { named_by })
+    }
+
+    /// The result has no roots, so nothing in it can be repeated: two holders may have recorded
+    /// different messages.
+    fn merge_into(&self, history: &HistoryImport) -> History {
+        let mut merged = History::default();
+        merged.merge(history);
+        for (_, report) in &self.reports {
+            merged.merge(&report.watermarks.as_import(history.public_key));
+        }
+        merged
+    }
+}
+
+/// Whether somebody else accounts for a holder's claim: the operator's history, or another holder's
+/// clock or watermarks. Believing more would let one host silence the key for good, and capping the
+/// claim would forget a real signature.
+fn is_credible(
+    claim: &HistoryImport,
+    claimant: usize,
+    reports: &[Option<Report>],
+    history: &HistoryImport,
+) -> bool {
+    let mut limit = highest_marks(history);
+    for (position, report) in reports.iter().enumerate() {
+        let Some(other) = report.as_ref().filter(|_| position != claimant) else {
+            continue;
+        };
+        if other.holder.clock.is_none() {
+            return true;
+        }
+
+        limit = limit
+            .max(other.holder.import_floor(0).unwrap_or_default())
+            .max(highest_marks(&other.watermarks.as_import(claim.public_key)));
+    }
+    limit.max(highest_marks(claim)) == limit
+}
+
+fn highest_marks(history: &HistoryImport) -> Floor {
+    Floor {
+        slot: history.block.map_or(0, |block| block.slot),
+        source: history.attestation.map_or(0, |vote| vote.max_source_epoch),
+        target: history.attestation.map_or(0, |vote| vote.max_target_epoch),
+    }
+}

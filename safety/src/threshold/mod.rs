@@ -1,0 +1,93 @@
+//! Threshold keys: each *holder* has one share of a validator's key, and signs by its own records.
+//!
+//! Nothing here trusts the log, because any member can propose any command. The letters (a) to (i)
+//! are the rules of docs/concepts/threshold.md.
+
+pub mod command;
+pub mod holder;
+pub mod limits;
+#[cfg(test)]
+mod tests;
+
+use crate::primitives::{HolderId, OrderId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+/// How many holders a key may have.
+pub const HOLDERS: RangeInclusive<usize> = 3..=7;
+
+/// How many of these holders must sign. From four holders on, any two such groups have two holders
+/// in common, so one of those is honest.
+pub const fn threshold(holders: usize) -> usize {
+    (2 * holders).div_ceil(3)
+}
+
+/// The holders among which a key is split.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "Vec<HolderId>")]
+pub struct HolderSet(BTreeSet<HolderId>);
+
+/// Why a list of holders is not a [`HolderSet`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BadSet {
+    #[error("a key is split among 3 to 7 holders, not {0}")]
+    Size(usize),
+    #[error("two holders have the id {0}")]
+    Twice(HolderId),
+}
+
+impl TryFrom<Vec<HolderId>> for HolderSet {
+    type Error = BadSet;
+
+    fn try_from(ids: Vec<HolderId>) -> Result<Self, BadSet> {
+        if !HOLDERS.contains(&ids.len()) {
+            return Err(BadSet::Size(ids.len()));
+        }
+
+        let mut set = BTreeSet::new();
+        match ids.into_iter().find(|id| !set.insert(*id)) {
+            Some(id) => Err(BadSet::Twice(id)),
+            None => Ok(Self(set)),
+        }
+    }
+}
+
+impl HolderSet {
+    pub const fn ids(&self) -> &BTreeSet<HolderId> {
+        &self.0
+    }
+}
+
+/// An administrator's order to stop signing with a key. It begins every import and every deletion.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Stop {
+    /// Also names the dealing that follows: the shares that come from one polynomial.
+    pub id: OrderId,
+    /// The command's clock.
+    pub at_ms: u64,
+    /// The holders of that dealing; `None` for a deletion.
+    pub next: Option<HolderSet>,
+}
+
+impl Stop {
+    /// The share that this holder is to get.
+    pub fn share_of(&self, holder: HolderId) -> Option<ShareId> {
+        let ids = self.next.as_ref()?.ids();
+        let (position, _) = (1..).zip(ids).find(|(_, id)| **id == holder)?;
+        Some(ShareId {
+            dealing: self.id,
+            holders: u8::try_from(ids.len()).ok()?,
+            position,
+        })
+    }
+}
+
+/// What is public about a share. Only shares of one dealing combine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ShareId {
+    pub dealing: OrderId,
+    pub holders: u8,
+    /// From 1 to `holders`.
+    pub position: u8,
+}
