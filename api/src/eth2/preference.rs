@@ -168,7 +168,9 @@ fn turn_ends_ms(object: &SignedObject, clock: SlotClock) -> Option<u64> {
     let (slot, fifths) = match *object {
         SignedObject::Block { slot, .. } => (slot, 1),
         SignedObject::Attestation { slot, .. } => (slot, 2),
-        SignedObject::Exit { .. } | SignedObject::Other(_) => return None,
+        SignedObject::Exit { .. } | SignedObject::Other(_) | SignedObject::Registration { .. } => {
+            return None;
+        }
     };
     let turn_ms = clock.slot_duration_ms() / 5 * fifths;
     clock.slot_start_ms(slot).checked_add(turn_ms)

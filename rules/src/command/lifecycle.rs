@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// The first rules version that has a timeline, and keeps floors apart from histories.
 pub const RULES_WITH_TIMELINE: u32 = 5;
 
+/// The first rules version that has threshold keys.
+pub const RULES_WITH_SHARED_KEYS: u32 = 7;
+
 /// The first rules version whose nodes can decode a policy that grants
 /// [`SigningType::CommitBoost`].
 const RULES_WITH_COMMIT_BOOST: u32 = 5;
@@ -74,6 +77,11 @@ impl Command {
     pub fn rules_needed(&self) -> u32 {
         match self {
             Self::SetPolicy { policy, .. } if grants_commitments(policy) => RULES_WITH_COMMIT_BOOST,
+            Self::ImportKey { sealed, .. } | Self::ImportKeyWithFloor { sealed, .. }
+                if sealed.is_shared() =>
+            {
+                RULES_WITH_SHARED_KEYS
+            }
             Self::Initialise(_)
             | Self::Sign(_)
             | Self::AddDataKey(_)

@@ -22,7 +22,7 @@ use crate::timeline::{Correction, TimeNote};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{
     AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition,
-    RULES_WITH_TIMELINE,
+    RULES_WITH_SHARED_KEYS, RULES_WITH_TIMELINE,
 };
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
@@ -161,7 +161,7 @@ pub enum Command {
     /// See [`crate::timeline::Timeline::voters_returned`].
     VotersReturned { gap: u64 },
     /// [`Command::ImportKey`] for a key whose history may be incomplete. A key that is already held
-    /// gets no floor.
+    /// gets no floor, unless it is shared.
     ImportKeyWithFloor {
         /// The sealed key.
         sealed: SealedKey,
@@ -223,7 +223,7 @@ pub struct DataKey {
 /// Associated data: format version, cluster id, public key, data-key id.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealedKey {
-    /// Layout of associated data and ciphertext; 1 in this version.
+    /// Layout of associated data and ciphertext: 1, or 0 in a [shared](Self::shared) key.
     pub format: u8,
     pub public_key: PublicKey,
     /// The data key that encrypts it.
@@ -235,6 +235,25 @@ pub struct SealedKey {
     /// Encrypted secret and authentication tag.
     #[serde(with = "serde_bytes")]
     pub ciphertext: Vec<u8>,
+}
+
+impl SealedKey {
+    /// The record of a threshold key. Only its holders have anything secret.
+    #[must_use]
+    pub const fn shared(public_key: PublicKey) -> Self {
+        Self {
+            format: 0,
+            public_key,
+            data_key: [0; 16],
+            nonce: [0; 12],
+            ciphertext: Vec::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        *self == Self::shared(self.public_key)
+    }
 }
 
 /// A resealed key. It replaces the stored key only if that is still sealed under `from`, so a key

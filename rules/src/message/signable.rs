@@ -6,13 +6,16 @@
 
 use super::domain::{DomainType, compute_signing_root};
 use super::merkle::{Chunk, Tree, hash_pair, uint64_chunk};
-use crate::primitives::{Epoch, Root, Slot};
+use crate::primitives::{Address, Epoch, PublicKey, Root, Slot};
 use crate::slashing::AgreedDuty;
+use crate::threshold::limits::Purpose;
 use serde::{Deserialize, Serialize};
 
 pub(super) const DOMAIN_BEACON_PROPOSER: DomainType = DomainType([0x00, 0, 0, 0]);
 pub(super) const DOMAIN_BEACON_ATTESTER: DomainType = DomainType([0x01, 0, 0, 0]);
 pub(super) const DOMAIN_VOLUNTARY_EXIT: DomainType = DomainType([0x04, 0, 0, 0]);
+pub(super) const DOMAIN_APPLICATION_BUILDER: DomainType = DomainType([0x00, 0, 0, 0x01]);
+pub(super) const DOMAIN_COMMIT_BOOST: DomainType = DomainType([0x6D, 0x6D, 0x6F, 0x43]);
 
 /// An object and the domain that it is signed in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,13 @@ pub enum SignedObject {
     Exit { epoch: Epoch, validator_index: u64 },
     /// The root of a message that is signed without going through the log.
     Other(Root),
+    /// `ValidatorRegistrationV1` of the builder specification.
+    Registration {
+        fee_recipient: Address,
+        gas_limit: u64,
+        timestamp: u64,
+        pubkey: PublicKey,
+    },
 }
 
 impl Signable {
@@ -64,6 +74,7 @@ impl Signable {
             SignedObject::Block { .. } => has_domain_type(&DOMAIN_BEACON_PROPOSER),
             SignedObject::Attestation { .. } => has_domain_type(&DOMAIN_BEACON_ATTESTER),
             SignedObject::Exit { .. } => has_domain_type(&DOMAIN_VOLUNTARY_EXIT),
+            SignedObject::Registration { .. } => has_domain_type(&DOMAIN_APPLICATION_BUILDER),
             SignedObject::Other(_) => ![
                 DOMAIN_BEACON_PROPOSER,
                 DOMAIN_BEACON_ATTESTER,
@@ -72,6 +83,35 @@ impl Signable {
             .iter()
             .any(has_domain_type),
         }
+    }
+
+    /// What a signature over this message can be used for.
+    #[must_use]
+    pub fn purpose(&self) -> Purpose {
+        match self.object {
+            _ if !self.fits_domain() => Purpose::Other,
+            SignedObject::Block { .. } | SignedObject::Attestation { .. } => Purpose::Duty,
+            SignedObject::Exit { .. } => Purpose::Exit,
+            SignedObject::Registration { timestamp, .. } => Purpose::Registration { timestamp },
+            SignedObject::Other(_) => match self.domain.0 {
+                // RANDAO; selections, aggregates and sync committees; the duties of Gloas; inclusion
+                // lists; a request to a builder.
+                [0x02 | 0x05..=0x09 | 0x0B..=0x0D | 0x10, 0, 0, 0, ..] | [0x0B, 0, 0, 1, ..] => {
+                    Purpose::Duty
+                }
+                domain if domain.starts_with(&DOMAIN_COMMIT_BOOST.0) => Purpose::Commitment,
+                _ => Purpose::Other,
+            },
+        }
+    }
+
+    /// The same message in a form that the keyholder of an earlier release can read.
+    #[must_use]
+    pub fn for_whole_key(mut self) -> Self {
+        if let SignedObject::Registration { .. } = self.object {
+            self.object = self.object.root().into();
+        }
+        self
     }
 }
 
@@ -99,7 +139,7 @@ impl SignedObject {
                 epoch,
                 validator_index,
             }),
-            Self::Other(_) => None,
+            Self::Other(_) | Self::Registration { .. } => None,
         }
     }
 
@@ -137,8 +177,25 @@ impl SignedObject {
                 validator_index,
             } => container_root(&[uint64_chunk(epoch), uint64_chunk(validator_index)]),
             Self::Other(root) => root.0,
+            Self::Registration {
+                fee_recipient,
+                gas_limit,
+                timestamp,
+                pubkey,
+            } => container_root(&[
+                padded(&fee_recipient.0),
+                uint64_chunk(gas_limit),
+                uint64_chunk(timestamp),
+                hash_pair(&padded(&pubkey.0[..32]), &padded(&pubkey.0[32..])),
+            ]),
         }
     }
+}
+
+fn padded(bytes: &[u8]) -> Chunk {
+    let mut chunk = Chunk::default();
+    chunk[..bytes.len()].copy_from_slice(bytes);
+    chunk
 }
 
 fn container_root(fields: &[Chunk]) -> Chunk {

@@ -20,6 +20,30 @@ impl State {
         self.key_counts.values().sum()
     }
 
+    /// How many of them are threshold keys, which have no data key.
+    #[must_use]
+    pub fn shared_key_count(&self) -> u64 {
+        self.keys_under(&[0; 16])
+    }
+
+    /// Whether the cluster holds this key as shares.
+    #[must_use]
+    pub fn holds_shared(&self, public_key: &PublicKey) -> bool {
+        let key = self.validator(public_key).and_then(|it| it.key.as_ref());
+        key.is_some_and(|key| key.is_shared())
+    }
+
+    /// Whether the cluster holds this key, and not as shares.
+    #[must_use]
+    pub fn holds_whole(&self, public_key: &PublicKey) -> bool {
+        self.holds(public_key) && !self.holds_shared(public_key)
+    }
+
+    /// The keys whose secrets are in the state.
+    pub fn whole_keys(&self) -> impl Iterator<Item = &Arc<SealedKey>> {
+        self.keys().filter(|key| !key.is_shared())
+    }
+
     /// How many validator keys are sealed under a data key.
     #[must_use]
     pub fn keys_under(&self, data_key: &[u8; 16]) -> u64 {
@@ -104,7 +128,7 @@ impl BatchApplier<'_> {
             return Outcome::Rejected(Rejection::ForeignHistory { key, history });
         }
 
-        if !self.state.data_keys.contains_key(&sealed.data_key) {
+        if !sealed.is_shared() && !self.state.data_keys.contains_key(&sealed.data_key) {
             return Outcome::Rejected(Rejection::UnknownDataKey);
         }
 
@@ -131,6 +155,9 @@ impl BatchApplier<'_> {
             self.state.adjust_key_count(sealed, 1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyAdded(public_key));
+        } else if let Some(floor) = floor.filter(|_| sealed.is_shared()) {
+            // The holders have just set this floor, and the status should explain it.
+            self.set_key_floor(public_key, floor);
         }
 
         Outcome::KeyImported {

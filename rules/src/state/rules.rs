@@ -18,7 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// | 4 | the instance |
 /// | 5 | the ceiling, the gap rule, and floors beside the histories |
 /// | 6 | no signature and no floor before genesis; a pause after any long silence |
-pub const RULES_VERSION: u32 = 6;
+/// | 7 | threshold keys |
+pub const RULES_VERSION: u32 = 7;
 
 static SIMULATES_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 

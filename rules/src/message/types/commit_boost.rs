@@ -5,13 +5,11 @@
 //! duty uses it.
 
 use crate::message::cursor::Cursor;
-use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
+use crate::message::signable::DOMAIN_COMMIT_BOOST;
 use crate::network::Network;
 use crate::primitives::PublicKey;
-
-const DOMAIN_COMMIT_BOOST: DomainType = DomainType([0x6D, 0x6D, 0x6F, 0x43]);
 
 /// The kind of key that a validator signs with.
 const CONSENSUS: &str = "consensus";

@@ -10,6 +10,7 @@
 
 use crate::command::{Command, Floor, Rejection, SignIntent};
 use crate::primitives::ClusterId;
+use crate::slashing::ImportedBlock;
 use crate::slashing::{AgreedDuty, Ruling, Violation};
 use crate::state::RestoreFloor;
 use crate::state::tests::*;

@@ -14,6 +14,7 @@ use super::*;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent, Verdict};
 use crate::primitives::{ClusterId, RequestId};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
+use crate::slashing::{ImportedAttestation, ImportedBlock};
 
 pub(super) const KEY: PublicKey = PublicKey([1; 48]);
 pub(super) const OTHER: PublicKey = PublicKey([2; 48]);
