@@ -16,6 +16,7 @@ pub mod connection;
 #[cfg(target_os = "linux")]
 pub mod enclave;
 pub mod envelope;
+mod holder;
 pub mod identity;
 pub mod image;
 mod kms;
@@ -28,6 +29,8 @@ mod secrets;
 mod server;
 mod service;
 mod settings;
+mod share_records;
+mod slot_file;
 pub mod socket;
 pub mod testing;
 pub mod tls;

@@ -32,6 +32,10 @@ impl RecentSteps {
         self.0.push_back(step);
     }
 
+    pub(crate) fn forget(&mut self, public_key: &PublicKey) {
+        self.0.retain(|step| step.public_key != *public_key);
+    }
+
     /// Looks for a step that would still be valid if this message had been signed just before it.
     /// If there is one, records the message there and returns the history that precedes the
     /// message.

@@ -145,6 +145,12 @@ impl DataKeys {
         self.0.retain(|id, _| ids.contains(id));
     }
 
+    /// Removes a key, and returns it with whether it may seal.
+    pub(crate) fn take(&mut self, id: &[u8; 16]) -> Result<(PlainDataKey, bool), Refusal> {
+        let held = self.0.remove(id).ok_or(Refusal::DataKeyClosed(*id))?;
+        Ok((held.key, held.may_seal))
+    }
+
     pub(crate) fn for_unsealing(&self, id: &[u8; 16]) -> Result<&PlainDataKey, Refusal> {
         Ok(&self.data_key(id)?.key)
     }

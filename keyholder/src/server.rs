@@ -6,7 +6,7 @@ use crate::secrets::MasterKeys;
 use crate::service::{self, Shared};
 use crate::settings::Settings;
 use crate::watermarks::Watermarks;
-use crate::{sandbox, socket, tls};
+use crate::{holder, sandbox, socket, tls};
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::keyholder::{Refusal, Reply, Request, frame};
 use consigner_keys::{KeyringOptions, MasterKey};
@@ -49,7 +49,7 @@ pub struct Resources {
 pub fn serve(resources: Resources) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .max_blocking_threads(4)
+        .max_blocking_threads(4 + holder::THREADS.iter().sum::<usize>())
         .build()?;
 
     let entered = runtime.enter();
@@ -114,7 +114,7 @@ pub(crate) async fn serve_unconfined(
         settings,
         own_keys,
         kms,
-        watermarks,
+        watermarks: Arc::new(watermarks),
         master_keys,
         keyring_options,
         has_landlock,
@@ -137,7 +137,7 @@ pub(crate) async fn serve_unconfined(
     };
     tokio::select! {
         result = serving => result,
-        never = server.shared.watermarks.keep_syncing() => match never {},
+        never = server.shared.watermarks.file.keep_syncing() => match never {},
     }
 }
 

@@ -1,12 +1,14 @@
 //! Serves the node's requests. Decrypted keys live only as long as the node's connection and are
 //! erased when it ends.
 
+use crate::holder::ShareHolder;
 use crate::identity::{Enclave, OwnKeys};
 use crate::kms::Kms;
 use crate::secrets::{DataKeys, MasterKeys};
 use crate::settings::Settings;
 use crate::watermarks::Watermarks;
 use consigner_keys::keyholder::kms::{KmsFault, Progress};
+use consigner_keys::keyholder::shares::{Host, ShareRequest};
 use consigner_keys::keyholder::{
     Answer, DataKeySecret, HandOver, Parcel, Refusal, Reply, Request, SignRequest, Status, frame,
 };
@@ -19,6 +21,7 @@ use consigner_rules::{PublicKey, Root};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -33,7 +36,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) own_keys: OwnKeys,
     pub(crate) kms: Option<Kms>,
-    pub(crate) watermarks: Watermarks,
+    pub(crate) watermarks: Arc<Watermarks>,
     pub(crate) master_keys: Mutex<MasterKeys>,
     pub(crate) keyring_options: KeyringOptions,
     pub(crate) has_landlock: bool,
@@ -59,6 +62,9 @@ struct Service {
     shared: Arc<Shared>,
     node_key: Root,
     keyring: Keyring,
+    holder: ShareHolder,
+    /// Whether the node has asked about shares, as a holder's node does when it connects.
+    is_holder: AtomicBool,
     data_keys: Mutex<DataKeys>,
 }
 
@@ -73,6 +79,8 @@ pub(crate) async fn serve(
     };
 
     let service = Arc::new(Service {
+        holder: ShareHolder::new(Arc::clone(&shared.watermarks)),
+        is_holder: AtomicBool::new(false),
         shared,
         node_key,
         keyring,
@@ -133,10 +141,12 @@ impl Service {
     async fn answer(self: Arc<Self>, request: Request) -> Reply {
         match request {
             Request::Sign(request) => self.sign(request).await,
+            // Boxed, so that requests for whole keys do not carry this large future.
+            Request::Shares(host, request) => Box::pin(self.answer_as_holder(&host, request)).await,
             Request::Status => {
                 // Wait for pending writes, so that a keyholder with a hung disk does not report
                 // itself healthy.
-                self.shared.watermarks.synced().await;
+                self.shared.watermarks.file.synced().await;
                 Ok(Answer::Status(self.status()))
             }
             Request::Release(public_key) => {
@@ -205,6 +215,14 @@ impl Service {
         }
 
         let watermarks = &self.shared.watermarks;
+        // Any member can put a made-up secret into the log. It must not move the watermarks of a
+        // threshold key.
+        if self.is_holder.load(Ordering::Relaxed)
+            && !scrubbed(|| self.keyring.is_genuine(&public_key))
+        {
+            return Err(Refusal::Mismatch(public_key));
+        }
+
         let duty = request.signable.object.duty();
         if let Some(duty) = duty {
             watermarks
@@ -213,7 +231,7 @@ impl Service {
         }
 
         // Sync the disk concurrently with signing.
-        let synced = duty.map(|_| watermarks.synced());
+        let synced = duty.map(|_| watermarks.file.synced());
         let signature = self
             .keyring
             .sign(request)
@@ -233,11 +251,33 @@ impl Service {
         Ok(Answer::Signature(signature))
     }
 
+    async fn answer_as_holder(&self, host: &Host, request: ShareRequest) -> Reply {
+        self.is_holder.store(true, Ordering::Relaxed);
+        let holder = &self.holder;
+        match request {
+            ShareRequest::Sign(questions) => {
+                return holder.sign(host, questions).await.map(Answer::Partials);
+            }
+            ShareRequest::Order(order) => {
+                let answer = holder.follow(host, *order, &self.shared.own_keys.parcel_key);
+                return Ok(Answer::Order(Box::new(answer.await?)));
+            }
+            ShareRequest::Unseal(id) => {
+                // From here on, the log's list of data keys cannot erase it.
+                let (key, may_seal) = self.data_keys.lock().take(&id)?;
+                scrubbed(|| holder.unseal(host, key, may_seal));
+            }
+            ShareRequest::SealUnder(key) => holder.seal_under(key).await?,
+            ShareRequest::Status => {}
+        }
+        Ok(Answer::Shares(holder.status(host)))
+    }
+
     fn status(&self) -> Status {
         let master_keys = self.shared.master_keys.lock();
         Status {
             keys: self.keyring.len() as u64,
-            is_memory_locked: self.keyring.is_memory_locked(),
+            is_memory_locked: self.keyring.is_memory_locked() && self.holder.is_memory_locked(),
             has_landlock: self.shared.has_landlock,
             master_keys: master_keys.fingerprints(),
             own_master_key: master_keys.own_fingerprint(),

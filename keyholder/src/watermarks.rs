@@ -1,42 +1,27 @@
 //! The keyholder's own record of what it has signed: a second line of defence, independent of the
 //! cluster's slashing protection.
 //!
-//! The file consists of 256-byte slots (unrelated to beacon chain slots). The first is a header.
-//! Each of the others belongs to one validator and holds a CRC-32 (4 bytes), a length (1 byte), and
-//! the public key with its [`History`]. A slot is overwritten in place; it lies within one disk
-//! sector, so a write is never torn. An enclave keeps its watermarks in memory only.
+//! Each validator has a slot in the file, with its public key and its [`History`]. An enclave keeps
+//! its watermarks in memory only.
 
 use crate::overtaken::{RecentSteps, Step};
-use consigner_base::bail;
-use consigner_base::durable;
+use crate::share_records::ShareRecords;
+use crate::slot_file::{SlotFile, damage_error};
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::slashing::History;
 use consigner_rules::{AgreedDuty, PublicKey, Root, Violation, codec};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::convert::Infallible;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::io::Write as _;
 use std::path::Path;
-use std::sync::{Arc, Once};
-use std::time::Duration;
-use tokio::sync::{Notify, watch};
-
-const SLOT_BYTES: usize = 256;
-const HEADER: &[u8] = b"consigner keyholder watermarks 1\n";
-
-/// The pause between attempts to write to a disk that has failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The watermarks of all keys that this keyholder has signed with.
 #[derive(Default)]
 pub struct Watermarks {
-    file: Option<Arc<File>>,
+    pub(crate) file: SlotFile,
+    /// They are in the same file, so that a holder cannot lose its watermarks and keep its shares.
+    pub(crate) shares: Mutex<ShareRecords>,
     state: Mutex<State>,
-    written: Notify,
-    /// How many writes are on disk.
-    synced_writes: watch::Sender<u64>,
 }
 
 #[derive(Default)]
@@ -46,13 +31,6 @@ struct State {
     /// Recently signed messages, which allow a safe message that arrives out of order to be signed.
     /// They need not be persisted: any message they allow lies below the stored watermarks.
     recent: RecentSteps,
-    /// How many slots the file has, the header included.
-    slot_count: usize,
-    /// How many writes were made, including those that are not on disk yet.
-    writes: u64,
-    /// The error of a failed write. After one, no write counts as synced until all slots have been
-    /// rewritten.
-    failure: Option<io::Error>,
 }
 
 impl Watermarks {
@@ -62,68 +40,29 @@ impl Watermarks {
     }
 
     fn load(path: &Path) -> Result<Self> {
-        let mut file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(path)?;
-        file.try_lock()
-            .context("another keyholder has locked the file")?;
-
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-
-        let header = pad_to_slot(HEADER);
-        // A slot that a crash left truncated or empty can be skipped: it was never synced, so no
-        // signature was released for it.
-        let is_empty = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
-        // A new file, or one whose header write was cut short by a crash, gets a fresh header.
-        let needs_header =
-            header.starts_with(&bytes) || (bytes.len() <= SLOT_BYTES && is_empty(&bytes));
-        if needs_header {
-            file.write_all_at(&header, 0)?;
-        } else if !bytes.starts_with(&header) {
-            bail!(
-                "the file is not a watermarks file, or was written by a newer version; use another \
-                 path"
-            );
-        }
-
-        let slots = bytes.as_chunks::<SLOT_BYTES>().0;
-        let mut state = State {
-            slot_count: slots.len().max(1),
-            ..State::default()
-        };
-        for (slot_index, slot) in slots
-            .iter()
-            .enumerate()
-            .skip(1)
-            .filter(|(_, slot)| !is_empty(*slot))
-        {
-            let Some((public_key, history)) = decode_slot(slot) else {
-                bail!(
-                    "slot {slot_index} is damaged; move the file away. The cluster's slashing \
-                     protection does not need this file"
-                );
-            };
-            state.histories.insert(public_key, (slot_index, history));
-        }
-
-        // The previous keyholder may have been killed between a write and its sync.
-        file.sync_all()?;
-        durable::sync_parent(path)?;
+        let mut state = State::default();
+        let mut entries = Vec::new();
+        let file = SlotFile::open(path, |slot, record| {
+            match codec::decode(record) {
+                Ok((public_key, history)) => {
+                    state.histories.insert(public_key, (slot, history));
+                }
+                Err(_) => entries.push((slot, codec::decode(record).ok()?)),
+            }
+            Some(())
+        })?;
+        let shares = ShareRecords::load(&file, entries, |key| state.histories.contains_key(key))
+            .map_err(|slot| damage_error(slot, true))?;
 
         Ok(Self {
-            file: Some(Arc::new(file)),
+            file,
+            shares: Mutex::new(shares),
             state: Mutex::new(state),
-            ..Self::default()
         })
     }
 
     /// Checks a message against the watermarks and records it. The caller must not release the
-    /// signature until [`Self::synced`] resolves.
+    /// signature until [`SlotFile::synced`] resolves.
     pub(crate) fn judge(
         &self,
         public_key: PublicKey,
@@ -131,11 +70,7 @@ impl Watermarks {
         root: Root,
     ) -> std::result::Result<(), Violation> {
         let mut state = self.state.lock();
-        let (slot_index, history_before) = state
-            .histories
-            .get(&public_key)
-            .copied()
-            .unwrap_or((state.slot_count, History::default()));
+        let history_before = state.history(&public_key);
 
         let mut history = history_before;
         if let Err(violation) = history.judge(&duty, &root, None) {
@@ -157,136 +92,51 @@ impl Watermarks {
             duty,
             root,
         });
-        state.histories.insert(public_key, (slot_index, history));
-        state.slot_count = state.slot_count.max(slot_index + 1);
-
-        if let Some(file) = &self.file {
-            state.writes += 1;
-            if let Err(error) = write_slot(file, slot_index, &public_key, &history) {
-                state.failure = Some(error);
-            }
-            self.written.notify_one();
-        }
-
+        state.store(&self.file, public_key, history);
         Ok(())
     }
 
-    /// Resolves once everything recorded so far is on disk.
-    pub(crate) fn synced(&self) -> impl Future<Output = ()> + use<> {
-        let writes = self.state.lock().writes;
-        let mut synced = self.synced_writes.subscribe();
-        async move {
-            if synced.wait_for(|synced| *synced >= writes).await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
+    pub(crate) fn of(&self, public_key: &PublicKey) -> History {
+        self.state.lock().history(public_key)
     }
 
-    /// Syncs written records to disk in batches. If a sync fails, it is retried; meanwhile
-    /// [`Self::synced`] blocks, so the node sees an unresponsive keyholder. Exiting instead would
-    /// lose the decrypted keys, and the next process would appear healthy.
-    pub(crate) async fn keep_syncing(&self) -> Infallible {
-        let Some(file) = &self.file else {
-            return std::future::pending().await;
-        };
-
-        // Report only once: when the keyholder is a child process, its stderr is read only after it
-        // exits, so the pipe must not fill up.
-        let report_once = Once::new();
-        loop {
-            self.written.notified().await;
-
-            let mut result = self.sync(file).await;
-            while let Err(error) = result {
-                report_once.call_once(|| {
-                    drop(writeln!(
-                        io::stderr(),
-                        "the watermarks cannot be written, retrying: {error}"
-                    ))
-                });
-                tokio::time::sleep(RETRY_PAUSE).await;
-
-                self.rewrite_all_slots(file);
-                result = self.sync(file).await;
-            }
-        }
-    }
-
-    async fn sync(&self, file: &Arc<File>) -> io::Result<()> {
-        let writes = {
-            let mut state = self.state.lock();
-            if let Some(error) = state.failure.take() {
-                return Err(error);
-            }
-            state.writes
-        };
-
-        let file = Arc::clone(file);
-        tokio::task::spawn_blocking(move || file.sync_data()).await??;
-        self.synced_writes.send_replace(writes);
-        Ok(())
-    }
-
-    /// Writes every slot again: after a failed sync, the kernel may treat lost pages as clean.
-    fn rewrite_all_slots(&self, file: &File) {
+    /// Lets `merge` raise a validator's watermarks, and stores them even if they are empty.
+    pub(crate) fn update<E>(
+        &self,
+        public_key: PublicKey,
+        merge: impl FnOnce(&mut History) -> std::result::Result<(), E>,
+    ) -> std::result::Result<(), E> {
         let mut state = self.state.lock();
-        let result = state
-            .histories
-            .iter()
-            .try_for_each(|(key, (slot_index, history))| {
-                write_slot(file, *slot_index, key, history)
-            });
-        state.failure = result.err();
+        let mut history = state.history(&public_key);
+        merge(&mut history)?;
+
+        // Other holders may have signed between two of these steps.
+        state.recent.forget(&public_key);
+        state.store(&self.file, public_key, history);
+        Ok(())
     }
 }
 
-fn write_slot(
-    file: &File,
-    slot_index: usize,
-    public_key: &PublicKey,
-    history: &History,
-) -> io::Result<()> {
-    file.write_all_at(
-        &encode_slot(public_key, history),
-        (slot_index * SLOT_BYTES) as u64,
-    )
-}
-
-fn pad_to_slot(bytes: &[u8]) -> [u8; SLOT_BYTES] {
-    let mut slot = [0; SLOT_BYTES];
-    slot[..bytes.len()].copy_from_slice(bytes);
-    slot
-}
-
-fn encode_slot(public_key: &PublicKey, history: &History) -> [u8; SLOT_BYTES] {
-    let record = codec::encode(&(public_key, history));
-    let length = record.len().to_le_bytes()[0];
-    pad_to_slot(
-        &[
-            &crc32fast::hash(&record).to_be_bytes()[..],
-            &[length],
-            &record,
-        ]
-        .concat(),
-    )
-}
-
-fn decode_slot(slot: &[u8]) -> Option<(PublicKey, History)> {
-    let (checksum, rest) = slot.split_first_chunk()?;
-    let (length, rest) = rest.split_first()?;
-    let record = rest.get(..usize::from(*length))?;
-    if crc32fast::hash(record) != u32::from_be_bytes(*checksum) {
-        return None;
+impl State {
+    fn history(&self, public_key: &PublicKey) -> History {
+        self.histories
+            .get(public_key)
+            .map(|(_, history)| *history)
+            .unwrap_or_default()
     }
 
-    codec::decode(record).ok()
+    fn store(&mut self, file: &SlotFile, public_key: PublicKey, history: History) {
+        let slot = self.histories.get(&public_key).map(|(slot, _)| *slot);
+        let slot = file.write(slot, &(public_key, history));
+        self.histories.insert(public_key, (slot, history));
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::slot_file::SLOT_BYTES;
     use consigner_rules::{Signable, SignedObject};
-    use futures::FutureExt as _;
 
     const KEY: PublicKey = PublicKey([1; 48]);
 
@@ -451,41 +301,5 @@ mod tests {
             assert!(error.contains(expected), "{error}");
             assert_eq!(std::fs::read(&path).unwrap(), bytes);
         }
-    }
-
-    #[tokio::test]
-    async fn a_record_counts_once_it_is_synced_and_a_failed_write_is_repeated() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("watermarks");
-        let mut watermarks = Watermarks::open(&path).unwrap();
-
-        watermarks.judge_message(KEY, &vote(3, 1)).unwrap();
-        assert!(watermarks.synced().now_or_never().is_none());
-        tokio::select! {
-            () = watermarks.synced() => {}
-            never = watermarks.keep_syncing() => match never {},
-        }
-
-        let read_only = Arc::new(File::open(&path).unwrap());
-        let writable = watermarks.file.replace(Arc::clone(&read_only));
-        watermarks.judge_message(KEY, &vote(4, 1)).unwrap();
-        watermarks.sync(&read_only).await.unwrap_err();
-        watermarks.rewrite_all_slots(&read_only);
-        watermarks.sync(&read_only).await.unwrap_err();
-        assert!(watermarks.synced().now_or_never().is_none());
-
-        watermarks.judge_message(KEY, &vote(5, 1)).unwrap();
-        watermarks.file = writable;
-        tokio::select! {
-            () = watermarks.synced() => {}
-            never = watermarks.keep_syncing() => match never {},
-        }
-        drop(watermarks);
-        assert!(
-            Watermarks::open(&path)
-                .unwrap()
-                .judge_message(KEY, &vote(5, 2))
-                .is_err()
-        );
     }
 }

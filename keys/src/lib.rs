@@ -1,8 +1,8 @@
 //! Turns sealed keys into signatures.
 //!
-//! Only a [`Keyring`] signs. The two exceptions sign nothing of the caller's choice with a real
-//! key: [`development::ReferenceSigner`] uses a key that everybody knows, and [`generate`] signs
-//! the deposit of a key that it has just derived.
+//! Only a [`Keyring`] signs, and a [`threshold::ShareSigner`] with shares. The two exceptions sign
+//! nothing of the caller's choice with a real key: [`development::ReferenceSigner`] uses a key that
+//! everybody knows, and [`generate`] signs the deposit of a key that it has just derived.
 //!
 //! A keyring takes no bare root,
 //! ```compile_fail,E0308
@@ -37,6 +37,7 @@ pub mod sealing;
 pub mod secret_file;
 mod sign_queue;
 pub mod source;
+pub mod threshold;
 #[cfg(test)]
 mod vectors;
 
@@ -45,7 +46,7 @@ pub use file_user::FileUser;
 pub use keyholder::Keyholder;
 pub use keyring::{Keyring, KeyringOptions, SignError};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
-pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
+pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus, ShareHealth};
 pub use locked::locked_bytes;
 pub use memory::harden_process;
 pub use remote::{AwsKmsConfig, VaultTransitConfig};

@@ -4,7 +4,7 @@
 //! The attesters of a slot share one root. The first thread to need it computes the point, and
 //! threads that arrive meanwhile wait for the result.
 
-use crate::bls::{HashedRoot, SecretKey, Table, hash_to_curve, sign_by_table, sign_hashed};
+use crate::bls::{HashedRoot, Point, SecretKey, Table, compress, hash_to_curve, multiply};
 use consigner_rules::{Root, Signature};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -54,6 +54,10 @@ impl RootCache {
 
     /// Signs the root with each secret, in order.
     pub(crate) fn sign(&self, root: &Root, secrets: &[SecretKey]) -> Vec<Signature> {
+        self.multiply(root, secrets).iter().map(compress).collect()
+    }
+
+    pub(crate) fn multiply(&self, root: &Root, secrets: &[SecretKey]) -> Vec<Point> {
         let cached = self.get_or_insert(root);
         let point = cached.point.get_or_init(|| hash_to_curve(root));
 
@@ -63,11 +67,14 @@ impl RootCache {
         if earlier_signatures + secrets.len() < TABLE_THRESHOLD {
             return secrets
                 .iter()
-                .map(|secret| sign_hashed(secret, point))
+                .map(|secret| multiply(secret, point))
                 .collect();
         }
 
-        sign_by_table(secrets, cached.table.get_or_init(|| Table::of(point)))
+        cached
+            .table
+            .get_or_init(|| Table::of(point))
+            .multiply(secrets)
     }
 
     /// Keeps every thread that needs a root waiting until the guard is dropped.
@@ -126,6 +133,7 @@ impl LruMap {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bls::sign_hashed;
     use crate::development::interop_secret;
     use std::sync::Barrier;
     use std::thread;

@@ -40,6 +40,9 @@ pub async fn reseal_for(
     let (record, data_key) = generated.context("cannot create a data key for the new cluster")?;
 
     let reseal_one = move |sealed: &Arc<SealedKey>| {
+        if sealed.is_shared() {
+            return Ok(SealedKey::clone(sealed));
+        }
         reseal(sealed, data_key_of(sealed, &plain_data_keys)?, &data_key)
     };
     let resealed =

@@ -14,6 +14,7 @@
 mod constant_time;
 #[cfg(test)]
 mod tests;
+pub(crate) mod threshold;
 
 use blst::min_pk;
 use blst::{
@@ -176,6 +177,9 @@ impl fmt::Debug for SecretKey {
     }
 }
 
+/// A signature before it is encoded.
+pub(crate) type Point = blst_p2_affine;
+
 /// A signing root hashed to the curve: public data, 288 bytes, half of the work of a signature.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct HashedRoot(blst_p2);
@@ -194,7 +198,7 @@ impl Table {
         Self(consigner_crypto::Table::of(&root.0))
     }
 
-    fn multiply(&self, secrets: &[SecretKey]) -> Vec<blst_p2_affine> {
+    pub(crate) fn multiply(&self, secrets: &[SecretKey]) -> Vec<blst_p2_affine> {
         let scalars: Vec<&[u8; 32]> = secrets.iter().map(SecretKey::scalar).collect();
         self.0.multiply(&scalars)
     }
@@ -212,11 +216,12 @@ pub(crate) fn sign_hashed(secret: &SecretKey, root: &HashedRoot) -> Signature {
 }
 
 /// Signs the table's root with each secret; the results equal the plain signatures.
+#[cfg(test)]
 pub(crate) fn sign_by_table(secrets: &[SecretKey], table: &Table) -> Vec<Signature> {
     table.multiply(secrets).iter().map(compress).collect()
 }
 
-fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
+pub(crate) fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
     let mut point = blst_p2_affine::default();
     // SAFETY: a null `out` is allowed (blst tests for it); `point`, `root.0` and `secret.0` are
     // live and initialised.
@@ -226,7 +231,7 @@ fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
 
 /// Compression branches on the point. That leaks nothing, because the point is the signature, which
 /// is public.
-fn compress(point: &blst_p2_affine) -> Signature {
+pub(crate) fn compress(point: &blst_p2_affine) -> Signature {
     let mut bytes = [0_u8; Signature::LENGTH];
     // SAFETY: `point` is live and initialised, and `bytes` has the 96 bytes that a compressed G2
     // point takes.

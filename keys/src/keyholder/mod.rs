@@ -7,6 +7,7 @@ pub mod kms;
 mod parcel;
 mod protocol;
 mod refusal;
+pub mod shares;
 
 pub use client::{Keyholder, KeyholderError, OnRefusal};
 pub use parcel::{Parcel, ParcelKey, Recipient};

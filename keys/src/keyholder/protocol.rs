@@ -5,6 +5,7 @@
 //! until it exits.
 
 use super::kms::{Progress, SignedDecrypt};
+use super::shares::{Host, OrderAnswer, Partials, ShareRequest, ShareStatus};
 use super::{Parcel, Recipient, Refusal};
 use crate::sealing::Fingerprint;
 use crate::sign_queue::SignPriority;
@@ -50,6 +51,8 @@ pub enum Request {
     CallKms(SignedDecrypt),
     /// Continue this call with bytes from KMS.
     RelayKms(u64, ByteBuf),
+    /// Act as a holder of threshold keys.
+    Shares(Host, ShareRequest),
 }
 
 /// How a data key reaches the keyholder.
@@ -126,6 +129,12 @@ pub enum Answer {
     Whether(bool),
     /// For [`Request::CallKms`] and [`Request::RelayKms`].
     Kms(Progress<()>),
+    /// For [`ShareRequest::Sign`].
+    Partials(Partials),
+    /// For [`ShareRequest::Order`].
+    Order(Box<OrderAnswer>),
+    /// For any other [`ShareRequest`].
+    Shares(ShareStatus),
 }
 
 /// The public keys of a keyholder. It generates new ones each time it starts.

@@ -2,6 +2,7 @@
 //! can leak through a message.
 
 use super::kms::KmsFault;
+use consigner_rules::threshold::holder::OrderRefusal;
 use consigner_rules::{PublicKey, Violation};
 use serde::{Deserialize, Serialize};
 
@@ -98,6 +99,8 @@ pub enum Refusal {
     Failed,
     #[error(transparent)]
     Kms(#[from] KmsFault),
+    #[error(transparent)]
+    Order(#[from] OrderRefusal),
 }
 
 impl Refusal {
@@ -109,7 +112,8 @@ impl Refusal {
             | Self::Overloaded
             | Self::NoMasterKey
             | Self::DataKeyClosed(_)
-            | Self::OtherRecipient => {
+            | Self::OtherRecipient
+            | Self::Order(_) => {
                 return None;
             }
             Self::Handshake => "handshake",

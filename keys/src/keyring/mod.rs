@@ -214,6 +214,13 @@ impl Keyring {
         self.keys.is_usable(public_key)
     }
 
+    /// Whether the secret in this process belongs to the public key. Computed once for each key.
+    #[must_use]
+    pub fn is_genuine(&self, public_key: &PublicKey) -> bool {
+        let guard = self.keys.acquire_guard(public_key);
+        guard.is_some_and(|guard| guard.verified_secret(public_key).is_some())
+    }
+
     /// Removes a key and returns whether it was held, once every signing call that used it has
     /// ended.
     ///

@@ -37,7 +37,9 @@ impl KeyLoader {
         let reason = tokio::select! {
             reason = connection => reason,
             never = self.watch_responsiveness(keyholder) => match never {},
+            never = self.unseal_shares() => match never {},
         };
+        self.record_shares_closed();
 
         let mut index = self.index();
         for public_key in self.keyring.public_keys() {

@@ -7,6 +7,7 @@
 mod index;
 mod keyholder;
 mod probe;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod unsealing;
@@ -22,9 +23,10 @@ use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
 use index::{DataKeyIndex, OpenDataKey};
 use parking_lot::{Mutex, MutexGuard};
+pub use shares::ShareHealth;
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 /// Why a key or data key could not be created or decrypted.
@@ -143,6 +145,7 @@ pub struct KeyLoader {
     changed: watch::Sender<()>,
     /// Signalled when the keyholder reconnects or is unlocked, which makes the last probe stale.
     probe_due: watch::Sender<()>,
+    holder: OnceLock<shares::OwnHolder>,
 }
 
 impl KeyLoader {
@@ -157,6 +160,7 @@ impl KeyLoader {
             index: Mutex::default(),
             changed,
             probe_due: watch::Sender::new(()),
+            holder: OnceLock::new(),
         })
     }
 
@@ -383,7 +387,9 @@ impl KeyLoader {
             .keyring
             .keyholder()
             .and_then(|keyholder| keyholder.not_ready_reason());
-        keyholder_reason.or_else(|| status.unavailable_reason().filter(|_| too_few_keys_loaded))
+        keyholder_reason
+            .or_else(|| status.unavailable_reason().filter(|_| too_few_keys_loaded))
+            .or_else(|| self.share_health()?.not_ready_reason())
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {

@@ -112,9 +112,8 @@ pub fn seal(
     seal_as(secret.public_key(), data_key, secret)
 }
 
-/// Seals a secret under the given public key without checking that they match. Tests use this to
-/// build a mismatched record, which [`seal`] never produces.
-fn seal_as(
+/// Seals a secret under the given public key without checking that they match. A share does not.
+pub(crate) fn seal_as(
     public_key: PublicKey,
     data_key: &PlainDataKey,
     secret: &SecretKey,

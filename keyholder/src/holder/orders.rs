@@ -1,0 +1,176 @@
+//! Carries out orders. Each first syncs what its records will refer to, and then writes them.
+
+use super::ShareHolder;
+use crate::watermarks::Watermarks;
+use consigner_keys::keyholder::shares::{Host, KeyReport, Order, OrderAnswer};
+use consigner_keys::keyholder::{Parcel, ParcelKey, Refusal};
+use consigner_keys::memory::scrubbed;
+use consigner_keys::threshold::Share;
+use consigner_rules::threshold::Stop;
+use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
+use consigner_rules::{Epoch, HistoryImport, PublicKey};
+
+type Reports = Vec<Result<KeyReport, OrderRefusal>>;
+
+impl ShareHolder {
+    pub(crate) async fn follow(
+        &self,
+        host: &Host,
+        order: Order,
+        parcel_key: &ParcelKey,
+    ) -> Result<OrderAnswer, Refusal> {
+        let _changing = self.begin_change().await?;
+        let holder = self.me(host);
+
+        let keys = match order {
+            Order::Inspect { keys, .. } => keys.iter().map(|key| Ok(self.report(key))).collect(),
+            Order::Stop { stop, keys } => self.stop(&holder, &stop, keys).await,
+            Order::Accept {
+                stop,
+                justified,
+                shares,
+            } => {
+                let shares = self.open_parcels(shares, parcel_key).await?;
+                self.accept(&holder, &stop, justified, shares).await?
+            }
+            Order::CorrectFloors { at_ms, justified } => {
+                self.correct_floors(&holder, at_ms, justified)?;
+                Vec::new()
+            }
+        };
+
+        self.finish_change().await;
+        Ok(OrderAnswer {
+            holder,
+            recipient: parcel_key.recipient(),
+            counts: self.status(host).counts,
+            keys,
+        })
+    }
+
+    fn report(&self, key: &PublicKey) -> KeyReport {
+        let open = self.open.lock();
+        KeyReport {
+            record: Record {
+                share: open.shares.get(key).map(|(id, _)| *id),
+                ..self.record(key)
+            },
+            watermarks: self.watermarks.of(key),
+            share_key: None,
+        }
+    }
+
+    fn record(&self, key: &PublicKey) -> Record {
+        self.watermarks.shares.lock().record(key)
+    }
+
+    /// Changes the record and the open share together.
+    fn commit(&self, key: PublicKey, record: Record, share: Option<Share>) {
+        let Watermarks { file, shares, .. } = &*self.watermarks;
+        let mut open = self.open.lock();
+        match record.share.zip(share) {
+            Some(share) => open.shares.insert(key, share),
+            None => open.shares.remove(&key),
+        };
+        shares.lock().put_record(file, key, record);
+    }
+
+    async fn stop(&self, holder: &Holder, stop: &Stop, keys: Vec<(PublicKey, Waivers)>) -> Reports {
+        let Watermarks { file, shares, .. } = &*self.watermarks;
+        if let Some(next) = &stop.next {
+            shares.lock().put_set(file, next);
+            file.synced().await;
+        }
+
+        let stop_key = |(key, waivers)| {
+            let mut record = self.record(&key);
+            record.stop(holder, stop, waivers)?;
+            self.commit(key, record, None);
+            Ok(self.report(&key))
+        };
+        keys.into_iter().map(stop_key).collect()
+    }
+
+    async fn open_parcels(
+        &self,
+        parcels: Vec<(HistoryImport, Parcel)>,
+        parcel_key: &ParcelKey,
+    ) -> Result<Vec<(HistoryImport, Share)>, Refusal> {
+        let mut shares = Vec::with_capacity(parcels.len());
+        for (merged, parcel) in parcels {
+            let share = scrubbed(|| {
+                let secret = parcel_key.open_secret(&merged.public_key, &parcel)?;
+                Some(self.signer.keep(&secret))
+            });
+            shares.push((merged, share.ok_or(Refusal::OtherRecipient)?));
+            // Other validators have duties meanwhile.
+            tokio::task::yield_now().await;
+        }
+        Ok(shares)
+    }
+
+    async fn accept(
+        &self,
+        holder: &Holder,
+        stop: &Stop,
+        justified: Option<Epoch>,
+        shares: Vec<(HistoryImport, Share)>,
+    ) -> Result<Reports, Refusal> {
+        let mut prepared = Vec::with_capacity(shares.len());
+        for (merged, share) in shares {
+            let key = merged.public_key;
+            let mut record = self.record(&key);
+            let is_repeat = record.share.is_some();
+            let result = self.watermarks.update(key, |watermarks| {
+                record.accept(holder, stop, (watermarks, &merged), justified)
+            });
+
+            let change = result.map(|()| (!is_repeat).then_some((record, share)));
+            if let Ok(Some((_, share))) = &change {
+                self.write_share(key, stop, share)?;
+            }
+            prepared.push((key, change));
+        }
+        self.watermarks.file.synced().await;
+
+        let finish = |(key, change): (PublicKey, Result<_, OrderRefusal>)| {
+            if let Some((record, share)) = change? {
+                self.commit(key, record, Some(share));
+            }
+            let share = self.open.lock().shares.get(&key).cloned();
+            Ok(KeyReport {
+                share_key: share.map(|(_, share)| scrubbed(|| share.public_key())),
+                ..self.report(&key)
+            })
+        };
+        Ok(prepared.into_iter().map(finish).collect())
+    }
+
+    fn write_share(&self, key: PublicKey, stop: &Stop, share: &Share) -> Result<(), Refusal> {
+        let open = self.open.lock();
+        let own_key = open.sealing_key(open.key_in_use)?;
+        let sealed = scrubbed(|| share.seal(key, own_key)).map_err(|_| Refusal::Failed)?;
+
+        let Watermarks { file, shares, .. } = &*self.watermarks;
+        shares.lock().put_share(file, stop.id, sealed);
+        Ok(())
+    }
+
+    fn correct_floors(
+        &self,
+        holder: &Holder,
+        at_ms: u64,
+        justified: Option<Epoch>,
+    ) -> Result<(), OrderRefusal> {
+        let mut records = self.watermarks.shares.lock();
+        for key in Vec::from_iter(records.all().map(|(key, _)| *key)) {
+            let mut record = records.record(&key);
+            let floor_before = record.floor;
+            record.correct_floor(holder, at_ms, justified)?;
+            if record.floor != floor_before {
+                records.put_record(&self.watermarks.file, key, record);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,285 @@
+//! Shamir's secret sharing over BLS12-381: splitting a key, and combining and verifying signatures.
+//!
+//! The dealer shares the secret divided by [`scale`]. The Lagrange coefficients times that number
+//! are small integers, so combining takes a few additions.
+
+use super::{SecretKey, compress, hash_to_curve};
+use crate::random::random;
+use blst::{
+    BLST_ERROR, blst_fp2_cneg, blst_fp12, blst_fr, blst_fr_add, blst_fr_from_scalar,
+    blst_fr_from_uint64, blst_fr_inverse, blst_fr_mul, blst_p1, blst_p1_affine,
+    blst_p1_affine_generator, blst_p1_to_affine, blst_p1_uncompress, blst_p1s_mult_pippenger,
+    blst_p1s_mult_pippenger_scratch_sizeof, blst_p2, blst_p2_add_or_double_affine, blst_p2_affine,
+    blst_p2_affine_in_g2, blst_p2_affine_is_inf, blst_p2_affine_serialize, blst_p2_deserialize,
+    blst_p2_double, blst_p2_to_affine, blst_p2s_mult_pippenger,
+    blst_p2s_mult_pippenger_scratch_sizeof, blst_scalar, blst_scalar_from_be_bytes,
+    blst_scalar_from_fr, limb_t,
+};
+use consigner_base::error::{Context as _, Result};
+use consigner_rules::threshold::threshold;
+use consigner_rules::{PublicKey, Root, Signature};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ptr;
+use zeroize::{DefaultIsZeroes, Zeroizing};
+
+/// A wrong signature passes [`verify_all`] with a chance of 2^-63.
+type Weight = [u8; 8];
+const WEIGHT_BITS: usize = 64;
+
+/// A signature by one share. It is not compressed, which saves the receiver a square root.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartialSignature(#[serde(with = "serde_bytes")] pub [u8; 192]);
+
+impl PartialSignature {
+    pub(crate) fn of(point: &blst_p2_affine) -> Self {
+        let mut bytes = [0; 192];
+        // SAFETY: `point` is live and initialised, and `bytes` has the size of a serialized point.
+        unsafe { blst_p2_affine_serialize(bytes.as_mut_ptr(), point) };
+        Self(bytes)
+    }
+
+    /// `None` unless the bytes are a point of the curve.
+    fn point(&self, is_negated: bool) -> Option<blst_p2_affine> {
+        let mut point = blst_p2_affine::default();
+        // SAFETY: the first call reads at most the 192 bytes. `point` is live and initialised, and
+        // blst lets the result be the operand.
+        let result = unsafe {
+            let result = blst_p2_deserialize(&mut point, self.0.as_ptr());
+            let y = &raw mut point.y;
+            blst_fp2_cneg(y, y, is_negated);
+            result
+        };
+        (result == BLST_ERROR::BLST_SUCCESS).then_some(point)
+    }
+}
+
+/// The common denominator of all Lagrange coefficients for this many holders.
+const fn scale(holders: u8) -> Option<i64> {
+    match holders {
+        3 => Some(2),
+        4 => Some(3),
+        5 => Some(12),
+        6 => Some(60),
+        7 => Some(360),
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Number(blst_fr);
+
+impl DefaultIsZeroes for Number {}
+
+impl Number {
+    fn small(value: u64) -> Self {
+        let mut number = Self::default();
+        // SAFETY: the call reads four limbs, and `number` is live.
+        unsafe { blst_fr_from_uint64(&mut number.0, [value, 0, 0, 0].as_ptr()) };
+        number
+    }
+
+    fn of(scalar: &blst_scalar) -> Self {
+        let mut number = Self::default();
+        // SAFETY: both are live and initialised.
+        unsafe { blst_fr_from_scalar(&mut number.0, scalar) };
+        number
+    }
+
+    /// Reduces twice as many bits as the group's order has, so the bias is negligible.
+    fn random() -> Result<Self> {
+        let bytes = Zeroizing::new(random::<64>()?);
+        let mut scalar = blst_scalar::default();
+        // SAFETY: the pointer comes with its slice's length, and `scalar` is live.
+        unsafe { blst_scalar_from_be_bytes(&mut scalar, bytes.as_ptr(), bytes.len()) };
+        Ok(Self::of(&scalar))
+    }
+
+    fn inverse(&self) -> Self {
+        let mut inverse = Self::default();
+        // SAFETY: both are live and initialised.
+        unsafe { blst_fr_inverse(&mut inverse.0, &self.0) };
+        inverse
+    }
+
+    fn mul_add(mut self, factor: &Self, term: &Self) -> Self {
+        let number = &raw mut self.0;
+        // SAFETY: all are live and initialised, and blst lets the result be an operand.
+        unsafe {
+            blst_fr_mul(number, number, &factor.0);
+            blst_fr_add(number, number, &term.0);
+        }
+        self
+    }
+
+    fn into_secret(self) -> SecretKey {
+        let mut scalar = Box::<blst_scalar>::default();
+        // SAFETY: both are live and initialised.
+        unsafe { blst_scalar_from_fr(&raw mut *scalar, &self.0) };
+        SecretKey(scalar)
+    }
+}
+
+/// Splits a key with a new random polynomial, and returns the shares by position.
+pub fn split(secret: &SecretKey, holders: u8) -> Result<Vec<SecretKey>> {
+    let scale = scale(holders).context("a key is split among 3 to 7 holders")?;
+    let length = threshold(holders.into());
+
+    crate::memory::scrubbed(|| {
+        // The highest power comes first, for Horner's rule.
+        let mut polynomial = Zeroizing::new(Vec::with_capacity(length));
+        for _ in 1..length {
+            polynomial.push(Number::random()?);
+        }
+        let divisor = Number::small(scale.unsigned_abs()).inverse();
+        polynomial.push(Number::of(&secret.0).mul_add(&divisor, &Number::default()));
+
+        let share_at = |position: u8| {
+            let x = Number::small(position.into());
+            let step = |sum: Number, coefficient| sum.mul_add(&x, coefficient);
+            polynomial
+                .iter()
+                .fold(Number::default(), step)
+                .into_secret()
+        };
+        Ok((1..=holders).map(share_at).collect())
+    })
+}
+
+/// A point of the signatures' group, which has yet to be verified.
+#[derive(Clone, Copy)]
+pub struct Combined(blst_p2_affine);
+
+impl Combined {
+    /// Combines a threshold of partial signatures, each with its position. `None` if they cannot
+    /// make any signature.
+    #[must_use]
+    pub fn of(holders: u8, partials: &[(u8, &PartialSignature)]) -> Option<Self> {
+        let scale = scale(holders)?;
+        let is_position = |(position, _): &(u8, _)| (1..=holders).contains(position);
+        if partials.len() != threshold(holders.into()) || !partials.iter().all(is_position) {
+            return None;
+        }
+
+        let mut terms = Vec::with_capacity(partials.len());
+        for (index, (own, partial)) in partials.iter().enumerate() {
+            let (mut numerator, mut denominator) = (scale, 1);
+            for (other, _) in partials[..index].iter().chain(&partials[index + 1..]) {
+                numerator *= i64::from(*other);
+                denominator *= i64::from(*other) - i64::from(*own);
+            }
+            let coefficient = numerator.checked_div(denominator)?;
+            terms.push((coefficient.unsigned_abs(), partial.point(coefficient < 0)?));
+        }
+
+        let highest_bit = terms.iter().map(|term| term.0).max()?.checked_ilog2()?;
+        // All zeros is infinity.
+        let mut sum = blst_p2::default();
+        let sum = &raw mut sum;
+        let mut point = blst_p2_affine::default();
+        // SAFETY: all points are live and initialised, and blst lets the result be an operand.
+        let is_in_group = unsafe {
+            for bit in (0..=highest_bit).rev() {
+                blst_p2_double(sum, sum);
+                for (_, term) in terms.iter().filter(|term| term.0 >> bit & 1 == 1) {
+                    blst_p2_add_or_double_affine(sum, sum, term);
+                }
+            }
+            blst_p2_to_affine(&mut point, sum);
+            // One weight in thirteen would hide an added point of that order.
+            blst_p2_affine_in_g2(&point) && !blst_p2_affine_is_inf(&point)
+        };
+        is_in_group.then_some(Self(point))
+    }
+
+    #[must_use]
+    pub fn signature(&self) -> Signature {
+        compress(&self.0)
+    }
+}
+
+/// Whether each point is the signature of its key over its root, at the cost of one pairing for each
+/// root. The sums have random weights, because plain sums would accept swapped signatures.
+#[must_use]
+pub fn verify_all(claims: &[(PublicKey, Root, Combined)]) -> bool {
+    if claims.is_empty() {
+        return true;
+    }
+    let mut weights = vec![Weight::default(); claims.len()];
+    if getrandom::fill(weights.as_flattened_mut()).is_err() {
+        return false;
+    }
+
+    let mut signatures = Vec::with_capacity(claims.len());
+    let mut keys_by_root: BTreeMap<&Root, Vec<_>> = BTreeMap::new();
+    for ((public_key, root, combined), mut weight) in claims.iter().zip(weights) {
+        let mut key = blst_p1_affine::default();
+        // SAFETY: the call reads the 48 bytes of a compressed point, and `key` is live.
+        let result = unsafe { blst_p1_uncompress(&mut key, public_key.0.as_ptr()) };
+        if result != BLST_ERROR::BLST_SUCCESS {
+            return false;
+        }
+
+        weight[0] |= 1;
+        signatures.push((combined.0, weight));
+        keys_by_root.entry(root).or_default().push((key, weight));
+    }
+
+    // The default is one.
+    let mut expected = blst_fp12::default();
+    for (root, keys) in keys_by_root {
+        let mut hashed = blst_p2_affine::default();
+        // SAFETY: both points are live and initialised.
+        unsafe { blst_p2_to_affine(&mut hashed, &hash_to_curve(root).0) };
+        expected *= blst_fp12::miller_loop(&hashed, &sum_of_keys(keys));
+    }
+
+    // SAFETY: the generator is a constant of blst.
+    let generator = unsafe { &*blst_p1_affine_generator() };
+    let actual = blst_fp12::miller_loop(&sum_of_signatures(signatures), generator);
+    blst_fp12::finalverify(&expected, &actual)
+}
+
+/// Defines the weighted sum of at least one point. blst's safe interface would start threads.
+macro_rules! weighted_sum {
+    ($name:ident, $affine:ty, $jacobian:ty, $scratch_bytes:ident, $multiply:ident, $to_affine:ident) => {
+        fn $name(terms: Vec<($affine, Weight)>) -> $affine {
+            let (points, weights): (Vec<_>, Vec<_>) = terms.into_iter().unzip();
+            let mut sum = <$jacobian>::default();
+            let mut affine = <$affine>::default();
+            // SAFETY: a null in a list means that the items follow the one before in memory. There
+            // is a weight for each point, and the scratch space has the size that blst asks for.
+            unsafe {
+                let limbs = $scratch_bytes(points.len()).div_ceil(size_of::<limb_t>());
+                let mut scratch: Vec<limb_t> = vec![0; limbs];
+                $multiply(
+                    &mut sum,
+                    [points.as_ptr(), ptr::null()].as_ptr(),
+                    points.len(),
+                    [weights.as_flattened().as_ptr(), ptr::null()].as_ptr(),
+                    WEIGHT_BITS,
+                    scratch.as_mut_ptr(),
+                );
+                $to_affine(&mut affine, &sum);
+            }
+            affine
+        }
+    };
+}
+
+weighted_sum!(
+    sum_of_keys,
+    blst_p1_affine,
+    blst_p1,
+    blst_p1s_mult_pippenger_scratch_sizeof,
+    blst_p1s_mult_pippenger,
+    blst_p1_to_affine
+);
+weighted_sum!(
+    sum_of_signatures,
+    blst_p2_affine,
+    blst_p2,
+    blst_p2s_mult_pippenger_scratch_sizeof,
+    blst_p2s_mult_pippenger,
+    blst_p2_to_affine
+);

@@ -1,0 +1,180 @@
+//! The node's part in its keyholder's shares: it opens the holder's own keys with the sealers, and
+//! passes on questions and orders.
+
+use super::{KeyLoader, KeyLoaderError};
+use crate::keyholder::shares::{
+    Host, Order, OrderAnswer, OwnKey, Partials, Questions, ShareCounts, ShareRequest, ShareStatus,
+};
+use crate::keyholder::{Answer, Keyholder, KeyholderError, Refusal, Request};
+use crate::sign_queue::SignPriority;
+use consigner_base::backoff::Backoff;
+use consigner_base::error::one_line;
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::time::Duration;
+
+const UNSEAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+
+/// The limit on calls that wait for the keyholder. Messages of low priority get half of it.
+const CALLS_MAX: usize = 512;
+
+/// The holder on this node's host.
+pub(super) struct OwnHolder {
+    host: Host,
+    health: Mutex<ShareHealth>,
+    /// Held while an own key is opened or replaced.
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// What a node knows of its holder's shares.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareHealth {
+    /// `None` until the keyholder has reported.
+    pub counts: Option<ShareCounts>,
+    /// Why the last attempt to unseal shares failed.
+    pub error: Option<String>,
+}
+
+impl ShareHealth {
+    /// A rolling restart waits for readiness, and must not go on while a holder is missing.
+    pub(super) fn not_ready_reason(&self) -> Option<String> {
+        if self.counts.is_some_and(|it| it.sealed <= it.open) {
+            return None;
+        }
+        let reason = self.error.as_deref().unwrap_or("being opened");
+        Some(format!("this holder's shares are not unsealed: {reason}"))
+    }
+}
+
+impl KeyLoader {
+    /// Makes the keyholder a holder of shares. Call it once, before the keyholder connects.
+    pub fn hold_shares(&self, host: Host) {
+        self.holder.get_or_init(|| OwnHolder {
+            host,
+            health: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+        });
+    }
+
+    /// `None` on a node without threshold keys.
+    #[must_use]
+    pub fn share_health(&self) -> Option<ShareHealth> {
+        Some(self.holder.get()?.health.lock().clone())
+    }
+
+    /// The keyholder applies its ceiling, floors and watermarks, but not the host's local limits.
+    pub async fn sign_with_shares(&self, questions: Questions) -> Result<Partials, KeyholderError> {
+        let is_low = questions.priority == SignPriority::Low;
+        let calls_max = if is_low { CALLS_MAX / 2 } else { CALLS_MAX };
+        if self.own_holder()?.1.unanswered_count() >= calls_max {
+            return Err(Refusal::Overloaded.into());
+        }
+
+        let Answer::Partials(partials) = self.ask_holder(ShareRequest::Sign(questions)).await?
+        else {
+            return Err(KeyholderError::Unexpected);
+        };
+        Ok(partials)
+    }
+
+    pub async fn order_holder(&self, order: Order) -> Result<OrderAnswer, KeyLoaderError> {
+        let (holder, _) = self.own_holder()?;
+        // No other order needs a sealer, and a deletion must not wait for one.
+        if matches!(order, Order::Inspect { rewrap: true, .. }) {
+            let _turn = holder.turn.lock().await;
+            self.seal_shares_under_current_key().await?;
+        }
+
+        let request = ShareRequest::Order(Box::new(order));
+        let Answer::Order(answer) = self.ask_holder(request).await? else {
+            return Err(KeyholderError::Unexpected.into());
+        };
+        holder.health.lock().counts = Some(answer.counts);
+        Ok(*answer)
+    }
+
+    /// Runs while the keyholder is connected, and tries until all shares are unsealed.
+    pub(super) async fn unseal_shares(&self) -> Infallible {
+        let Some(holder) = self.holder.get() else {
+            return std::future::pending().await;
+        };
+
+        let mut backoff = UNSEAL_BACKOFF;
+        while let Err(error) = self.open_closed_keys(holder).await {
+            let error = one_line(&error);
+            if holder.health.lock().error.replace(error.clone()).is_none() {
+                tracing::error!(error, "this holder cannot unseal its shares");
+            }
+            tokio::time::sleep(backoff.next_pause()).await;
+        }
+
+        holder.health.lock().error = None;
+        std::future::pending().await
+    }
+
+    /// The keyholder erases its open shares when the connection ends.
+    pub(super) fn record_shares_closed(&self) {
+        if let Some(holder) = self.holder.get() {
+            *holder.health.lock() = ShareHealth::default();
+        }
+    }
+
+    async fn open_closed_keys(&self, holder: &OwnHolder) -> Result<(), KeyLoaderError> {
+        let _turn = holder.turn.lock().await;
+        let mut result = Ok(());
+        for key in self.share_status(ShareRequest::Status).await?.closed_keys {
+            result = result.and(self.open_own_key(&key).await);
+        }
+        result
+    }
+
+    async fn open_own_key(&self, key: &OwnKey) -> Result<(), KeyLoaderError> {
+        let (_, keyholder) = self.own_holder()?;
+        self.sealer(&key.wrapped.sealer)?
+            .open_in(keyholder, &key.wrapped, &key.cluster_id)
+            .await?;
+        self.share_status(ShareRequest::Unseal(key.wrapped.id))
+            .await?;
+        Ok(())
+    }
+
+    async fn seal_shares_under_current_key(&self) -> Result<(), KeyLoaderError> {
+        let sealer = self.sealers.in_use();
+        let is_current =
+            |key: &OwnKey| key.wrapped.sealer == sealer.kind() && sealer.is_current(&key.wrapped);
+
+        let open_keys = self.share_status(ShareRequest::Status).await?.open_keys;
+        let key = match open_keys.into_iter().find(is_current) {
+            Some(key) => key,
+            None => {
+                let key = OwnKey {
+                    cluster_id: self.cluster_id,
+                    wrapped: self.generate_with(sealer).await?.0,
+                };
+                self.open_own_key(&key).await?;
+                key
+            }
+        };
+
+        self.share_status(ShareRequest::SealUnder(key)).await?;
+        Ok(())
+    }
+
+    async fn share_status(&self, request: ShareRequest) -> Result<ShareStatus, KeyholderError> {
+        let Answer::Shares(status) = self.ask_holder(request).await? else {
+            return Err(KeyholderError::Unexpected);
+        };
+        self.own_holder()?.0.health.lock().counts = Some(status.counts);
+        Ok(status)
+    }
+
+    async fn ask_holder(&self, request: ShareRequest) -> Result<Answer, KeyholderError> {
+        let (holder, keyholder) = self.own_holder()?;
+        keyholder.ask(Request::Shares(holder.host, request)).await
+    }
+
+    fn own_holder(&self) -> Result<(&OwnHolder, &Keyholder), KeyholderError> {
+        let keyholder = self.keyring.keyholder().map(AsRef::as_ref);
+        self.holder.get().zip(keyholder).ok_or(KeyholderError::Gone)
+    }
+}

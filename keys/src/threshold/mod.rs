@@ -1,0 +1,11 @@
+//! Threshold keys: shares in a keyholder's memory, and the tally that turns their partial signatures
+//! into signatures.
+
+mod shares;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+pub use crate::bls::threshold::{Combined, PartialSignature, split};
+pub use shares::{Share, ShareSigner};
+pub use tally::{Tally, combine_all};
