@@ -68,6 +68,17 @@ impl HttpsClient {
         ))
     }
 
+    /// A client with the same identity that follows no redirect, and sends nothing to a server
+    /// unless its certificate has this common name.
+    #[must_use]
+    pub fn only_to(&self, server_name: &str) -> Self {
+        Self {
+            pool: Arc::new(self.pool.only_to(server_name)),
+            follow_redirects: false,
+            answer_bytes_max: self.answer_bytes_max,
+        }
+    }
+
     /// The longest body of an answer, in bytes (default: 256 MiB); a longer one is
     /// [`ClientError::TooLarge`].
     #[must_use]

@@ -18,12 +18,14 @@ use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
+use rustls::client::Resumption;
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::ClientError;
 use super::url::Target;
 use crate::dial;
+use crate::peer::PeerCertificate;
 use crate::tls::outgoing::ServerProof;
 
 pub(super) type Sender = http1::SendRequest<Full<Bytes>>;
@@ -33,6 +35,8 @@ type Server = (bool, String);
 
 pub(super) struct Pool {
     tls: Arc<ClientConfig>,
+    /// The common name that the server must have, beside the host of the URL.
+    server_name: Option<String>,
     max_idle_per_host: usize,
     idle: Mutex<HashMap<Server, Vec<Sender>>>,
 }
@@ -41,9 +45,41 @@ impl Pool {
     pub(super) fn new(tls: Arc<ClientConfig>, max_idle_per_host: usize) -> Self {
         Self {
             tls: dial::with_alpn(&tls, b"http/1.1"),
+            server_name: None,
             max_idle_per_host,
             idle: Mutex::new(HashMap::new()),
         }
+    }
+
+    pub(super) fn only_to(&self, server_name: &str) -> Self {
+        // A resumed session would show the certificate of whichever server began it.
+        let mut tls = ClientConfig::clone(&self.tls);
+        tls.resumption = Resumption::disabled();
+        Self {
+            server_name: Some(server_name.to_owned()),
+            ..Self::new(Arc::new(tls), self.max_idle_per_host)
+        }
+    }
+
+    fn check_name(
+        &self,
+        target: &Target,
+        chain: Option<&[CertificateDer<'_>]>,
+    ) -> Result<(), ClientError> {
+        let Some(expected) = &self.server_name else {
+            return Ok(());
+        };
+        let found =
+            chain.and_then(|chain| PeerCertificate::parse(chain.first()?).ok()?.common_name);
+        if found.as_ref() == Some(expected) {
+            return Ok(());
+        }
+
+        let found = found.unwrap_or_default();
+        Err(ClientError::Tls {
+            url: target.to_string(),
+            source: format!("the server's certificate names {found:?}, not {expected:?}").into(),
+        })
     }
 
     /// The most recently used idle connection that is still open.
@@ -87,6 +123,7 @@ impl Pool {
             .map_err(connect_error)?;
 
         if !target.is_tls {
+            self.check_name(target, None)?;
             return start_http1(stream, target, None)
                 .await
                 .map_err(|error| ClientError::from_hyper(target, error));
@@ -99,6 +136,7 @@ impl Pool {
             })?;
         let tls_result = dial::connect_tls(stream, name, self.tls.clone()).await;
         let (stream, proof) = tls_result.map_err(|source| tls_error(target, source))?;
+        self.check_name(target, stream.get_ref().1.peer_certificates())?;
         start_http1(stream, target, proof)
             .await
             .map_err(|error| ClientError::from_hyper(target, error))
