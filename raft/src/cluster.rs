@@ -51,6 +51,12 @@ impl Cluster {
         self.consensus.node_id
     }
 
+    /// The random id of this node's data directory.
+    #[must_use]
+    pub fn incarnation(&self) -> [u8; 16] {
+        self.peers.links.me().boot.incarnation
+    }
+
     /// The cluster's id. A restored cluster has a new id and a new log.
     #[must_use]
     pub fn cluster_id(&self) -> ClusterId {

@@ -2,8 +2,11 @@
 
 use super::Cluster;
 use super::maintenance::Maintenance;
+use crate::keyring::OnKeyholderCall;
+use crate::keyring::relay::ask_keyholder;
 use crate::keyring::wait::may_release;
 use crate::membership::{Change, InitialiseError, MembershipChange, MembershipError, NewJoinToken};
+use crate::peer::wire;
 use crate::proposals::authorization::{Admit, AuthorizeError, Release, Routing};
 use crate::proposals::authorize::RequestGroup;
 use crate::proposals::permit::SignPermit;
@@ -72,6 +75,21 @@ impl Committer {
         admit: Admit<'_>,
     ) -> Result<Vec<Release>, Unavailable> {
         may_release(&self.consensus, &self.liveness, requests, timeout, admit).await
+    }
+
+    /// Sets what answers the other members' [`Self::ask_holder`], while this node is admitted. Only
+    /// the first call has an effect.
+    pub fn answer_for_holder(&self, on_call: OnKeyholderCall) {
+        self.keyring.on_holder_call.get_or_init(|| on_call);
+    }
+
+    /// Asks another member for partial signatures.
+    pub async fn ask_holder(
+        &self,
+        member: (u64, &Member),
+        request: Vec<u8>,
+    ) -> Result<Vec<u8>, String> {
+        ask_keyholder(&self.peers, member, wire::HOLDER, request).await
     }
 
     /// Proposes one command from any node and waits for its answer.

@@ -5,6 +5,7 @@ use crate::archive::AdvanceError;
 use crate::archive::advance::advance_archive;
 use crate::election::transfer::TransferError;
 use crate::keyring::relay::ask_keyholder;
+use crate::peer::wire;
 use crate::proposals::propose::ProposeError;
 use crate::types::Member;
 use consigner_rules::archive::ArchiveCursor;
@@ -79,6 +80,6 @@ impl Maintenance {
         member: (u64, &Member),
         request: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
-        ask_keyholder(&self.peers, member, request).await
+        ask_keyholder(&self.peers, member, wire::KEYHOLDER, request).await
     }
 }

@@ -7,7 +7,7 @@ pub mod wait;
 use crate::consensus::Consensus;
 use crate::peer::wire::{self, Settling};
 use futures::future::BoxFuture;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -31,6 +31,7 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 pub struct KeyringSync {
     on_settle: OnSettle,
     on_keyholder_call: Option<OnKeyholderCall>,
+    pub on_holder_call: OnceLock<OnKeyholderCall>,
     /// One permit for each call of another node that waits here.
     waiters: Semaphore,
 }
@@ -40,6 +41,7 @@ impl KeyringSync {
         Self {
             on_settle,
             on_keyholder_call,
+            on_holder_call: OnceLock::new(),
             waiters: Semaphore::new(WAITERS_MAX),
         }
     }

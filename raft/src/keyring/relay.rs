@@ -1,7 +1,7 @@
-//! Relays requests from one node's keyholder to another's. This crate does not interpret them.
+//! Relays requests to another node's keyholder. This crate does not interpret them.
 
 use crate::keyring::KeyringSync;
-use crate::peer::{Peers, wire};
+use crate::peer::Peers;
 use crate::types::Member;
 use consigner_base::error::one_line;
 use serde_bytes::ByteBuf;
@@ -10,23 +10,33 @@ use std::time::Duration;
 /// A keyholder answers in milliseconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// See [`crate::Maintenance::ask_keyholder`].
+/// See [`crate::Maintenance::ask_keyholder`] and [`crate::Committer::ask_holder`].
 pub async fn ask_keyholder(
     peers: &Peers,
     member: (u64, &Member),
+    path: &str,
     request: Vec<u8>,
 ) -> Result<Vec<u8>, String> {
     let request = ByteBuf::from(request);
-    let response = peers
-        .links
-        .call(member, wire::KEYHOLDER, &request, CALL_TIMEOUT)
-        .await;
+    let response = peers.links.call(member, path, &request, CALL_TIMEOUT).await;
 
     let answer: Result<ByteBuf, String> = response.map_err(|error| one_line(&error))?;
     answer.map(ByteBuf::into_vec)
 }
 
 impl KeyringSync {
+    pub async fn answer_for_holder(
+        &self,
+        caller: u64,
+        request: ByteBuf,
+    ) -> Result<ByteBuf, String> {
+        let on_call = self
+            .on_holder_call
+            .get()
+            .ok_or("it holds no shares: set keys.threshold.admins")?;
+        on_call(caller, request.into_vec()).await.map(ByteBuf::from)
+    }
+
     pub async fn answer_for_keyholder(
         &self,
         caller: u64,

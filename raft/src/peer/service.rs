@@ -211,7 +211,8 @@ impl PeerService {
         }
 
         match self.cluster.rejoin_waits_for() {
-            Some(reason) if wire::is_raft(path) => {
+            // A holder's watermarks may have been rolled back together with the log.
+            Some(reason) if wire::is_raft(path) || path == wire::HOLDER => {
                 Err(self.handle_refusal(caller_name, Refusal::Starting(reason)))
             }
             Some(_) | None => {
@@ -224,6 +225,13 @@ impl PeerService {
                             .parts
                             .orderer
                             .authorize_forwarded(decode_request(&body)?, headers)
+                            .await,
+                    ),
+                    wire::HOLDER if from.is_member => encode_response(
+                        &self
+                            .cluster
+                            .keyring
+                            .answer_for_holder(from.node, decode_request(&body)?)
                             .await,
                     ),
                     wire::VOTED => encode_response(&self.cluster.consensus.latest_vote()),

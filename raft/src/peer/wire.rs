@@ -115,6 +115,8 @@ pub const RESTORED: &str = "/cluster/restored";
 pub const OUTBOX_ROWS: &str = "/cluster/recorded";
 /// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
 pub const KEYHOLDER: &str = "/cluster/keyholder";
+/// Questions to a holder of threshold keys. Unknown to 0.2.0 and earlier.
+pub const HOLDER: &str = "/cluster/holder";
 /// A search of a member's audit log. Unknown to the released builds of 0.1.
 pub const AUDIT_SEARCH: &str = "/cluster/audit-search";
 
