@@ -166,6 +166,9 @@ const HISTORY_FILES_MAX: usize = 1;
 /// decryption pool.
 const KEY_CALLS_MAX: usize = 2;
 
+/// Orders that wait for the holder. A command sends one at a time.
+const ORDERS_MAX: usize = 4;
+
 /// The state that the handlers of one listener share.
 pub(crate) struct ListenerState {
     pub(crate) app: Arc<App>,
@@ -183,6 +186,7 @@ pub(crate) struct ListenerState {
     pub(crate) large_parses: Arc<Semaphore>,
     pub(crate) history_files: Arc<Semaphore>,
     pub(crate) key_calls: Arc<Semaphore>,
+    pub(crate) orders: Arc<Semaphore>,
     /// One throttle per kind of log line about sign requests, so that a flood of one does not hide
     /// another.
     pub(crate) slashing_log: LogThrottle,
@@ -207,6 +211,7 @@ impl ListenerState {
             large_parses: Arc::new(Semaphore::new(LARGE_PARSES_MAX)),
             history_files: Arc::new(Semaphore::new(HISTORY_FILES_MAX)),
             key_calls: Arc::new(Semaphore::new(KEY_CALLS_MAX)),
+            orders: Arc::new(Semaphore::new(ORDERS_MAX)),
             slashing_log: LogThrottle::new("requests refused by slashing protection"),
             unanswered_log: LogThrottle::new("duties not answered"),
             not_signed_log: LogThrottle::new("requests not signed"),

@@ -4,7 +4,8 @@ use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
 use crate::admin::policy::{apply, check, show, tokens};
 use crate::admin::{
     archive, audit_anchors, backup, data_keys, history_explain, history_export, history_import,
-    history_recorded, keyholder, keys, keys_idle, keys_list, reload, resume, rewrap, watermarks,
+    history_recorded, holder, keyholder, keys, keys_idle, keys_list, reload, resume, rewrap,
+    watermarks,
 };
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
@@ -257,7 +258,7 @@ fn cluster_administration() -> Vec<Endpoint> {
     ]
 }
 
-/// Both work on a node without a quorum or a cluster.
+/// These work on a node without a quorum or a cluster.
 fn keyholder_administration() -> Vec<Endpoint> {
     use AdminVerb::{Cluster, KeysImport, Status};
     use Operation::Admin;
@@ -273,6 +274,7 @@ fn keyholder_administration() -> Vec<Endpoint> {
             LONG,
             post(keyholder::unlock),
         ),
+        endpoint(path::HOLDER, Requirement::Order, LONG, post(holder::order)),
     ]
 }
 
@@ -413,6 +415,9 @@ mod tests {
         }
 
         let permissions = |requirement: Requirement| {
+            if requirement == Requirement::Order {
+                return Vec::new();
+            }
             let Requirement::AnyOf(operations) = requirement else {
                 return vec![requirement.operation().unwrap().name()];
             };

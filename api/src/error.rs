@@ -18,7 +18,7 @@ use consigner_raft::{
 use consigner_rules::command::Rejection;
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::{Network, ParseError, PublicKey, Root, Violation};
-use consigner_signer::SignerError;
+use consigner_signer::{HoldersError, SignerError};
 use http::header::{CONNECTION, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
@@ -326,6 +326,23 @@ impl From<SignError> for ApiError {
             SignError::Keyholder(KeyholderError::Refused(_) | KeyholderError::Unexpected) => {
                 Self::Internal
             }
+        }
+    }
+}
+
+impl From<HoldersError> for ApiError {
+    fn from(error: HoldersError) -> Self {
+        match error {
+            HoldersError::Slashable(violation) => Self::Refused {
+                violation,
+                log_index: None,
+                advice: Some(
+                    "The cluster allowed the message, but the holders' own records do not"
+                        .to_owned(),
+                ),
+            },
+            HoldersError::Forbidden(_) => Self::Forbidden(error.to_string()),
+            HoldersError::Unavailable(reason) => Self::Unavailable(reason),
         }
     }
 }

@@ -140,7 +140,9 @@ pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> 
         .ready_to_sign()
         .map_err(|unavailable| unavailable.reason)?;
 
-    let key_count = app.cluster.read(consigner_rules::State::key_count);
+    let key_count = app
+        .cluster
+        .read(|state| state.key_count() - state.shared_key_count());
     if key_count > 0 && app.signer.keys().open_count() == 0 {
         let reason = app
             .signer

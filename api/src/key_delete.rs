@@ -7,11 +7,15 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::pubkeys;
+use crate::wire::HOLDERS_STOPPED;
 use axum::extract::Request;
 use consigner_rules::command::{KeyDeletion, Rejection};
 use consigner_rules::{HistoryImport, PublicKey};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+
+const STOPS_NO_HOLDER: &str = "this call cannot stop the holders of a threshold key: run `consigner keys delete` with an \
+     administrator's certificate of this cluster";
 
 /// The answer to a deletion.
 #[derive(Debug, Serialize)]
@@ -38,15 +42,33 @@ type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 /// even if the client disconnects.
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
-    let items = pubkeys::read(
+    let query = request.uri().query().unwrap_or_default();
+    let are_holders_stopped = query.split('&').any(|part| part == HOLDERS_STOPPED);
+    let mut items = pubkeys::read(
         &admin
             .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
             .await?,
     )?;
-    let keys: Vec<PublicKey> = items.iter().flatten().copied().collect();
+    let mut keys: Vec<PublicKey> = items.iter().flatten().copied().collect();
 
     admin.recheck_authorization().await?;
     admin.key_access()?.require_keys(&keys)?;
+
+    if !are_holders_stopped {
+        // Holders may have shares of a key that the log lacks, so only a whole key is safe.
+        let is_holder = admin.app.signer.holder_admins().is_some();
+        admin.app.cluster.read(|state| {
+            let may_have_shares =
+                |key: &PublicKey| state.holds_shared(key) || (is_holder && !state.holds(key));
+            keys.retain(|key| !may_have_shares(key));
+            for item in items
+                .iter_mut()
+                .filter(|it| it.as_ref().is_ok_and(may_have_shares))
+            {
+                *item = Err(STOPS_NO_HOLDER.to_owned());
+            }
+        });
+    }
 
     let mut deletion = run_to_completion(async move { delete_all(&admin, keys).await }).await?;
     let mut statuses = deletion.data.into_iter();

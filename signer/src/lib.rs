@@ -7,6 +7,7 @@
 //! | module | job |
 //! |---|---|
 //! | `sign` | a signature in exchange for a permit, and the last check before its release |
+//! | `threshold` | signatures from the holders' shares, and orders to this host's holder |
 //! | `import` | which keys may come in, and with which history and floor |
 //! | `delete`, `history`, `watermarks` | keys that leave; merged, raised and exported histories |
 //! | `resume` | the one way to lower a floor |
@@ -24,6 +25,7 @@ mod keys;
 mod resume;
 mod sign;
 mod signer;
+mod threshold;
 pub mod waits;
 mod watermarks;
 
@@ -41,4 +43,5 @@ pub use keys::wiring::NodeKeys;
 pub use resume::{ResumePlan, ResumeRequest};
 pub use sign::NotSigned;
 pub use signer::Signer;
+pub use threshold::{HolderSettings, HoldersError, NO_WHOLE_KEYS, WRONG_PARTIALS};
 pub use watermarks::{Marks, RaisePlan};

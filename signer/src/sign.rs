@@ -1,6 +1,7 @@
 //! Authorizes requests, signs them in exchange for their permits, and checks again before release.
 
 use crate::signer::Signer;
+use crate::threshold::HoldersError;
 use consigner_base::trace::{Kind, Record, Span};
 use consigner_keys::{SignError, SignPriority, keyholder};
 use consigner_raft::{Admit, AuthorizeError, Release, Routing, SignPermit};
@@ -21,6 +22,8 @@ pub enum NotSigned {
     Cluster(#[from] AuthorizeError),
     #[error(transparent)]
     Keyring(#[from] SignError),
+    #[error(transparent)]
+    Holders(#[from] HoldersError),
 }
 
 impl Signer {
@@ -52,7 +55,7 @@ impl Signer {
         let mut signing = Vec::with_capacity(permits.len());
         for (position, (permit, request)) in permits.into_iter().zip(&requests).enumerate() {
             let permit = permit.inspect(|permit| on_permit(position, permit.log_index()));
-            signing.push(async move { Ok(self.redeem(permit?, request).await?) });
+            signing.push(async move { self.redeem(permit?, request).await });
         }
 
         let mut results = join_all(signing).await;
@@ -71,16 +74,28 @@ impl Signer {
         &self,
         permit: SignPermit,
         request: &SignRequest,
-    ) -> Result<Signature, SignError> {
+    ) -> Result<Signature, NotSigned> {
         let duty = request.signable.object.duty();
-        let permitted = keyholder::SignRequest {
+        let mut permitted = keyholder::SignRequest {
             public_key: *permit.public_key(),
             signable: request.signable,
             signing_root: *permit.signing_root(),
             is_agreed: duty.is_some() && permit.duty() == duty,
             priority: signing_priority(request.signing_type.priority()),
         };
-        self.keys.loader.keyring().sign(permitted).await
+
+        if let Some(threshold) = &self.threshold
+            && self
+                .cluster
+                .read(|state| state.holds_shared(permit.public_key()))
+        {
+            permitted.check().map_err(|_| SignError::NotPermitted)?;
+            // Boxed, so that requests for whole keys do not carry this future.
+            return Ok(Box::pin(threshold.batcher.sign(permitted)).await?);
+        }
+
+        permitted.signable = permitted.signable.for_whole_key();
+        Ok(self.keys.loader.keyring().sign(permitted).await?)
     }
 
     /// Checks the lease, the key and the permission again, after the last signature is made.

@@ -3,6 +3,7 @@
 use crate::import::floor::KeyFloor;
 use crate::keys::view::KeyView;
 use crate::keys::wiring::NodeKeys;
+use crate::threshold::Threshold;
 use consigner_raft::{Cluster, Committer};
 use consigner_rules::command::Rejection;
 use consigner_rules::{Network, Root};
@@ -14,6 +15,7 @@ pub struct Signer {
     pub(crate) keys: NodeKeys,
     pub(crate) floor: KeyFloor,
     pub(crate) network: Arc<Network>,
+    pub(crate) threshold: Option<Threshold>,
 }
 
 impl Signer {
@@ -29,6 +31,7 @@ impl Signer {
             keys,
             floor,
             network,
+            threshold: None,
         }
     }
 

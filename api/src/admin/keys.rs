@@ -128,6 +128,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
     let ImportKeys {
         keys,
         encrypted,
+        shared,
         slashing_protection,
         accept,
         justified_epoch,
@@ -139,6 +140,11 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         return Err(ApiError::BadRequest(
             "encrypted: \"keys\" and \"check\" must be empty when this field is set".to_owned(),
         ));
+    }
+    let has_other_keys = encrypted.is_some() || !keys.is_empty() || !check.is_empty();
+    if !shared.is_empty() && has_other_keys {
+        let reason = "shared: the request must name no other keys when this field is set";
+        return Err(ApiError::BadRequest(reason.to_owned()));
     }
     if !keys.is_empty() && !check.is_empty() {
         let reason = "check: a check imports nothing, so \"keys\" must be empty";
@@ -153,7 +159,15 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
             encrypted.keys.into_iter().map(encrypted_item).collect(),
             Some(encrypted.recipient),
         ),
-        None => (keys.into_iter().map(plain_item).collect(), None),
+        None => {
+            let shared = shared
+                .into_iter()
+                .map(|key| Item::Secret(key, ImportSecret::Shared));
+            (
+                keys.into_iter().map(plain_item).chain(shared).collect(),
+                None,
+            )
+        }
     };
     Ok(ParsedImport {
         items,

@@ -25,6 +25,15 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .collect();
         (keys, sealers)
     });
+    let shared = app.cluster.read(|state| {
+        Vec::from_iter(
+            state
+                .keys()
+                .filter(|key| key.is_shared())
+                .map(|key| key.public_key),
+        )
+    });
+    let open_shares = app.signer.open_shares(&shared).await;
     admin.recheck_locally()?;
 
     // Off the async threads, because 100,000 entries are 20 MB of JSON.
@@ -34,11 +43,17 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .filter_allowed(keys.keys().copied().collect());
         let to_entry = |pubkey: PublicKey| {
             let data_key = keys.get(&pubkey)?;
+            let shared = shared.binary_search(&pubkey).is_ok();
             Some(KeyEntry {
                 pubkey,
-                data_key: hex::encode(data_key),
+                data_key: if shared {
+                    String::new()
+                } else {
+                    hex::encode(data_key)
+                },
                 sealer: sealers.get(data_key).cloned(),
-                open: admin.app.signer.keys().is_open(&pubkey),
+                open: admin.app.signer.keys().is_open(&pubkey) || open_shares.contains(&pubkey),
+                shared,
             })
         };
 

@@ -11,6 +11,7 @@ pub(crate) mod history_export;
 pub(crate) mod history_import;
 mod history_query;
 pub(crate) mod history_recorded;
+pub(crate) mod holder;
 pub(crate) mod keyholder;
 pub(crate) mod keys;
 pub(crate) mod keys_idle;

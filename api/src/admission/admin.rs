@@ -96,6 +96,17 @@ impl Admin {
         Ok(())
     }
 
+    /// Takes a permit for an order. Callers that only the policy admits cannot use these up.
+    pub(crate) fn take_order_permit(&mut self) -> Result<(), ApiError> {
+        let permit = Arc::clone(&self.shared.orders)
+            .try_acquire_owned()
+            .map_err(|_| {
+                ApiError::Unavailable("other orders are running on this node".to_owned())
+            })?;
+        self.permit = Some(Arc::new(permit));
+        Ok(())
+    }
+
     /// Takes the permit to hold a history file in memory, without waiting.
     pub(crate) fn take_history_permit(&mut self) -> Result<(), ApiError> {
         let Ok(permit) = Arc::clone(&self.shared.history_files).try_acquire_owned() else {

@@ -3,6 +3,7 @@
 
 use super::authenticate::authenticate;
 use super::caller::{Caller, unauthenticated_actor};
+use super::order::authorize_order;
 use super::permission::Authorizer;
 use crate::app::ListenerState;
 use crate::audit::{self, Actor, AuditRateLimit};
@@ -31,6 +32,8 @@ pub(crate) enum Requirement {
     Overview,
     /// One of these operations, each from its own allowed addresses.
     AnyOf(&'static [Operation]),
+    /// An administrator whom this host's configuration names, whatever the policy says.
+    Order,
 }
 
 impl Requirement {
@@ -45,7 +48,7 @@ impl Requirement {
     /// The operation that selects which of the policy's address lists applies, if any.
     pub(crate) const fn operation(self) -> Option<Operation> {
         match self {
-            Self::Nothing | Self::AnyOf(_) => None,
+            Self::Nothing | Self::AnyOf(_) | Self::Order => None,
             Self::Signing => Some(Operation::ListKeys),
             Self::Overview => Some(Operation::Admin(AdminVerb::Status)),
             Self::Operation(operation) | Self::WithoutQuorum(operation) => Some(operation),
@@ -98,6 +101,10 @@ pub(super) async fn authorize(
     caller: &Caller,
     requirement: Requirement,
 ) -> Result<(), ApiError> {
+    if requirement == Requirement::Order {
+        return authorize_order(shared, caller);
+    }
+
     let cluster = &shared.app.cluster;
     let permission = authorize_locally(shared, caller, requirement);
     let needs_no_quorum =
@@ -168,6 +175,7 @@ pub(super) fn authorize_locally(
         }
         Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
         Requirement::Signing => authorizer.check_known(state),
+        Requirement::Order => Err("the policy allows no orders".to_owned()),
         Requirement::Nothing => Err("a public endpoint has no permission to check".to_owned()),
     });
 

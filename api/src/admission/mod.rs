@@ -18,6 +18,7 @@ pub(crate) mod key_access;
 mod manager;
 pub(crate) mod memory;
 pub(crate) mod middleware;
+mod order;
 pub(crate) mod path;
 pub(crate) mod permission;
 pub(crate) mod recent;

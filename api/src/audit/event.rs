@@ -161,6 +161,10 @@ pub enum Operation {
     Keyholder,
     /// Giving the keyholder a master key.
     KeyholderUnlock,
+    /// Erasing this host's share of a key.
+    ShareStop,
+    /// Giving this host a share of a key.
+    ShareAccept,
     /// This node has started, become ready, or stopped being ready.
     Readiness,
     /// This node has learned of a new leader.
@@ -294,6 +298,8 @@ impl Operation {
             Self::KeyFile => "key_file",
             Self::Keyholder => "keyholder",
             Self::KeyholderUnlock => "keyholder_unlock",
+            Self::ShareStop => "share_stop",
+            Self::ShareAccept => "share_accept",
             Self::Readiness => "readiness",
             Self::Election => "election",
             Self::LeftOut => "left_out",

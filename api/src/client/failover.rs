@@ -83,6 +83,7 @@ impl CallError {
             | Self::Answer { .. }
             | Self::Tls(_)
             | Self::Crypto(_)
+            | Self::Holders { .. }
             | Self::MayHaveKilled(_) => 4,
         }
     }

@@ -72,6 +72,8 @@ impl ImportTerms<'_> {
 /// mutual TLS alone, since a password sent along with them would add nothing. This works whether or
 /// not the key manager API is served.
 ///
+/// With a certificate that is marked for threshold keys, only shares are sent, to their holders.
+///
 /// After an error it is unknown which keys were imported; the call may be repeated.
 pub async fn import(
     client: &ClusterClient,
@@ -79,6 +81,10 @@ pub async fn import(
     recipient: Option<&Recipient>,
     terms: ImportTerms<'_>,
 ) -> Result<Vec<KeyStatus>, CallError> {
+    if let Some(holders) = client.holders()? {
+        return holders.import(secrets, terms).await;
+    }
+
     let answer = match recipient {
         Some(recipient) => {
             let request = ImportKeys {
@@ -95,6 +101,26 @@ pub async fn import(
 
     let report: Data<KeyStatus> = answer.json()?;
     check_one_result_per_key(&answer, &report.data, secrets.len())?;
+    Ok(report.data)
+}
+
+/// Records threshold keys in the log, and returns one result per key, in order.
+pub(super) async fn record_shared(
+    client: &ClusterClient,
+    keys: &[PublicKey],
+    terms: ImportTerms<'_>,
+) -> Result<Vec<KeyStatus>, CallError> {
+    let request = ImportKeys {
+        shared: keys.to_vec(),
+        ..import_request(terms)
+    };
+    let answer = client
+        .post_json(&terms.path(), json!(request).to_string(), LONG_TIMEOUT)
+        .await?
+        .ok()?;
+
+    let report: Data<KeyStatus> = answer.json()?;
+    check_one_result_per_key(&answer, &report.data, keys.len())?;
     Ok(report.data)
 }
 
@@ -120,6 +146,17 @@ fn encrypt(secrets: &[&SecretKey], recipient: &Recipient) -> Result<EncryptedKey
 
 /// The keys that an import on these terms would refuse, with the reasons. Changes nothing.
 pub async fn objections(
+    client: &ClusterClient,
+    keys: &[PublicKey],
+    terms: ImportTerms<'_>,
+) -> Result<Vec<KeyStatus>, CallError> {
+    match client.holders()? {
+        Some(holders) => holders.objections(keys, terms).await,
+        None => node_objections(client, keys, terms).await,
+    }
+}
+
+pub(super) async fn node_objections(
     client: &ClusterClient,
     keys: &[PublicKey],
     terms: ImportTerms<'_>,
@@ -161,6 +198,7 @@ fn import_request<'a>(terms: ImportTerms<'_>) -> ImportKeys<&'a str> {
     ImportKeys {
         keys: Vec::new(),
         encrypted: None,
+        shared: Vec::new(),
         slashing_protection: terms.history.map(str::to_owned),
         accept: terms.accept.iter().copied().collect(),
         justified_epoch: terms.justified_epoch,
@@ -194,11 +232,22 @@ pub async fn delete(
     client: &ClusterClient,
     public_keys: &[PublicKey],
 ) -> Result<Deletion, CallError> {
+    match client.holders()? {
+        Some(holders) => holders.delete(public_keys).await,
+        None => delete_from_log(client, path::KEYS_DELETE, public_keys).await,
+    }
+}
+
+pub(super) async fn delete_from_log(
+    client: &ClusterClient,
+    path: &str,
+    public_keys: &[PublicKey],
+) -> Result<Deletion, CallError> {
     let request = DeleteKeys {
         pubkeys: public_keys.iter().map(ToString::to_string).collect(),
     };
     let answer = client
-        .post_json(path::KEYS_DELETE, json!(request).to_string(), LONG_TIMEOUT)
+        .post_json(path, json!(request).to_string(), LONG_TIMEOUT)
         .await?
         .ok()?;
 

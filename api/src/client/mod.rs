@@ -3,17 +3,18 @@
 pub mod admin;
 pub mod archive;
 mod failover;
+pub mod holders;
 pub mod keyholder;
 pub mod keys;
 pub mod members;
 pub mod records;
 
 use crate::admission::instance::INSTANCE_HEADER;
-use crate::wire::path;
+use crate::wire::{HOLDER_LIST_FILE, THRESHOLD_MARK, path};
 use bytes::Bytes;
 use consigner_base::error::one_line;
-use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::{ClientError, ClientTls, HttpsClient, Response, TlsError};
+use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
+use consigner_net::{ClientError, ClientTls, HttpsClient, PeerCertificate, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -56,6 +58,9 @@ pub struct ClusterClient {
     instance: Arc<OnceLock<HeaderValue>>,
     /// How up to date the node that responded last was.
     contact: Arc<Mutex<Contact>>,
+    /// The file with the list of holders, if the certificate is marked for threshold keys.
+    holder_list: Option<PathBuf>,
+    are_old_holders_stopped: bool,
 }
 
 /// Why a cluster gave no useful answer.
@@ -86,6 +91,9 @@ pub enum CallError {
          `consigner cluster status` before you repeat it"
     )]
     MayHaveKilled(String),
+    /// The holders of threshold keys cannot be ordered.
+    #[error("{reason}")]
+    Holders { reason: String, is_transient: bool },
     /// The answer does not parse.
     #[error("{url} returned an unexpected response: {reason}")]
     Answer { url: String, reason: String },
@@ -103,6 +111,7 @@ impl CallError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable(_) => true,
+            Self::Holders { is_transient, .. } => *is_transient,
             Self::Status { status, .. } => {
                 matches!(
                     *status,
@@ -133,13 +142,17 @@ impl ClusterClient {
             .into_iter()
             .map(|url| url.trim_end_matches('/').to_owned())
             .collect();
-        let http = HttpsClient::new(client_config(tls, ALPN_API)?, idle_per_host);
+        let config = client_config(tls, ALPN_API)?;
+        let is_marked = has_threshold_mark(&config);
+        let http = HttpsClient::new(config, idle_per_host);
 
         Ok(Self {
             http,
             endpoints,
             instance: Arc::default(),
             contact: Arc::default(),
+            holder_list: is_marked.then(|| tls.cert.with_file_name(HOLDER_LIST_FILE)),
+            are_old_holders_stopped: false,
         })
     }
 
@@ -147,10 +160,10 @@ impl ClusterClient {
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
         Self {
-            http: self.http.clone(),
             endpoints,
             instance: Arc::default(),
             contact: Arc::default(),
+            ..self.clone()
         }
     }
 
@@ -174,6 +187,19 @@ impl ClusterClient {
     pub fn following_redirects(mut self, follow: bool) -> Self {
         self.http = self.http.follow_redirects(follow);
         self
+    }
+
+    /// Whether the operator vouches that all holders that are no longer listed are stopped for good
+    /// (default: not).
+    #[must_use]
+    pub const fn with_old_holders_stopped(mut self, are_stopped: bool) -> Self {
+        self.are_old_holders_stopped = are_stopped;
+        self
+    }
+
+    /// Whether the certificate is marked for threshold keys.
+    pub const fn has_threshold_keys(&self) -> bool {
+        self.holder_list.is_some()
     }
 
     /// The URLs of the nodes.
@@ -316,6 +342,15 @@ impl ClusterClient {
             .ok()
             .map(|answer| answer.response.status)
     }
+}
+
+/// Reads the certificate that is presented, wherever in its file it stood. A node would refuse one
+/// that does not parse.
+fn has_threshold_mark(config: &ClientConfig) -> bool {
+    let presented = config.client_auth_cert_resolver.resolve(&[], &[]);
+    presented
+        .and_then(|key| PeerCertificate::parse(key.cert.first()?).ok())
+        .is_some_and(|leaf| leaf.uris.iter().any(|uri| uri == THRESHOLD_MARK))
 }
 
 /// A response and the URL that it came from.

@@ -155,6 +155,7 @@ pub(super) async fn sign(
     let to_api_error = |error| match error {
         NotSigned::Cluster(error) => with_floor_advice(error.into(), app),
         NotSigned::Keyring(error) => error.into(),
+        NotSigned::Holders(error) => error.into(),
     };
     let shed = shed_requests
         .iter()

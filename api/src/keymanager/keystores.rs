@@ -211,6 +211,9 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
     };
 
     let stated_key = keystore.public_key();
+    if app.signer.holder_admins().is_some() {
+        return Item::Unreadable(stated_key, consigner_signer::NO_WHOLE_KEYS.to_owned());
+    }
     if let Some(public_key) =
         stated_key.filter(|stated_key| app.cluster.read(|state| state.holds(stated_key)))
     {

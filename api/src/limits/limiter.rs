@@ -64,11 +64,18 @@ const POLLS: RateLimit = RateLimit {
     burst: 200,
 };
 
+/// The rate of orders per administrator. Importing 10,000 keys takes 350.
+const ORDERS: RateLimit = RateLimit {
+    per_second: 50,
+    burst: 500,
+};
+
 /// The rate limiters of one listener.
 pub(crate) struct Limiter {
     per_identity: Option<RateLimit>,
     identities: Buckets,
     polls: Buckets,
+    orders: Buckets,
     total: Option<Buckets>,
     failures: Option<FailedCredentialTracker>,
 }
@@ -87,6 +94,7 @@ impl Limiter {
             // The default is never used, because callers without a limit are not charged.
             identities: Buckets::new(limits.per_identity.unwrap_or_default()),
             polls: Buckets::new(POLLS),
+            orders: Buckets::new(ORDERS),
             total: total.map(Buckets::new),
             failures: limits.failed_credentials.map(FailedCredentialTracker::new),
         }
@@ -122,6 +130,13 @@ impl Limiter {
     /// the calls needed to operate it.
     pub(crate) fn admit_poll(&self, identity: &str) -> Result<(), ApiError> {
         self.polls
+            .take(identity, Instant::now())
+            .map_err(|seconds| too_many_requests(Exhausted::Identity, seconds))
+    }
+
+    /// Charges an order to a limit that no policy changes.
+    pub(crate) fn admit_order(&self, identity: &str) -> Result<(), ApiError> {
+        self.orders
             .take(identity, Instant::now())
             .map_err(|seconds| too_many_requests(Exhausted::Identity, seconds))
     }

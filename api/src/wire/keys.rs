@@ -14,8 +14,11 @@ pub struct KeyEntry {
     pub data_key: String,
     /// Kind of the sealer that wrapped that data key.
     pub sealer: Option<String>,
-    /// Whether the responding node has unsealed this key.
+    /// Whether the responding node has unsealed this key, or its share of it.
     pub open: bool,
+    /// Whether it is a threshold key, which has no data key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
 }
 
 /// Imports secret keys. `S` holds the text of one secret, so that client and server can each erase
@@ -28,6 +31,9 @@ pub struct ImportKeys<S> {
     /// In place of `keys`: secrets that only the node's keyholder can read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<EncryptedKeys>,
+    /// In place of `keys`: threshold keys, whose holders have just been given their shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared: Vec<PublicKey>,
     /// What the keys have signed: an EIP-3076 interchange, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slashing_protection: Option<String>,

@@ -70,6 +70,8 @@ pub const DATA_KEYS_ERASE: &str = "/admin/v1/keys/data-keys/erase";
 pub const KEYHOLDER: &str = "/admin/v1/keyholder";
 /// `POST` `Unlock`: `KeyholderStatus`.
 pub const KEYHOLDER_UNLOCK: &str = "/admin/v1/keyholder/unlock";
+/// `POST` `Order`: `OrderAnswer`.
+pub const HOLDER: &str = "/admin/v1/holder";
 /// `GET`: `CurrentPolicy`.
 pub const POLICY: &str = "/admin/v1/policy";
 /// `POST` `CheckPolicy`: `PolicyChecked`.

@@ -26,7 +26,7 @@ pub(super) struct NeededKey {
 /// The master keys needed to restore `state`. Like a restore, this ignores data keys that seal no
 /// validator key.
 pub(super) fn needed_keys(state: &State) -> BTreeSet<NeededKey> {
-    let in_use: BTreeSet<_> = state.keys().map(|sealed| sealed.data_key).collect();
+    let in_use: BTreeSet<_> = state.whole_keys().map(|sealed| sealed.data_key).collect();
     let data_keys = state
         .data_keys()
         .filter(|data_key| in_use.contains(&data_key.id));
@@ -59,7 +59,7 @@ impl MasterKeyArgs {
         };
 
         let data_keys: Vec<_> = state.data_keys().cloned().collect();
-        let keys = state.keys().cloned().collect();
+        let keys = state.whole_keys().cloned().collect();
         let checked = check_keys(
             ClusterSealers {
                 sealers: &sealers,

@@ -5,10 +5,12 @@ use crate::beacon::{BeaconArgs, Chain, JustifiedArgs};
 use crate::exit::{CommandResult, Exit, failed};
 use crate::output;
 use clap::Args;
+use consigner_api::client::holders::Holders;
 use consigner_api::client::{CallError, ClusterClient, admin, keys};
 use consigner_api::wire::{Number, Resume, Resumed, path};
 use consigner_base::error::Context as _;
 use consigner_raft::restore::ResumeAt;
+use http::StatusCode;
 use serde_json::json;
 
 /// How many keys that sign elsewhere are named.
@@ -89,9 +91,26 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         return Ok(Exit::Done);
     }
 
-    let resumed: Resumed = client.post(path::RESUME, &request).await?;
+    let holders = client.holders().context("nothing was changed")?;
+    let resumed = client.post::<Resumed>(path::RESUME, &request).await;
+    // The holders have floors of their own, also when the cluster has none to correct. A wrong
+    // request gets 400.
+    let is_valid = matches!(
+        resumed,
+        Ok(_)
+            | Err(CallError::Status {
+                status: StatusCode::CONFLICT,
+                ..
+            })
+    );
+    let exit = match holders.filter(|_| is_valid) {
+        Some(holders) => correct_holders(&holders, request.justified_epoch).await,
+        None => Exit::Done,
+    };
+
+    let resumed = resumed?;
     if args.access.print_if_json(&resumed) {
-        return Ok(Exit::Done);
+        return Ok(exit);
     }
 
     let Resumed {
@@ -114,7 +133,22 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         output::line(&format!("warning: {validator}"));
     }
 
-    Ok(Exit::Done)
+    Ok(exit)
+}
+
+async fn correct_holders(holders: &Holders<'_>, justified: Option<u64>) -> Exit {
+    let failures = holders.correct_floors(justified).await.failures(None);
+    if failures.is_empty() {
+        output::stderr_line("all holders have corrected their floors");
+        return Exit::Done;
+    }
+
+    for failure in failures {
+        output::stderr_line(&format!(
+            "a holder keeps its floors until the command is repeated: {failure}"
+        ));
+    }
+    Exit::Partly
 }
 
 async fn awaits_resume(client: &ClusterClient) -> Result<bool, CallError> {

@@ -1,6 +1,7 @@
 //! `consigner keys delete`.
 
 use super::named::NamedKeys;
+use super::old_holders::OldHoldersArgs;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
@@ -32,6 +33,8 @@ pub(super) struct DeleteArgs {
     /// Do not write that file; a second delete returns the same history again
     #[arg(long, conflicts_with = "slashing_protection_out")]
     without_slashing_protection: bool,
+    #[command(flatten)]
+    old_holders: OldHoldersArgs,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -54,7 +57,7 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
         )));
     }
 
-    let client = args.access.admin_client()?;
+    let client = args.old_holders.apply_to(args.access.admin_client()?);
     let deletion = keys::delete(&client, &public_keys).await?;
 
     // Written before any output, so that every key reported as deleted has its history on disk.

@@ -47,6 +47,8 @@ struct ListedKey {
     pubkey: PublicKey,
     data_key: String,
     sealer: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    shared: bool,
     open_on: Vec<String>,
 }
 
@@ -92,6 +94,7 @@ async fn fetch_listing(client: &ClusterClient) -> Listing {
             pubkey,
             data_key,
             sealer,
+            shared,
             open,
         } in result.unwrap_or_default()
         {
@@ -99,6 +102,7 @@ async fn fetch_listing(client: &ClusterClient) -> Listing {
                 pubkey,
                 data_key,
                 sealer,
+                shared,
                 open_on: Vec::new(),
             });
             if open {
@@ -135,7 +139,11 @@ fn print_listing(listing: &Listing) {
         };
         vec![
             key.pubkey.to_string(),
-            key.data_key.clone(),
+            if key.shared {
+                "shares".to_owned()
+            } else {
+                key.data_key.clone()
+            },
             key.sealer.clone().unwrap_or_default(),
             open_on,
         ]

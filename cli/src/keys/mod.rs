@@ -8,6 +8,7 @@ mod list;
 #[cfg(feature = "postgres")]
 mod moves;
 mod named;
+mod old_holders;
 mod rewrap;
 
 use crate::exit::CommandResult;

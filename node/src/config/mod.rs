@@ -22,6 +22,7 @@ pub mod settings;
 pub mod source;
 #[cfg(test)]
 pub(crate) mod tests;
+mod threshold;
 mod traces;
 pub mod tree;
 pub mod values;

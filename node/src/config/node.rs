@@ -18,6 +18,7 @@ use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::OAuth;
 use consigner_raft::Timing;
 use consigner_rules::primitives::{ClusterId, Root};
+use consigner_signer::HolderSettings;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -130,6 +131,8 @@ pub struct KeysConfig {
     pub sealer: SealerConfig,
     /// Where the keys are, if not in this process.
     pub keyholder: Option<KeyholderConfig>,
+    /// Set if this host holds shares of threshold keys.
+    pub threshold: Option<HolderSettings>,
     /// Where keys are found.
     pub source: SourceConfig,
     /// Limits on parallel decryption of keystores.
@@ -314,6 +317,7 @@ impl Resolver<'_> {
         KeysConfig {
             sealer,
             keyholder: self.keyholder(),
+            threshold: self.threshold(),
             source,
             decrypt: self.decrypt(),
             import,

@@ -194,12 +194,16 @@ pub(super) fn signer(
         is_development: config.is_development(),
         archive: archive.map(archive_reader),
     };
-    Arc::new(Signer::new(
-        committer,
-        parts.keys.clone(),
-        floor,
-        chain.clone(),
-    ))
+    let signer = Signer::new(committer, parts.keys.clone(), floor, chain.clone());
+    let Some(settings) = config.keys.threshold.clone() else {
+        return Arc::new(signer);
+    };
+
+    // A holder uses the clock even where the cluster's clock protection is off.
+    let clock = network::time_settings(config, chain)
+        .clock
+        .filter(|_| !config.is_development());
+    Arc::new(signer.with_threshold_keys(settings, clock))
 }
 
 pub(super) fn app(

@@ -13,7 +13,7 @@ use consigner_keys::keyholder::{KeyholderError, Parcel};
 use consigner_keys::sealing::LOCAL_SEALER;
 use consigner_raft::{Cluster, Committer, NodeStatus, ProposeError, Unavailable};
 use consigner_rules::State;
-use consigner_rules::command::{DataKey, Rejection, proposal};
+use consigner_rules::command::{DataKey, RULES_WITH_SHARED_KEYS, Rejection, proposal};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -64,6 +64,11 @@ impl Signer {
 
     /// Why no key could be sealed now, as far as can be told without changing anything.
     pub async fn import_obstacle(&self) -> Option<String> {
+        if self.threshold.is_some() {
+            let is_supported = self.cluster.supports_rules(RULES_WITH_SHARED_KEYS).await;
+            return (!is_supported).then(|| format!("threshold keys need rules version {RULES_WITH_SHARED_KEYS}: upgrade every member, and remove raft.rules-max"));
+        }
+
         let key_loader = &self.keys.loader;
         let views = collect_reports(&self.cluster, key_loader).await;
         match views.best_data_key() {

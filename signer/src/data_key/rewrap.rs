@@ -75,7 +75,7 @@ impl Signer {
 
         report.remaining = self.cluster.read(|state| {
             state
-                .keys()
+                .whole_keys()
                 .filter(|sealed| sealed.data_key != target_data_key)
                 .count()
         });
@@ -171,7 +171,7 @@ fn reseal_candidates(
     let mut movable = Vec::new();
     let mut blocked = Blocked::new();
     for sealed in state
-        .keys()
+        .whole_keys()
         .filter(|sealed| sealed.data_key != *target_data_key)
     {
         if open_data_keys.contains(&sealed.data_key) {

@@ -48,6 +48,8 @@ pub enum ImportSecret {
     /// The secret, encrypted to this node's keyholder. The keyholder also checks that it matches
     /// the public key.
     Encrypted(Parcel),
+    /// The holders have shares of the secret, and no node sees it.
+    Shared,
 }
 
 impl From<SecretKey> for ImportSecret {

@@ -6,13 +6,14 @@ use super::result::{ImportResult, ImportStatus, KeyAttempt, failed_result};
 use crate::data_key::{current_data_key, data_key_after_barrier};
 use crate::keys::held::held_keys;
 use crate::signer::Signer;
+use crate::threshold::NO_WHOLE_KEYS;
 use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_raft::Committer;
 use consigner_rules::PublicKey;
 use consigner_rules::command::{Rejection, SealedKey, proposal};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Keys sealed and proposed at one time. Each takes about 400 bytes with its history, so a batch
@@ -50,8 +51,17 @@ impl Signer {
             return all_failed(reason);
         }
 
-        let mut existing = held_keys(cluster, &keys);
-        let mut data_key = match current_data_key(cluster, key_loader).await {
+        let is_shared = |it: &ImportCandidate| matches!(it.secret, ImportSecret::Shared);
+        let (mut existing, data_key) = match self.threshold {
+            None => (
+                held_keys(cluster, &keys),
+                current_data_key(cluster, key_loader).await,
+            ),
+            // New shares are no duplicate, and the log has nothing to seal.
+            Some(_) if candidates.iter().all(is_shared) => (BTreeSet::new(), Ok([0; 16])),
+            Some(_) => return all_failed(NO_WHOLE_KEYS.to_owned()),
+        };
+        let mut data_key = match data_key {
             Ok(data_key) => data_key,
             Err(reason) => return all_failed(reason),
         };
@@ -213,6 +223,7 @@ async fn seal_all(
 
         let seal = |candidate: &ImportCandidate| match &candidate.secret {
             ImportSecret::Plain(secret) => key_loader.seal(&data_key, secret),
+            ImportSecret::Shared => Ok(SealedKey::shared(candidate.public_key)),
             ImportSecret::Encrypted(parcel) => {
                 key_loader.seal_parcel(&data_key, candidate.public_key, parcel.clone())
             }

@@ -1,7 +1,7 @@
 //! Computes the floor with which a key is imported, because it may have signed more than its
 //! history shows.
 
-use super::candidate::ImportCandidate;
+use super::candidate::{ImportCandidate, ImportSecret};
 use super::note::Outlook;
 use crate::error::SignerError;
 use crate::keys::held::held_keys;
@@ -57,15 +57,18 @@ pub(crate) struct KeyStart {
 impl KeyFloor {
     /// Finds the floor of each new key in `batch`, and adds the archive's records to its history.
     ///
-    /// A key that the cluster already has gets no floor; otherwise each repeated import would stop
-    /// that key from signing for an epoch.
+    /// A whole key that the cluster already has gets no floor; otherwise each repeated import would
+    /// stop that key from signing for an epoch.
     pub(crate) async fn prepare_import(
         &self,
         cluster: &Cluster,
         existing: &BTreeSet<PublicKey>,
         batch: &mut [ImportCandidate],
     ) -> BTreeMap<PublicKey, KeyStart> {
-        let keys: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
+        let whole = batch
+            .iter()
+            .filter(|it| !matches!(it.secret, ImportSecret::Shared));
+        let keys: Vec<PublicKey> = whole.map(|candidate| candidate.public_key).collect();
         // Another node may have imported some of the keys since `existing` was read.
         let existing_now = held_keys(cluster, &keys);
         let now_ms = now_ms().max(newest_committed_ms(cluster).await);

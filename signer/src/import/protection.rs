@@ -20,6 +20,9 @@ const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that
      highest epoch that any of the validator's beacon nodes has justified. `keys import` reads it \
      there if you pass --beacon-url";
 
+const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
+     delete`, and import it again with the history that the deletion writes";
+
 /// Refused keys, with the reasons.
 pub type Objections = BTreeMap<PublicKey, String>;
 
@@ -162,6 +165,8 @@ impl Signer {
         mut protection: Protection,
     ) -> Result<Import, SignerError> {
         self.cluster.barrier(BARRIER_DEADLINE).await?;
+        // Holders set the floor whatever the caller says.
+        protection.is_signer_stopped &= self.threshold.is_none();
         let deletions = Deletions::seen(&self.cluster);
         self.floor.check_justified(
             &self.cluster,
@@ -257,13 +262,16 @@ impl Screening<'_> {
         let protection = &self.import.protection;
 
         cluster.read(|state| {
+            if self.import.signer.threshold.is_some() && state.holds_whole(key) {
+                return Err(HELD_WHOLE.to_owned());
+            }
             if let Some(objection) = protection.objection(floor, state, key) {
                 return Err(objection);
             }
 
             let history = self.import.history(key);
             if protection.lacks_justified
-                && !state.holds(key)
+                && !state.holds_whole(key)
                 && floor.needs_justified(self.highest_vote, history, protection.is_signer_stopped)
             {
                 return Err(NEEDS_JUSTIFIED.to_owned());
@@ -284,6 +292,9 @@ impl Screening<'_> {
             import.check_not_far_ahead(history)?;
         }
         self.check(&public_key)?;
+        if matches!(secret, ImportSecret::Shared) && import.signer.threshold.is_none() {
+            return Err("this node has no threshold keys: set keys.threshold.admins".to_owned());
+        }
 
         Ok(ImportCandidate {
             public_key,

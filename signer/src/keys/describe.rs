@@ -25,11 +25,15 @@ pub(crate) fn describe_keys(key_loader: &KeyLoader) -> Description {
         });
     }
 
+    let shares = key_loader
+        .share_health()
+        .and_then(|it| it.counts)
+        .unwrap_or_default();
     Description {
         not_ready: key_loader.not_ready_reason(),
         sealers,
-        keys_open: key_loader.keyring().len() as u64,
-        keys_waiting: status.closed_keys() as u64,
+        keys_open: key_loader.keyring().len() as u64 + shares.open,
+        keys_waiting: status.closed_keys() as u64 + shares.sealed,
         sealing: Some(Sealing {
             in_use: in_use.kind().to_owned(),
             master: in_use.master_id(),

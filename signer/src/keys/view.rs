@@ -5,7 +5,7 @@ use super::describe::describe_keys;
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::{Identity, KeyholderError, Recipient, Status};
 use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_keys::{KeyLoader, KeyLoaderStatus, Keyholder};
+use consigner_keys::{KeyLoader, KeyLoaderStatus, Keyholder, ShareHealth};
 use consigner_raft::Description;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
@@ -40,7 +40,17 @@ impl KeyView {
 
     #[must_use]
     pub fn open_count(&self) -> usize {
-        self.loader.keyring().len()
+        let shares = self
+            .share_health()
+            .and_then(|it| it.counts)
+            .map_or(0, |it| it.open);
+        self.loader.keyring().len() + shares as usize
+    }
+
+    /// `None` on a node without threshold keys.
+    #[must_use]
+    pub fn share_health(&self) -> Option<ShareHealth> {
+        self.loader.share_health()
     }
 
     /// How many requests wait to be signed.

@@ -94,7 +94,7 @@ fn feed(key_loader: &Arc<KeyLoader>, update: KeyringUpdate<'_>) {
         KeyringUpdate::Replaced(state) => {
             key_loader.replace(
                 state.data_keys().cloned().collect(),
-                state.keys().cloned().collect(),
+                state.whole_keys().cloned().collect(),
             );
         }
     }

@@ -3,6 +3,7 @@
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::enclave::EnclaveArgs;
+use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
 use consigner_keys::DecryptPool;
 use consigner_keys::remote::{
@@ -31,6 +32,12 @@ pub(in crate::keys) struct ImportArgs {
     /// by two signers; confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
+    /// For threshold keys: replace the shares even of keys that all holders have, which makes stolen
+    /// shares worthless. Each key pauses until the next epoch
+    #[arg(long)]
+    pub(super) fresh_shares: bool,
+    #[command(flatten)]
+    pub(super) old_holders: OldHoldersArgs,
     #[command(flatten)]
     pub(super) beacon: BeaconArgs,
     #[command(flatten)]

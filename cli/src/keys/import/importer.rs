@@ -70,6 +70,8 @@ impl std::error::Error for SendError {}
 pub(in crate::keys) struct Importer {
     /// A client for each endpoint, in the order in which they are tried.
     nodes: Vec<ClusterClient>,
+    /// Set for threshold keys. Then no node gets a secret, so none has to be trusted.
+    threshold: Option<ClusterClient>,
     trust: Trust,
     given: JustifiedArgs,
     pub(in crate::keys) chain: Option<Chain>,
@@ -91,6 +93,7 @@ impl Importer {
                 .iter()
                 .map(|url| client.at(url))
                 .collect(),
+            threshold: client.has_threshold_keys().then(|| client.clone()),
             trust,
             given,
             chain,
@@ -105,6 +108,24 @@ impl Importer {
     /// Fails if no endpoint can be trusted with secrets, or if one is an enclave and the operator
     /// specified no measurements.
     pub(in crate::keys) async fn check_and_rank_nodes(&mut self) -> Result<(), SendError> {
+        if let Some(client) = &self.threshold {
+            if self.trust.wants_enclave {
+                let reason = "threshold keys are never in an enclave; leave out its measurements";
+                return Err(SendError::Refused {
+                    reasons: BTreeSet::from([reason.to_owned()]),
+                    is_transient: false,
+                });
+            }
+            if let Some(holders) = client.holders().map_err(SendError::Call)? {
+                holders
+                    .inspect(&[], false)
+                    .await
+                    .all()
+                    .map_err(SendError::Call)?;
+            }
+            return Ok(());
+        }
+
         let fetch_evidence = async |node| {
             let response = tokio::time::timeout(EVIDENCE_TIMEOUT, keyholder::show(node)).await;
             match response {
@@ -211,6 +232,12 @@ impl Importer {
         secrets: &[&SecretKey],
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, SendError> {
+        if let Some(client) = &self.threshold {
+            return keys::import(client, secrets, None, terms)
+                .await
+                .map_err(SendError::Call);
+        }
+
         self.call_trusted_node(async |node, accepted| {
             if !secrets.is_empty() {
                 let current = accepted.encryption();

@@ -12,6 +12,7 @@ mod flags;
 mod history;
 mod importer;
 mod report;
+mod shares;
 
 use super::harden_or_warn;
 use crate::exit::{CommandResult, failed, usage};
@@ -20,7 +21,6 @@ use crate::progress::{Progress, format_duration};
 pub(super) use batch::{BATCH, OpenedKey};
 use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{CallError, ClusterClient, keys};
-use consigner_api::wire::KeyEntry;
 use consigner_base::error::{Context as _, one_line};
 use consigner_keys::source::{
     Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome,
@@ -36,6 +36,7 @@ use history::History;
 use http::StatusCode;
 pub(super) use importer::{Importer, SendError};
 use report::{ImportReport, KeyOutcome};
+use shares::Survey;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -68,7 +69,7 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
         &args,
         &config,
         history.as_ref(),
-        &args.access.admin_client()?,
+        &args.old_holders.apply_to(args.access.admin_client()?),
     )
     .await?;
     for warning in &report.warnings {
@@ -103,17 +104,39 @@ async fn import(
             .await
             .context("nothing was sent")?,
     );
-    let cluster_keys: BTreeSet<PublicKey> = keys::list(client)
-        .await?
-        .into_iter()
-        .map(|KeyEntry { pubkey, .. }| pubkey)
-        .collect();
+    let entries = keys::list(client).await?;
     importer
         .check_and_rank_nodes()
         .await
         .context("nothing was sent")?;
 
-    let gathered = source::gather(config, LoosePermissions::Warn).await;
+    // The keys that need no import. For threshold keys, the log is not trusted to say which.
+    let (cluster_keys, survey) = match client.holders()? {
+        Some(holders) => {
+            let survey = Survey::take(client, &holders, &entries, args.fresh_shares)
+                .await
+                .context("nothing was sent")?;
+            (survey.complete.clone(), survey)
+        }
+        None if args.fresh_shares => {
+            return Err(usage(
+                "--fresh-shares: this certificate is not for a cluster with threshold keys",
+            ));
+        }
+        None => (
+            entries.iter().map(|entry| entry.pubkey).collect(),
+            Survey::default(),
+        ),
+    };
+    if let Some(cost) = survey.describe_cost() {
+        output::stderr_line(&cost);
+    }
+
+    let mut gathered = source::gather(config, LoosePermissions::Warn).await;
+    gathered.candidates.sort_by_key(|it| {
+        !it.public_key
+            .is_some_and(|key| survey.silent.contains(&key))
+    });
     let candidates = &gathered.candidates;
 
     // Ask with one new key whether the cluster accepts imports, to fail before minutes of
@@ -203,6 +226,15 @@ async fn import(
             "warning: --accept names {key}, which is not in any key source"
         ));
     }
+
+    if abort_reason.get().is_none() {
+        let found = outcomes
+            .iter()
+            .filter_map(|outcome| outcome.pubkey)
+            .collect();
+        report.warnings.extend(survey.describe_missing(&found));
+    }
+    report.warnings.extend(survey.warnings);
 
     outcomes
         .into_iter()

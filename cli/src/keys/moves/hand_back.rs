@@ -13,6 +13,7 @@ use crate::output;
 use clap::Args;
 use consigner_api::client::{CallError, RETRY_TIMEOUT, keys, retry};
 use consigner_api::wire::Deletion;
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
@@ -127,7 +128,16 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 /// Merges into Web3Signer's database the history of keys that left the cluster earlier, in case
 /// they were moved without it.
 async fn merge_history(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
-    let history = fetch_cluster_history(&sides.client, keys, None).await?;
+    let history = if sides.client.has_threshold_keys() {
+        // Only the log says that these keys have left, and it stops no holder.
+        let deletion = keys::delete(&sides.client, keys).await?;
+        if let Some(failed) = deletion.data.into_iter().find(|it| it.status == "error") {
+            bail!("{}", failed.message.unwrap_or_default());
+        }
+        Interchange::parse(deletion.slashing_protection)?
+    } else {
+        fetch_cluster_history(&sides.client, keys, None).await?
+    };
     Ok(retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {
         moves::merge(&sides.database, &history)
     })

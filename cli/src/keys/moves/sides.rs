@@ -5,6 +5,7 @@ use super::signers::Signers;
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::history::DbArgs;
+use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{ClusterClient, keys};
@@ -28,6 +29,8 @@ pub(super) struct SidesArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     pub(super) yes: bool,
+    #[command(flatten)]
+    old_holders: OldHoldersArgs,
 }
 
 /// A snapshot of Web3Signer and the cluster, taken before any key moves.
@@ -58,7 +61,7 @@ impl Sides {
 impl SidesArgs {
     pub(super) async fn read(&self, way: Way) -> CommandResult<Sides> {
         let database = self.db.database()?;
-        let client = self.access.admin_client()?;
+        let client = self.old_holders.apply_to(self.access.admin_client()?);
 
         let web3signer_records = web3signer::read(&database).await?;
         let moves = moves::recorded_moves(&database, way).await?;

@@ -137,8 +137,13 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     report.warn_of_keys_left_behind(web3signer_records, &keys);
 
     if !*dry_run && !keys.is_empty() {
+        let pause = if client.has_threshold_keys() {
+            "until the next epoch"
+        } else {
+            "for about a second"
+        };
         let question = format!(
-            "{} will leave Web3Signer, have no signer for about a second, and then sign in the \
+            "{} will leave Web3Signer, have no signer {pause}, and then sign in the \
              cluster. Every Web3Signer that has these keys must use this database.",
             describe_validators(&keys)
         );

@@ -15,6 +15,7 @@ use consigner_net::tls::{CipherSuites, ClientAuth, StaleCrl, TlsVersion};
 use consigner_net::{Balancers, HostAllowlist, IpAllowlist, ListenerLimits};
 use consigner_raft::{DiskOptions, Timing};
 use consigner_rules::primitives::{ClusterId, Root};
+use consigner_rules::threshold::limits::Exits;
 use consigner_storage::database::ChannelBinding;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -185,6 +186,7 @@ section! {
     Keys {
         sealer: Sealer = Sealer::new(),
         keyholder: Keyholder = Keyholder::new(),
+        threshold: Threshold = Threshold::new(),
         source: Source = Source::new(),
         decrypt: Decrypt = Decrypt::new(),
         import: Import = Import::new(),
@@ -274,6 +276,16 @@ section! {
         /// Root CA of the enclave's attestation documents, PEM; the AWS Nitro Enclaves root if not
         /// set.
         root_ca: Setting<PathBuf> = optional(path()),
+    }
+
+    Threshold {
+        /// Common names of the administrators who may import and delete threshold keys, whatever
+        /// the policy says. With any name here, this node holds shares and takes no whole key.
+        admins: Defaulted<Vec<String>> = defaulted(names(), ""),
+        /// Public keys of the validators whose exits this host's shares may sign, or `all`.
+        exits: Defaulted<Exits> = defaulted(exits(), ""),
+        /// Whether this host's shares may sign commitments of Commit-Boost.
+        commit_boost: Defaulted<bool> = defaulted(switch(), false),
     }
 
     Source {

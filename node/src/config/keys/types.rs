@@ -2,6 +2,7 @@
 
 use crate::config::form::{Form, NETWORKS};
 use crate::config::keyholder::{KeyholderAddress, Measurements};
+use crate::config::threshold::parse_exits;
 use crate::config::values;
 use consigner_base::time;
 use consigner_keyholder::attestation::Pcr;
@@ -9,6 +10,7 @@ use consigner_keys::remote::AzureAuthMode;
 use consigner_net::tls::CipherSuites;
 use consigner_net::{Balancers, HostAllowlist, IpAllowlist};
 use consigner_rules::primitives::{ClusterId, Root};
+use consigner_rules::threshold::limits::Exits;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -275,6 +277,10 @@ pub(super) fn pcr() -> Type<Pcr> {
     Type::new(Form::Text, |texts, _| {
         Measurements::parse_pcr(&texts.concat())
     })
+}
+
+pub(super) fn exits() -> Type<Exits> {
+    Type::new(Form::Texts, |texts, _| parse_exits(texts))
 }
 
 pub(super) fn pcrs() -> Type<Vec<Pcr>> {

@@ -70,6 +70,13 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     }
 
     let chain = network::check(&config, &mut diagnostics);
+    let has_clock = chain
+        .as_ref()
+        .is_none_or(|chain| network::time_settings(&config, &chain.0).clock.is_some());
+    for (key, reason) in config.threshold_conflicts(has_clock) {
+        diagnostics.refuse(key, reason.to_owned());
+    }
+
     // Check memory before loading the secrets: the memory used to stretch a passphrase would count
     // as in use.
     for (key, warning) in sources::memory::shortages(&config) {

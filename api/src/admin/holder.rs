@@ -1,0 +1,96 @@
+//! `POST /admin/v1/holder`: an order to the holder of shares on this host.
+//!
+//! Only the caller's certificate and this host's configuration admit an order. The policy comes
+//! through the log, so it can neither allow one nor keep an administrator from stopping a key.
+
+use super::request::parse;
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
+use crate::audit::{Operation, Outcome};
+use crate::error::ApiError;
+use crate::json::Json;
+use crate::offload::run_to_completion;
+use axum::extract::Request;
+use consigner_keys::keyholder::shares::{Order, OrderAnswer};
+use std::time::Duration;
+
+/// A share with its watermarks takes about 700 bytes.
+const BODY: BodyLimits = BodyLimits {
+    bytes_max: 512 << 10,
+    time_max: Duration::from_secs(10),
+};
+
+pub(crate) async fn order(
+    mut admin: Admin,
+    request: Request,
+) -> Result<Json<OrderAnswer>, ApiError> {
+    admin.take_order_permit()?;
+    let order: Order = parse(&read_body(request, BODY, None).await?, "an order")?;
+
+    let (operation, intent) = match &order {
+        Order::Inspect { rewrap: false, .. } => {
+            return Ok(Json(admin.app.signer.order_holder(order).await?));
+        }
+        Order::Inspect { rewrap: true, .. } => {
+            (Operation::Rewrap, "this holder's shares".to_owned())
+        }
+        Order::CorrectFloors { justified, .. } => {
+            let source = justified.map(|epoch| format!(", to source epoch {epoch}"));
+            (
+                Operation::ClusterResume,
+                format!("this holder's floors{}", source.unwrap_or_default()),
+            )
+        }
+        Order::Stop { stop, .. } => {
+            let cause = if stop.next.is_some() {
+                "an import"
+            } else {
+                "a deletion"
+            };
+            let intent = format!("order {}, for {cause}", stop.id);
+            return run_to_completion(change_shares(admin, order, Operation::ShareStop, intent))
+                .await;
+        }
+        Order::Accept { stop, .. } => {
+            let intent = format!("order {}", stop.id);
+            return run_to_completion(change_shares(admin, order, Operation::ShareAccept, intent))
+                .await;
+        }
+    };
+
+    let answer = admin.audited(operation, intent, |admin| async move {
+        Ok(Audited::done(admin.app.signer.order_holder(order).await?))
+    });
+    answer.await.map(Json)
+}
+
+/// Carries out an order, with audit lines for each of its validators.
+async fn change_shares(
+    admin: Admin,
+    order: Order,
+    operation: Operation,
+    intent: String,
+) -> Result<Json<OrderAnswer>, ApiError> {
+    let audit = &admin.app.audit;
+    let keys = order.keys();
+    let begun = admin.event(operation, Outcome::Begun, &intent);
+    audit
+        .record_all_begun(keys.iter().map(|key| begun.with_key(Some(key))))
+        .await?;
+
+    let answer = admin.app.signer.order_holder(order).await;
+    let failure = |index: usize| match &answer {
+        Ok(answer) => Some(answer.keys.get(index)?.as_ref().err()?.to_string()),
+        Err(error) => Some(error.to_string()),
+    };
+    let failures = Vec::from_iter((0..keys.len()).map(failure));
+
+    let outcomes = keys.iter().zip(&failures).map(|(key, failure)| {
+        let event = match failure {
+            Some(reason) => admin.event(operation, Outcome::Failed, reason),
+            None => admin.event(operation, Outcome::Done, &intent),
+        };
+        event.with_key(Some(key))
+    });
+    audit.record_outcomes(outcomes).await?;
+    Ok(Json(answer?))
+}

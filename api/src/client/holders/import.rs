@@ -1,0 +1,300 @@
+//! Imports threshold keys: asks what the holders would answer, stops them, gives them new shares,
+//! and records the keys in the log. This is the only place where shares are made.
+
+use super::{Answers, Holders, key_error, new_stop, refusal};
+use crate::client::keys::{self, ImportTerms};
+use crate::client::{CallError, RETRY_TIMEOUT, retry};
+use crate::wire::KeyStatus;
+use consigner_base::error::{Context as _, Error, one_line};
+use consigner_keys::SecretKey;
+use consigner_keys::keyholder::Parcel;
+use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
+use consigner_keys::memory::scrubbed;
+use consigner_keys::threshold::split;
+use consigner_rules::interchange::Interchange;
+use consigner_rules::slashing::History;
+use consigner_rules::threshold::command::{check_import, may_sign_elsewhere};
+use consigner_rules::threshold::holder::Waivers;
+use consigner_rules::threshold::{HolderSet, Stop};
+use consigner_rules::{Epoch, HistoryImport, PublicKey};
+use std::collections::BTreeMap;
+
+const DELETED: &str = "the key was deleted here and may have signed elsewhere since: import it with its \
+    up-to-date signing history (--slashing-protection). If no other signer has the key, pass it \
+    with --accept";
+
+const STOPPED: &str = "the key may not sign until the command is repeated";
+
+/// A key on its way to the holders.
+struct Candidate<'a> {
+    secret: &'a SecretKey,
+    /// The operator's, and after the stop also the holders'.
+    history: HistoryImport,
+    /// One for each holder.
+    waivers: Vec<Waivers>,
+}
+
+/// The keys that cannot be imported, with the reasons.
+type Failures = BTreeMap<PublicKey, String>;
+
+/// What would happen to some keys, before anything is stopped.
+struct Plan {
+    stop: Stop,
+    ready: BTreeMap<PublicKey, (HistoryImport, Vec<Waivers>)>,
+    failures: Failures,
+}
+
+impl Holders<'_> {
+    /// See [`keys::import`]. Every key gets new shares, whether or not it has some.
+    pub(in crate::client) async fn import(
+        &self,
+        secrets: &[&SecretKey],
+        terms: ImportTerms<'_>,
+    ) -> Result<Vec<KeyStatus>, CallError> {
+        if secrets.is_empty() {
+            self.inspect(&[], true).await.all()?;
+            return keys::record_shared(self.cluster, &[], terms).await;
+        }
+
+        let mut statuses = Vec::with_capacity(secrets.len());
+        for batch in secrets.chunks(ORDER_KEYS_MAX) {
+            statuses.extend(self.import_batch(batch, terms).await?);
+        }
+        Ok(statuses)
+    }
+
+    /// See [`keys::objections`].
+    pub(in crate::client) async fn objections(
+        &self,
+        keys: &[PublicKey],
+        terms: ImportTerms<'_>,
+    ) -> Result<Vec<KeyStatus>, CallError> {
+        let mut failures = Failures::new();
+        for batch in keys.chunks(ORDER_KEYS_MAX) {
+            failures.extend(self.plan(batch, terms, false).await?.failures);
+        }
+        Ok(failures
+            .into_iter()
+            .map(|(key, reason)| key_error(&key, reason))
+            .collect())
+    }
+
+    async fn import_batch(
+        &self,
+        secrets: &[&SecretKey],
+        terms: ImportTerms<'_>,
+    ) -> Result<Vec<KeyStatus>, CallError> {
+        let keys = Vec::from_iter(secrets.iter().map(|secret| secret.public_key()));
+        let Plan {
+            stop,
+            mut ready,
+            mut failures,
+        } = self.plan(&keys, terms, true).await?;
+        let candidates = keys.iter().zip(secrets).filter_map(|(key, secret)| {
+            let (history, waivers) = ready.remove(key)?;
+            Some(Candidate {
+                secret,
+                history,
+                waivers,
+            })
+        });
+
+        let (answers, stopped) = self
+            .stop_for_import(&stop, candidates.collect(), &mut failures)
+            .await;
+        let holders = answers.all().map_err(|error| CallError::Holders {
+            reason: format!("these keys may not sign until the command is repeated: {error}"),
+            is_transient: error.is_transient(),
+        })?;
+        let dealt = self
+            .deal(&stop, &holders, &stopped, terms.justified_epoch)
+            .await;
+        failures.extend(dealt.map_err(|error| CallError::Crypto(format!("{STOPPED}: {error}")))?);
+
+        // Also a key that one holder has missed: the others can sign.
+        let dealt = Vec::from_iter(stopped.iter().map(|it| it.history.public_key));
+        let record = || keys::record_shared(self.cluster, &dealt, terms);
+        let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await?;
+
+        let mut statuses = BTreeMap::from_iter(dealt.into_iter().zip(recorded));
+        statuses.extend(
+            failures
+                .into_iter()
+                .map(|(key, reason)| (key, key_error(&key, reason))),
+        );
+        Ok(keys.iter().map(|key| statuses[key].clone()).collect())
+    }
+
+    async fn plan(
+        &self,
+        keys: &[PublicKey],
+        terms: ImportTerms<'_>,
+        rewrap: bool,
+    ) -> Result<Plan, CallError> {
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        keys.dedup();
+
+        let file = terms.history.map(Interchange::parse).transpose();
+        let file = file.map_err(|error| refusal(one_line(&error)))?;
+        let histories = file.iter().flat_map(Interchange::reduce);
+        let mut histories = BTreeMap::from_iter(histories.map(|it| (it.public_key, it)));
+
+        // A node's refusal must come before the shares are out.
+        let objections = keys::node_objections(self.cluster, &keys, terms).await?;
+        let mut failures: Failures = objections
+            .into_iter()
+            .filter_map(|it| Some((it.pubkey?.parse().ok()?, it.message.unwrap_or_default())))
+            .collect();
+        keys.retain(|key| !failures.contains_key(key));
+
+        let mut stop = new_stop()?;
+        let answers = self.inspect(&keys, rewrap).await;
+        let ids = Vec::from_iter(answers.all()?.iter().map(|answer| answer.holder.id));
+        stop.next = Some(HolderSet::try_from(ids).map_err(|error| refusal(error.to_string()))?);
+
+        let mut ready = BTreeMap::new();
+        for (index, key) in keys.into_iter().enumerate() {
+            let history = histories
+                .remove(&key)
+                .unwrap_or_else(|| History::default().as_import(key));
+            match self.rehearse(&answers, index, &stop, &history, terms) {
+                Ok(waivers) => drop(ready.insert(key, (history, waivers))),
+                Err(reason) => drop(failures.insert(key, reason)),
+            }
+        }
+        Ok(Plan {
+            stop,
+            ready,
+            failures,
+        })
+    }
+
+    /// Runs the holders' own rules on their reports, so that no key is stopped in vain.
+    fn rehearse(
+        &self,
+        answers: &Answers,
+        index: usize,
+        stop: &Stop,
+        history: &HistoryImport,
+        terms: ImportTerms<'_>,
+    ) -> Result<Vec<Waivers>, String> {
+        let are_others_stopped = self.cluster.are_old_holders_stopped;
+        let reports = answers.reports(index);
+        check_import(&reports, history, are_others_stopped)
+            .map_err(|obstacle| answers.describe(index, &obstacle))?;
+
+        let is_accepted = terms.accept.contains(&history.public_key);
+        if !is_accepted && may_sign_elsewhere(&reports, terms.history.map(|_| history)) {
+            return Err(DELETED.to_owned());
+        }
+
+        let mut all_waivers = Vec::new();
+        for (name, mut report) in self.names().zip(reports.into_iter().flatten()) {
+            let waivers = Waivers {
+                deleted_at_ms: report.record.deleted_at_ms(),
+                are_others_stopped,
+            };
+            let stopped = report.record.stop(&report.holder, stop, waivers);
+            stopped.map_err(|refusal| format!("holder {name}: {refusal}"))?;
+            all_waivers.push(waivers);
+        }
+        Ok(all_waivers)
+    }
+
+    /// Returns the keys that can no longer sign, with what they may have signed.
+    async fn stop_for_import<'a>(
+        &self,
+        stop: &Stop,
+        candidates: Vec<Candidate<'a>>,
+        failures: &mut Failures,
+    ) -> (Answers, Vec<Candidate<'a>>) {
+        let order_for = |holder: usize| Order::Stop {
+            stop: stop.clone(),
+            keys: candidates
+                .iter()
+                .map(|it| (it.history.public_key, it.waivers[holder]))
+                .collect(),
+        };
+        let answers = self
+            .order_each((0..self.listed.len()).map(order_for).collect())
+            .await;
+
+        let mut stopped = Vec::new();
+        for (index, candidate) in candidates.into_iter().enumerate() {
+            let reports = answers.reports(index);
+            match check_import(
+                &reports,
+                &candidate.history,
+                self.cluster.are_old_holders_stopped,
+            ) {
+                Ok(history) => stopped.push(Candidate {
+                    history,
+                    ..candidate
+                }),
+                Err(obstacle) => {
+                    let reason = format!("{STOPPED}: {}", answers.describe(index, &obstacle));
+                    failures.insert(candidate.history.public_key, reason);
+                }
+            }
+        }
+        (answers, stopped)
+    }
+
+    async fn deal(
+        &self,
+        stop: &Stop,
+        holders: &[&OrderAnswer],
+        stopped: &[Candidate<'_>],
+        justified: Option<Epoch>,
+    ) -> Result<Failures, Error> {
+        let mut parcels = vec![Vec::new(); holders.len()];
+        let mut share_keys = vec![Vec::new(); holders.len()];
+        for Candidate {
+            secret, history, ..
+        } in stopped
+        {
+            let shares = split(secret, u8::try_from(holders.len())?)?;
+            for (holder, (name, answer)) in self.names().zip(holders).enumerate() {
+                let id = stop.share_of(answer.holder.id);
+                let id = id.with_context(|| format!("holder {name} has changed its id"))?;
+                let share = &shares[usize::from(id.position) - 1];
+
+                let parcel = scrubbed(|| {
+                    share_keys[holder].push(share.public_key());
+                    Parcel::of_secret(&history.public_key, share, &answer.recipient)
+                });
+                parcels[holder].push((
+                    history.clone(),
+                    parcel.with_context(|| format!("holder {name}"))?,
+                ));
+            }
+        }
+
+        let orders = parcels.into_iter().map(|shares| Order::Accept {
+            stop: stop.clone(),
+            justified,
+            shares,
+        });
+        let answers = self.order_each(orders.collect()).await;
+
+        let mut failures = Failures::new();
+        for (index, candidate) in stopped.iter().enumerate() {
+            let mut reasons = answers.failures(Some(index));
+            for ((name, answer), share_keys) in answers.0.iter().zip(&share_keys) {
+                if let Ok(Ok(report)) = answer.as_ref().map(|answer| &answer.keys[index])
+                    && report.share_key != Some(share_keys[index])
+                {
+                    reasons.push(format!(
+                        "holder {name} has not kept the share that it was given"
+                    ));
+                }
+            }
+            if !reasons.is_empty() {
+                let reason = format!("{STOPPED}: {}", reasons.join("; "));
+                failures.insert(candidate.history.public_key, reason);
+            }
+        }
+        Ok(failures)
+    }
+}

@@ -1,0 +1,285 @@
+//! Orders to the holders of threshold keys. Each holder is called at its own address and must show
+//! its own name, and any one of them may lie.
+
+mod delete;
+mod import;
+
+use super::{CallError, ClusterClient, retry};
+use crate::wire::{HolderList, KeyStatus, ListedHolder, path};
+use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
+use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
+use consigner_rules::primitives::OrderId;
+use consigner_rules::threshold::command::{Obstacle, Report};
+use consigner_rules::threshold::{HOLDERS, Stop};
+use consigner_rules::{Epoch, PublicKey};
+use futures::future::join_all;
+use http::StatusCode;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// An order takes a few syncs, and at most two calls to a sealer.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(15);
+
+const LIST_BYTES_MAX: u64 = 64 << 10;
+const ANSWER_BYTES_MAX: usize = 2 << 20;
+
+/// The listed holders, for one operation.
+pub struct Holders<'a> {
+    cluster: &'a ClusterClient,
+    listed: Vec<HolderClient>,
+}
+
+struct HolderClient {
+    name: String,
+    client: ClusterClient,
+    /// Why it was unreachable. It is not waited for a second time.
+    outage: OnceLock<Vec<String>>,
+}
+
+/// Each listed holder's name, and its answer to one order.
+pub struct Answers(pub Vec<(String, Result<OrderAnswer, CallError>)>);
+
+impl ClusterClient {
+    /// The holders, if the certificate is marked for threshold keys. Fails if it is, but there is
+    /// no usable list.
+    pub fn holders(&self) -> Result<Option<Holders<'_>>, CallError> {
+        let Some(file) = &self.holder_list else {
+            return Ok(None);
+        };
+        let list = read_list(file).map_err(|reason| {
+            refusal(format!(
+                "this certificate is for threshold keys, so the list of holders must lie beside it, \
+                 as `consigner init` writes it: {}: {reason}",
+                file.display()
+            ))
+        })?;
+
+        let connect = |ListedHolder { name, url }| HolderClient {
+            client: Self {
+                http: self.http.only_to(&name).answer_bytes_max(ANSWER_BYTES_MAX),
+                ..self.only(&url)
+            },
+            name,
+            outage: OnceLock::new(),
+        };
+        Ok(Some(Holders {
+            cluster: self,
+            listed: list.into_iter().map(connect).collect(),
+        }))
+    }
+}
+
+fn read_list(file: &Path) -> Result<Vec<ListedHolder>, String> {
+    let text = consigner_base::text::read(file, LIST_BYTES_MAX).map_err(|it| it.to_string())?;
+    let HolderList { holders } = serde_json::from_str(&text).map_err(|it| it.to_string())?;
+    if !HOLDERS.contains(&holders.len()) {
+        return Err(format!(
+            "it must list 3 to 7 holders, not {}",
+            holders.len()
+        ));
+    }
+
+    let mut names = BTreeSet::new();
+    for ListedHolder { name, url } in &holders {
+        if !names.insert(name) {
+            return Err(format!("it lists {name} twice"));
+        }
+        if !url.starts_with("https://") {
+            return Err(format!("the URL of {name} must begin with https://"));
+        }
+    }
+    Ok(holders)
+}
+
+impl Holders<'_> {
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.listed.iter().map(|holder| holder.name.as_str())
+    }
+
+    /// Asks about at most [`ORDER_KEYS_MAX`] keys. With `rewrap`, each holder first seals its shares
+    /// under its current master key.
+    pub async fn inspect(&self, keys: &[PublicKey], rewrap: bool) -> Answers {
+        let keys = keys.to_vec();
+        self.order_all(Order::Inspect { keys, rewrap }).await
+    }
+
+    /// Gives `visit` the reports of all holders on each of these distinct keys.
+    pub async fn survey(
+        &self,
+        keys: &[PublicKey],
+        mut visit: impl FnMut(PublicKey, &[Option<Report>]),
+    ) -> Result<(), CallError> {
+        for keys in keys.chunks(ORDER_KEYS_MAX) {
+            let answers = self.inspect(keys, false).await;
+            answers.all()?;
+            for (index, key) in keys.iter().enumerate() {
+                visit(*key, &answers.reports(index));
+            }
+        }
+        Ok(())
+    }
+
+    /// Corrects the holders' floors, as `cluster resume` corrects the cluster's.
+    pub async fn correct_floors(&self, justified: Option<Epoch>) -> Answers {
+        let at_ms = now_ms();
+        self.order_all(Order::CorrectFloors { at_ms, justified })
+            .await
+    }
+
+    async fn order_all(&self, order: Order) -> Answers {
+        self.order_each(vec![order; self.listed.len()]).await
+    }
+
+    async fn order_each(&self, orders: Vec<Order>) -> Answers {
+        let calls = self.listed.iter().zip(&orders);
+        let answers = join_all(calls.map(|(holder, order)| holder.order(order))).await;
+
+        // Otherwise one disk, or one liar, would count twice.
+        let ids = Vec::from_iter(answers.iter().flatten().map(|answer| answer.holder.id));
+        let check_id = |answer: OrderAnswer| {
+            if ids.iter().filter(|id| **id == answer.holder.id).count() > 1 {
+                let reason = "another holder has the same id; replace the host that is a copy";
+                return Err(refusal(reason.to_owned()));
+            }
+            Ok(answer)
+        };
+
+        let answers = answers.into_iter().map(|answer| answer.and_then(check_id));
+        Answers(self.names().map(str::to_owned).zip(answers).collect())
+    }
+}
+
+impl HolderClient {
+    async fn order(&self, order: &Order) -> Result<OrderAnswer, CallError> {
+        if let Some(reasons) = self.outage.get() {
+            return Err(CallError::Unreachable(reasons.clone()));
+        }
+
+        let is_too_fast = |error: &CallError| matches!(error, CallError::Status { status, .. } if *status == StatusCode::TOO_MANY_REQUESTS);
+        let post = || {
+            self.client
+                .post_within::<OrderAnswer>(path::HOLDER, order, ORDER_TIMEOUT)
+        };
+        match retry(ORDER_TIMEOUT, is_too_fast, post).await {
+            Ok(answer) if answer.keys.len() != order.keys().len() => {
+                Err(refusal("its answer does not match the order".to_owned()))
+            }
+            Err(CallError::Unreachable(reasons)) => Err(CallError::Unreachable(
+                self.outage.get_or_init(|| reasons).clone(),
+            )),
+            result => result,
+        }
+    }
+}
+
+impl Answers {
+    /// The answers, if every holder gave one.
+    pub fn all(&self) -> Result<Vec<&OrderAnswer>, CallError> {
+        self.at_least(self.0.len())
+    }
+
+    /// The answers, if there are this many.
+    pub fn at_least(&self, needed: usize) -> Result<Vec<&OrderAnswer>, CallError> {
+        let answers = Vec::from_iter(self.0.iter().flat_map(|(_, answer)| answer));
+        if answers.len() >= needed {
+            return Ok(answers);
+        }
+
+        let mut errors = self.0.iter().filter_map(|(_, it)| it.as_ref().err());
+        Err(CallError::Holders {
+            reason: format!(
+                "{needed} of the {} listed holders must answer, so repair or replace these: {}",
+                self.0.len(),
+                self.failures(None).join("; ")
+            ),
+            is_transient: errors.all(CallError::is_transient),
+        })
+    }
+
+    /// What each holder says about the order's key at this index.
+    #[must_use]
+    pub fn reports(&self, index: usize) -> Vec<Option<Report>> {
+        let report = |answer: &OrderAnswer| {
+            let key = answer.keys.get(index)?.as_ref().ok()?;
+            Some(Report {
+                holder: answer.holder,
+                record: key.record.clone(),
+                watermarks: key.watermarks,
+            })
+        };
+        self.0
+            .iter()
+            .map(|(_, it)| report(it.as_ref().ok()?))
+            .collect()
+    }
+
+    /// Names the holders that gave no answer, or refused the key at this index.
+    #[must_use]
+    pub fn failures(&self, index: Option<usize>) -> Vec<String> {
+        let describe = |(name, answer): &(String, Result<OrderAnswer, CallError>)| {
+            let reason = match answer {
+                Ok(answer) => answer.keys.get(index?)?.as_ref().err()?.to_string(),
+                Err(error) => one_line(error),
+            };
+            Some(format!("holder {name}: {reason}"))
+        };
+        self.0.iter().filter_map(describe).collect()
+    }
+
+    fn describe(&self, index: usize, obstacle: &Obstacle) -> String {
+        let names = |positions: &[usize]| {
+            Vec::from_iter(
+                positions
+                    .iter()
+                    .map(|position| self.0[*position].0.as_str()),
+            )
+            .join(", ")
+        };
+
+        let mut reasons = self.failures(Some(index));
+        match obstacle {
+            Obstacle::TooFew { ahead, .. } if ahead.is_empty() => {}
+            Obstacle::TooFew { ahead, .. } => reasons.push(format!(
+                "holder {} claims a signature in the future: its clock was wrong, or it was broken \
+                 into. Replace that host",
+                names(ahead)
+            )),
+            Obstacle::OtherHolders { named_by } => reasons.push(format!(
+                "according to {}, the key has other holders, which may still sign. Check the list \
+                 of holders. If every holder that it no longer lists is stopped for good, and all \
+                 that it lists answer, pass --old-holders-stopped",
+                names(named_by)
+            )),
+        }
+        reasons.join("; ")
+    }
+}
+
+/// A deletion's stop. An import adds its holders.
+fn new_stop() -> Result<Stop, CallError> {
+    let mut id = [0; OrderId::LENGTH];
+    getrandom::fill(&mut id).map_err(|error| CallError::Crypto(error.to_string()))?;
+    Ok(Stop {
+        id: OrderId(id),
+        at_ms: now_ms(),
+        next: None,
+    })
+}
+
+const fn refusal(reason: String) -> CallError {
+    CallError::Holders {
+        reason,
+        is_transient: false,
+    }
+}
+
+fn key_error(key: &PublicKey, reason: String) -> KeyStatus {
+    KeyStatus {
+        pubkey: Some(key.to_string()),
+        status: "error".to_owned(),
+        message: Some(reason),
+    }
+}

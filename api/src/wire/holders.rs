@@ -1,0 +1,28 @@
+//! What tells a command that its cluster has threshold keys, and who holds their shares. Both are
+//! on the operator's machine, because no node is trusted to say it.
+
+use serde::{Deserialize, Serialize};
+
+/// A URI among the names of an administrator's certificate. With it, no command sends a whole key.
+pub const THRESHOLD_MARK: &str = "urn:consigner:threshold";
+
+/// The file with the [`HolderList`], in the directory of such a certificate.
+pub const HOLDER_LIST_FILE: &str = "holders.json";
+
+/// The query by which the sender of a deletion states that it has stopped the keys' holders.
+pub const HOLDERS_STOPPED: &str = "holders_stopped=true";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HolderList {
+    pub holders: Vec<ListedHolder>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListedHolder {
+    /// The common name of the certificate with which the node serves the admin API.
+    pub name: String,
+    /// The node's own address, never a load balancer's.
+    pub url: String,
+}

@@ -1,0 +1,98 @@
+//! Chooses which threshold keys an import deals, from what their holders report.
+
+use consigner_api::client::holders::Holders;
+use consigner_api::client::{CallError, ClusterClient, admin};
+use consigner_api::wire::KeyEntry;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::command::{Report, is_dealt};
+use consigner_rules::threshold::threshold;
+use std::collections::BTreeSet;
+
+/// The cluster's threshold keys.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// All listed holders have shares of these, and no new ones are wanted.
+    pub(super) complete: BTreeSet<PublicKey>,
+    /// These sign, but need new shares.
+    pub(super) due: BTreeSet<PublicKey>,
+    /// Too few of the listed holders have shares of these.
+    pub(super) silent: BTreeSet<PublicKey>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Survey {
+    pub(super) async fn take(
+        client: &ClusterClient,
+        holders: &Holders<'_>,
+        entries: &[KeyEntry],
+        wants_fresh_shares: bool,
+    ) -> Result<Self, CallError> {
+        let shared = BTreeSet::from_iter(entries.iter().filter(|it| it.shared).map(|it| it.pubkey));
+        let mut survey = Self::default();
+        let sort = |key, reports: &[Option<Report>]| {
+            let group = if is_dealt(reports) && !wants_fresh_shares {
+                &mut survey.complete
+            } else if can_sign(reports) {
+                &mut survey.due
+            } else {
+                &mut survey.silent
+            };
+            group.insert(key);
+        };
+        holders.survey(&Vec::from_iter(shared), sort).await?;
+
+        survey
+            .warnings
+            .extend(compare_with_voters(client, holders).await);
+        Ok(survey)
+    }
+
+    /// What the import will cost, if it stops keys that sign.
+    pub(super) fn describe_cost(&self) -> Option<String> {
+        (!self.due.is_empty()).then(|| {
+            format!(
+                "up to {} keys that sign now get new shares; each then signs no vote and no block \
+                 until the next epoch",
+                self.due.len()
+            )
+        })
+    }
+
+    /// Names the keys that need new shares, but were not among `found`.
+    pub(super) fn describe_missing(&self, found: &BTreeSet<PublicKey>) -> Vec<String> {
+        let groups = [
+            (&self.silent, "it cannot sign"),
+            (&self.due, "it keeps its old shares"),
+        ];
+        let missing = groups.into_iter().flat_map(|(keys, effect)| {
+            let describe = move |key| format!("the keystore of {key} was not found, so {effect}");
+            keys.difference(found).map(describe)
+        });
+        missing.collect()
+    }
+}
+
+fn can_sign(reports: &[Option<Report>]) -> bool {
+    let shares = || reports.iter().flatten().filter_map(|it| it.record.share);
+    shares().any(|share| {
+        shares().filter(|it| it.dealing == share.dealing).count() >= threshold(share.holders.into())
+    })
+}
+
+/// Only a warning, because the voters come from the log.
+async fn compare_with_voters(client: &ClusterClient, holders: &Holders<'_>) -> Option<String> {
+    let status = admin::status(client).await.ok()?;
+    let voters = &status.reports().next()?.voters;
+    let reporting = status.reports().filter(|node| voters.contains(&node.id));
+
+    let names = BTreeSet::from_iter(reporting.map(|node| node.member.name.as_str()));
+    let listed = BTreeSet::from_iter(holders.names());
+    (voters.len() != listed.len() || !names.is_subset(&listed)).then(|| {
+        format!(
+            "the cluster's {} voters are not the listed holders ({}); only members are asked to \
+             sign, and only listed holders get shares",
+            voters.len(),
+            Vec::from_iter(listed).join(", ")
+        )
+    })
+}

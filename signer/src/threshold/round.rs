@@ -1,0 +1,262 @@
+//! Asks all holders about some messages, and answers each as soon as its signature is verified.
+
+use super::holder::LocalHolder;
+use consigner_base::error::one_line;
+use consigner_keys::SignPriority;
+use consigner_keys::keyholder::SignRequest;
+use consigner_keys::keyholder::shares::{Declined, Partials, Questions};
+use consigner_keys::threshold::{Tally, combine_all};
+use consigner_raft::{Committer, Member};
+use consigner_rules::threshold::limits::Forbidden;
+use consigner_rules::threshold::{HOLDERS, threshold};
+use consigner_rules::{Signature, Violation, codec};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{Semaphore, oneshot};
+
+/// Counts the rounds in which a holder gave a wrong partial signature.
+pub const WRONG_PARTIALS: &str = "consigner_holder_wrong_answers_total";
+
+/// How long a holder has for its answer. Nimbus gives up after 3 s.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Open calls to one holder for each priority. A frozen holder must not use up the streams of the
+/// connection, which Raft shares.
+const CALLS_MAX: usize = 32;
+
+/// For this long after a wrong answer, a holder's answers are held back by [`SUSPECT_DELAY`], so
+/// they count only if they are needed.
+const SUSPECT_TIME: Duration = Duration::from_secs(600);
+const SUSPECT_DELAY: Duration = Duration::from_millis(100);
+
+/// Why the holders gave no signature that the cluster had allowed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HoldersError {
+    #[error(transparent)]
+    Slashable(Violation),
+    #[error("the holders refuse the message: {0}")]
+    Forbidden(Forbidden),
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+pub(super) struct Job {
+    pub(super) request: SignRequest,
+    pub(super) reply: oneshot::Sender<Result<Signature, HoldersError>>,
+}
+
+/// A message without a result yet.
+struct Pending {
+    job: Job,
+    tally: Tally,
+    declined: BTreeMap<u64, Declined>,
+}
+
+/// The holders of all members, as this node sees them.
+pub(super) struct Holders {
+    cluster: Committer,
+    local: Arc<LocalHolder>,
+    calls: Mutex<BTreeMap<(u64, usize), Arc<Semaphore>>>,
+    last_wrong: Mutex<BTreeMap<u64, Instant>>,
+}
+
+impl Holders {
+    pub(super) fn new(cluster: Committer, local: Arc<LocalHolder>) -> Arc<Self> {
+        Arc::new(Self {
+            cluster,
+            local,
+            calls: Mutex::default(),
+            last_wrong: Mutex::default(),
+        })
+    }
+
+    pub(super) fn suspects(&self) -> BTreeSet<u64> {
+        let mut last_wrong = self.last_wrong.lock();
+        last_wrong.retain(|_, time| time.elapsed() < SUSPECT_TIME);
+        last_wrong.keys().copied().collect()
+    }
+
+    pub(super) async fn run_round(self: Arc<Self>, priority: SignPriority, jobs: Vec<Job>) {
+        let messages = jobs
+            .iter()
+            .map(|job| (job.request.public_key, job.request.signable));
+        let questions = Questions {
+            priority,
+            messages: messages.collect(),
+        };
+        let body = codec::encode(&questions);
+        let call = Arc::new((questions, body));
+
+        // The calls outlive the round, so that a slower holder's watermarks stay current.
+        let members = self.cluster.known_members();
+        let mut answers: FuturesUnordered<_> = members
+            .clone()
+            .into_iter()
+            .map(|member| tokio::spawn(Arc::clone(&self).ask(member, Arc::clone(&call))))
+            .collect();
+
+        let mut pending = BTreeMap::from_iter(jobs.into_iter().map(Pending::new).enumerate());
+        let mut silent = BTreeMap::new();
+        while !pending.is_empty()
+            && let Some(Ok((node, answer))) = answers.next().await
+        {
+            let partials = answer.unwrap_or_else(|reason| {
+                silent.insert(node, reason);
+                Vec::new()
+            });
+            for (index, partial) in partials.into_iter().enumerate() {
+                match (pending.get_mut(&index), partial) {
+                    (Some(message), Ok(partial)) => message.tally.add(node, partial),
+                    (Some(message), Err(reason)) => drop(message.declined.insert(node, reason)),
+                    (None, _) => {}
+                }
+            }
+
+            pending = self.combine(pending, &members).await;
+            for (index, message) in std::mem::take(&mut pending) {
+                match message.result(members.len()) {
+                    Some(result) => drop(message.job.reply.send(result)),
+                    None => drop(pending.insert(index, message)),
+                }
+            }
+        }
+
+        for message in pending.into_values() {
+            let reason = message.describe_failure(&members, &silent);
+            drop(
+                message
+                    .job
+                    .reply
+                    .send(Err(HoldersError::Unavailable(reason))),
+            );
+        }
+    }
+
+    async fn ask(
+        self: Arc<Self>,
+        (node, member): (u64, Member),
+        call: Arc<(Questions, Vec<u8>)>,
+    ) -> (u64, Result<Partials, String>) {
+        let (questions, body) = &*call;
+        let calls = Arc::clone(
+            self.calls
+                .lock()
+                .entry((node, questions.priority as usize))
+                .or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))),
+        );
+
+        let asking = async {
+            let _call = calls.acquire().await;
+            if node == self.cluster.node_id() {
+                return self.local.answer(node, questions.clone()).await;
+            }
+            let answer = self
+                .cluster
+                .ask_holder((node, &member), body.clone())
+                .await?;
+            codec::decode::<Partials>(&answer).map_err(|error| one_line(&error))
+        };
+        let answer = match tokio::time::timeout(ANSWER_DEADLINE, asking).await {
+            Ok(Ok(partials)) if partials.len() != questions.messages.len() => {
+                Err("its answers do not match the questions".to_owned())
+            }
+            Ok(answer) => answer,
+            Err(_) => Err(format!("no answer within {ANSWER_DEADLINE:?}")),
+        };
+
+        if self.suspects().contains(&node) {
+            tokio::time::sleep(SUSPECT_DELAY).await;
+        }
+        (node, answer)
+    }
+
+    async fn combine(
+        &self,
+        mut pending: BTreeMap<usize, Pending>,
+        members: &BTreeMap<u64, Member>,
+    ) -> BTreeMap<usize, Pending> {
+        if !pending.values().any(|message| message.tally.can_try()) {
+            return pending;
+        }
+
+        let combining = tokio::task::spawn_blocking(move || {
+            let liars = combine_all(&mut Vec::from_iter(
+                pending.values_mut().map(|it| &mut it.tally),
+            ));
+            (pending, liars)
+        });
+        let (pending, liars) = combining.await.unwrap_or_default();
+
+        for (node, member) in members.iter().filter(|(node, _)| liars.contains(node)) {
+            metrics::counter!(WRONG_PARTIALS, "holder" => member.name.clone()).increment(1);
+            if self
+                .last_wrong
+                .lock()
+                .insert(*node, Instant::now())
+                .is_none()
+            {
+                tracing::error!(
+                    node,
+                    name = member.name,
+                    "a holder gave a wrong partial signature: its host is faulty or was broken \
+                     into. Replace it, and run `consigner keys import` again"
+                );
+            }
+        }
+        pending
+    }
+}
+
+impl Pending {
+    const fn new(job: Job) -> Self {
+        Self {
+            tally: Tally::new(job.request.public_key, job.request.signing_root),
+            declined: BTreeMap::new(),
+            job,
+        }
+    }
+
+    /// A refusal is final once the other holders are too few to sign.
+    fn result(&self, members: usize) -> Option<Result<Signature, HoldersError>> {
+        if let Some(signature) = self.tally.signature() {
+            return Some(Ok(signature));
+        }
+
+        let holders = members.clamp(*HOLDERS.start(), *HOLDERS.end());
+        let mut refusals = self.declined.values().filter_map(|reason| match *reason {
+            Declined::Slashable(violation) => Some(HoldersError::Slashable(violation)),
+            Declined::Forbidden(limit) => Some(HoldersError::Forbidden(limit)),
+            Declined::NoShare | Declined::Sealed => None,
+        });
+        refusals.nth(holders - threshold(holders)).map(Err)
+    }
+
+    fn describe_failure(
+        &self,
+        members: &BTreeMap<u64, Member>,
+        silent: &BTreeMap<u64, String>,
+    ) -> String {
+        let mut reasons = Vec::new();
+        let mut signers = Vec::new();
+        for (node, Member { name, .. }) in members {
+            let declined = self.declined.get(node).map(ToString::to_string);
+            match declined.as_ref().or_else(|| silent.get(node)) {
+                Some(reason) => reasons.push(format!("node {node} ({name}): {reason}")),
+                None => signers.push(name.as_str()),
+            }
+        }
+
+        if self.tally.has_mismatch() || reasons.is_empty() {
+            reasons.push(format!(
+                "the partial signatures of {} make no signature; run `consigner keys import \
+                 --fresh-shares`",
+                signers.join(", ")
+            ));
+        }
+        format!("too few holders have signed: {}", reasons.join("; "))
+    }
+}
