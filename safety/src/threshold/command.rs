@@ -42,8 +42,7 @@ pub fn is_dealt(reports: &[Option<Report>]) -> bool {
 
     let ids = reports.iter().flatten().map(|report| report.holder.id);
     let has_share = |Report { holder, record, .. }: &Report| {
-        let share = record.share_of(holder.id);
-        share.is_some() && share == order.share_of(holder.id)
+        record.last_stop.as_ref() == Some(order) && record.share_of(holder.id).is_some()
     };
     order.next == HolderSet::try_from(Vec::from_iter(ids)).ok()
         && reports.iter().all(|it| it.as_ref().is_some_and(has_share))
@@ -59,7 +58,9 @@ pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryIm
             let block_epoch = end.slot / clock.slots_per_epoch();
             is_long_ago(clock, end.target.max(block_epoch), now_ms)
         });
-        report.watermarks.is_covered_by(history) && !has_ended_long_ago
+        // An import erases the roots, so a watermark without one may be this cluster's own.
+        let own = highest_marks(&report.watermarks.as_import(history.public_key));
+        end.max(own) == end && report.watermarks.is_covered_by(history) && !has_ended_long_ago
     };
 
     reports.iter().flatten().any(|report| {
@@ -104,15 +105,32 @@ pub fn check_deletion(
     }
     credible.check_sets(are_others_stopped)?;
 
-    // The floors stand for the signer before this cluster, of which the next one knows nothing.
+    // Floors stand for what the watermarks lack: the messages of the signer before this cluster,
+    // and those that only lost holders knew of.
     let mut merged = credible.merge_into(&nothing);
     for (position, report) in &credible.reports {
-        let floor = report.record.floor.map(|floor| floor.marks.as_import(key));
-        if let Some(floor) = floor.filter(|it| is_credible(it, *position, reports, &nothing)) {
-            merged.merge(&floor);
+        let imported = report.record.floor.map(|floor| floor.marks);
+        let present = report.holder.import_floor(0).filter(|_| are_others_stopped);
+        let limit = accounted_for(*position, reports, &nothing);
+        for floor in imported.into_iter().chain(present) {
+            merged.merge(
+                &limit
+                    .map_or(floor, |limit| cap(floor, limit))
+                    .as_import(key),
+            );
         }
     }
     Ok(merged.as_import(key))
+}
+
+/// Unlike a watermark, a floor can be capped, because it stands only for the past. Its source may
+/// reach its target if the operator has named the justified epoch.
+fn cap(floor: Floor, limit: Floor) -> Floor {
+    Floor {
+        slot: floor.slot.min(limit.slot),
+        source: floor.source.min(limit.target),
+        target: floor.target.min(limit.target),
+    }
 }
 
 /// The reports that count, by position.
@@ -191,20 +209,30 @@ fn is_credible(
     reports: &[Option<Report>],
     history: &HistoryImport,
 ) -> bool {
+    accounted_for(claimant, reports, history)
+        .is_none_or(|limit| limit.max(highest_marks(claim)) == limit)
+}
+
+/// The highest credible claim. Without a chain's clock there is no limit.
+fn accounted_for(
+    claimant: usize,
+    reports: &[Option<Report>],
+    history: &HistoryImport,
+) -> Option<Floor> {
     let mut limit = highest_marks(history);
     for (position, report) in reports.iter().enumerate() {
         let Some(other) = report.as_ref().filter(|_| position != claimant) else {
             continue;
         };
-        if other.holder.clock.is_none() {
-            return true;
-        }
+        other.holder.clock?;
 
         limit = limit
             .max(other.holder.import_floor(0).unwrap_or_default())
-            .max(highest_marks(&other.watermarks.as_import(claim.public_key)));
+            .max(highest_marks(
+                &other.watermarks.as_import(history.public_key),
+            ));
     }
-    limit.max(highest_marks(claim)) == limit
+    Some(limit)
 }
 
 fn highest_marks(history: &HistoryImport) -> Floor {
