@@ -1,0 +1,183 @@
+//! One holder's answers to orders and messages.
+
+use super::*;
+use crate::clock::CLOCKS_APART_MAX_MS;
+use crate::slashing::Violation;
+use crate::threshold::holder::{OrderRefusal, SETS_MAX};
+use crate::timeline::GAP_MS;
+
+const NO_WAIVERS: Waivers = Waivers {
+    deleted_at_ms: None,
+    are_others_stopped: false,
+};
+
+fn at(now_ms: u64) -> Holder {
+    Holder {
+        now_ms,
+        ..holder(0)
+    }
+}
+
+fn with_share() -> Record {
+    after(holder(0), &import(NOW_MS, 0..4)).record
+}
+
+#[track_caller]
+fn assert_refused(before: &Record, order: &Stop, waivers: Waivers, refusal: OrderRefusal) {
+    let mut record = before.clone();
+    assert_eq!(record.stop(&holder(0), order, waivers), Err(refusal));
+    assert_eq!(record, *before);
+}
+
+#[test]
+fn a_stop_lies_between_the_last_order_and_the_clock() {
+    let latest_ms = NOW_MS + CLOCKS_APART_MAX_MS;
+    for (order, refusal) in [
+        (deletion(NOW_MS - 1), OrderRefusal::Superseded),
+        (deletion(NOW_MS), OrderRefusal::Superseded),
+        (import(NOW_MS, 0..4), OrderRefusal::Superseded),
+        (deletion(latest_ms + 1), OrderRefusal::ClocksDiffer),
+        (import(NOW_MS + 1, 1..5), OrderRefusal::NotListed),
+    ] {
+        assert_refused(&with_share(), &order, NO_WAIVERS, refusal);
+    }
+
+    let mut record = with_share();
+    for at_ms in [NOW_MS + 1, latest_ms, latest_ms] {
+        record
+            .stop(&holder(0), &deletion(at_ms), NO_WAIVERS)
+            .unwrap();
+        assert_eq!((record.share, record.deleted_at_ms()), (None, Some(at_ms)));
+    }
+}
+
+#[test]
+fn a_waiver_does_not_cover_a_later_deletion() {
+    let mut record = after(holder(0), &deletion(NOW_MS)).record;
+    let order = import(NOW_MS + 1, 0..4);
+    let waiving = |deleted_at_ms| Waivers {
+        deleted_at_ms,
+        ..NO_WAIVERS
+    };
+
+    for known in [None, Some(NOW_MS - 1)] {
+        assert_refused(
+            &record,
+            &order,
+            waiving(known),
+            OrderRefusal::DeletedMeanwhile,
+        );
+    }
+    record
+        .stop(&holder(0), &order, waiving(Some(NOW_MS)))
+        .unwrap();
+    assert_eq!(record.deleted_at_ms(), None);
+}
+
+#[test]
+fn a_full_record_refuses_only_a_new_set_without_the_waiver() {
+    let waiver = Waivers {
+        are_others_stopped: true,
+        ..NO_WAIVERS
+    };
+    let mut full = Record::default();
+    for fourth in (3..).take(SETS_MAX) {
+        let order = import(fourth.into(), [0, 1, 2, fourth]);
+        full.stop(&holder(0), &order, waiver).unwrap();
+    }
+    assert_eq!(full.sets.len(), SETS_MAX);
+
+    let sets_after = |order: &Stop, waivers| {
+        let mut record = full.clone();
+        record.stop(&holder(0), order, waivers).unwrap();
+        record.sets
+    };
+    assert_eq!(sets_after(&import(NOW_MS, 0..4), NO_WAIVERS), full.sets);
+    assert_eq!(sets_after(&deletion(NOW_MS), NO_WAIVERS), full.sets);
+
+    let new = import(NOW_MS, 0..5);
+    assert_refused(&full, &new, NO_WAIVERS, OrderRefusal::TooManySets);
+    assert_eq!(sets_after(&new, waiver), BTreeSet::from_iter(new.next));
+}
+
+#[test]
+fn a_share_is_accepted_once_and_only_after_its_own_stop() {
+    let (old, new) = (import(NOW_MS, 0..4), import(NOW_MS + 1, 0..5));
+    let mut report = after(holder(0), &old);
+    follow(&mut report, &new, &FLOOR.as_import(KEY));
+    assert_eq!(report.record.sets, BTreeSet::from_iter(new.next.clone()));
+    assert_eq!(report.watermarks.as_import(KEY), FLOOR.as_import(KEY));
+
+    let before = report.clone();
+    for (holder, order, expected) in [
+        (at(NOW_MS + EPOCH_MS), &new, Ok(())),
+        (holder(0), &old, Err(OrderRefusal::Superseded)),
+        (holder(9), &new, Err(OrderRefusal::NotListed)),
+    ] {
+        let histories = (&mut report.watermarks, &end_of(101).as_import(KEY));
+        assert_eq!(
+            report.record.accept(&holder, order, histories, Some(7)),
+            expected
+        );
+        assert_eq!(report, before);
+    }
+}
+
+#[test]
+fn a_share_does_not_outlive_the_id_of_its_holder() {
+    assert!(with_share().share_of(id(0)).is_some());
+    assert_eq!(with_share().share_of(id(1)), None);
+}
+
+#[test]
+fn a_message_lies_between_floor_and_ceiling() {
+    let check = |duty| with_share().check_bounds(&at(NOW_MS + EPOCH_MS), &duty);
+
+    assert_eq!(check(vote(99, 101)), Ok(()));
+    assert!(matches!(
+        check(vote(99, 100)),
+        Err(Violation::BelowFloor(_))
+    ));
+    assert!(matches!(
+        check(vote(98, 101)),
+        Err(Violation::SourceBelowFloor { .. })
+    ));
+    assert!(matches!(
+        check(vote(99, 102)),
+        Err(Violation::AboveCeiling(_))
+    ));
+}
+
+#[test]
+fn a_clock_that_falls_behind_the_order_does_not_lower_the_floor() {
+    let order = import(NOW_MS, 0..4);
+    let mut record = Record::default();
+    record.stop(&holder(0), &order, NO_WAIVERS).unwrap();
+
+    let histories = (&mut History::default(), &nothing());
+    record.accept(&at(0), &order, histories, Some(7)).unwrap();
+    assert_eq!(record.floor.unwrap().marks, Floor { source: 7, ..FLOOR });
+}
+
+#[test]
+fn only_a_current_order_after_the_import_corrects_a_floor() {
+    let correct = |now_ms, at_ms| {
+        let mut record = after(at(200 * EPOCH_MS), &import(NOW_MS, 0..4)).record;
+        record.correct_floor(&at(now_ms), at_ms, Some(7))?;
+        Ok(record.floor.unwrap().marks)
+    };
+
+    assert_eq!(
+        correct(NOW_MS, NOW_MS + GAP_MS),
+        Ok(Floor { source: 7, ..FLOOR })
+    );
+    assert_eq!(correct(NOW_MS, NOW_MS), Ok(end_of(200)));
+    assert_eq!(
+        correct(NOW_MS, NOW_MS + GAP_MS + 1),
+        Err(OrderRefusal::ClocksDiffer)
+    );
+    assert_eq!(
+        correct(NOW_MS + GAP_MS + 2, NOW_MS + 1),
+        Err(OrderRefusal::ClocksDiffer)
+    );
+}
