@@ -1,0 +1,345 @@
+//! The steps of an import, a deletion and a correction of floors.
+
+use super::liar::Lie;
+use super::{Action, Group, HOSTS, KEY, LIAR, World, clock, host, members};
+use crate::scenario::{Justified, Kind, Plan, Rule, Scenario};
+use consigner_safety::primitives::{Epoch, OrderId};
+use consigner_safety::slashing::{History, HistoryImport};
+use consigner_safety::threshold::command::{
+    Obstacle, Report, check_deletion, check_import, may_sign_elsewhere,
+};
+use consigner_safety::threshold::holder::Waivers;
+use consigner_safety::threshold::{HolderSet, Stop};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Command {
+    pub list: Group,
+    pub order: Stop,
+    /// What each host reported at the inspection.
+    deleted_at_ms: [Option<u64>; HOSTS],
+    justified: Option<Epoch>,
+    /// The operator's history; once the key is dealt, the merged one.
+    history: History,
+    phase: Phase,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Phase {
+    /// With the honest hosts' answers so far.
+    Stopping(BTreeMap<usize, Arc<Report>>),
+    Dealt,
+    Ended,
+}
+
+/// Why an import stops nothing.
+#[derive(Debug)]
+pub enum Refusal {
+    NoSet,
+    Deleted,
+    Obstacle(Obstacle),
+}
+
+impl Command {
+    pub const fn is_waiting(&self) -> bool {
+        matches!(self.phase, Phase::Stopping(_))
+    }
+
+    const fn waivers(&self, plan: Plan, host: usize) -> Waivers {
+        Waivers {
+            deleted_at_ms: self.deleted_at_ms[host],
+            are_others_stopped: plan.are_others_stopped,
+        }
+    }
+
+    fn check(
+        &self,
+        scenario: &Scenario,
+        plan: Plan,
+        mut reports: Vec<Option<Report>>,
+    ) -> Result<HistoryImport, Obstacle> {
+        let is_deletion = plan.kind == Kind::Delete;
+        let counting = if is_deletion {
+            Rule::DeletionNeedsExperience
+        } else {
+            Rule::ImportStopsAll
+        };
+        if scenario.drops(counting) {
+            reports.retain(Option::is_some);
+        }
+
+        let hides_waiver = plan.are_others_stopped && scenario.drops(Rule::ExportCoversLostHolders);
+        for report in reports.iter_mut().flatten() {
+            if scenario.drops(Rule::NamedSetsAreStopped) || hides_waiver {
+                report.record.sets.clear();
+            }
+            if scenario.drops(Rule::Credibility) {
+                report.holder.clock = None;
+            }
+            if scenario.drops(Rule::ExportHasFloors) {
+                report.record.floor = None;
+            }
+        }
+
+        let are_others_stopped = plan.are_others_stopped && !hides_waiver;
+        if is_deletion {
+            check_deletion(&reports, KEY, are_others_stopped)
+        } else {
+            check_import(&reports, &self.history.as_import(KEY), are_others_stopped)
+        }
+    }
+}
+
+impl World {
+    pub(super) fn command_actions(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
+        let next = self.commands.len();
+        if let Some(plan) = scenario.plans.get(next) {
+            let about_id = scenario.is_dealt_under_any_id || plan.kind == Kind::Delete;
+            let about_time = scenario.lies_about_time && plan.is_atomic;
+            let action = if plan.is_atomic {
+                Action::Run
+            } else {
+                Action::Begin
+            };
+            actions.extend(
+                Lie::all(self.lists[next], about_id, about_time)
+                    .into_iter()
+                    .map(action),
+            );
+        }
+
+        for (command, state) in self.commands.iter().enumerate() {
+            for host in members(state.list & self.honest) {
+                actions.push(Action::Order { command, host });
+                if state.phase == Phase::Dealt {
+                    actions.push(Action::Accept { command, host });
+                }
+            }
+            if state.is_waiting() {
+                let lies = Lie::all(state.list, true, scenario.lies_about_time);
+                actions.extend(
+                    lies.into_iter()
+                        .map(|lie| Action::Conclude { command, lie }),
+                );
+            }
+        }
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        scenario: &Scenario,
+        plan: Plan,
+        list: Group,
+        lie: Lie,
+    ) -> Result<(), Refusal> {
+        if plan.are_others_stopped {
+            self.honest &= list;
+        }
+        if plan.kind == Kind::TakeIn {
+            self.stop_other_signer();
+        }
+
+        // Commands begin a millisecond apart.
+        let serial = self.commands.len() as u8;
+        let mut command = Command {
+            list,
+            order: Stop {
+                id: OrderId([serial; 16]),
+                at_ms: (self.true_ms + u64::from(serial))
+                    .saturating_add_signed(plan.clock_error_ms),
+                next: None,
+            },
+            deleted_at_ms: [None; HOSTS],
+            justified: plan.justified.map(|justified| match justified {
+                Justified::Lowest => self.other.highest_source,
+                Justified::CurrentEpoch => clock().epoch_at(self.true_ms),
+            }),
+            history: if plan.has_history {
+                self.other.history
+            } else {
+                History::default()
+            },
+            phase: Phase::Stopping(BTreeMap::new()),
+        };
+
+        match plan.kind {
+            Kind::Import | Kind::TakeIn => {
+                self.prepare_import(scenario, plan, &mut command, lie)?
+            }
+            Kind::Delete => {}
+            Kind::Resume => command.phase = Phase::Ended,
+        }
+        self.commands.push(Arc::new(command));
+        Ok(())
+    }
+
+    fn stop_other_signer(&mut self) {
+        self.other.is_running = false;
+        for command in self
+            .commands
+            .iter_mut()
+            .filter(|it| it.order.next.is_none())
+        {
+            Arc::make_mut(command).phase = Phase::Ended;
+        }
+    }
+
+    pub(super) fn inspect(
+        &self,
+        scenario: &Scenario,
+        list: Group,
+        lie: Lie,
+    ) -> Vec<Option<Report>> {
+        let report = |host| match host {
+            _ if self.is_honest(host) => Some(self.hosts[host].report(self.holder(scenario, host))),
+            LIAR => lie.report(self.true_ms),
+            _ => None,
+        };
+        members(list).map(report).collect()
+    }
+
+    /// The inspection and the dry run. The import asks for fresh shares, so it skips nothing.
+    fn prepare_import(
+        &self,
+        scenario: &Scenario,
+        plan: Plan,
+        command: &mut Command,
+        lie: Lie,
+    ) -> Result<(), Refusal> {
+        let mut reports = self.inspect(scenario, command.list, lie);
+        let ids: Option<Vec<_>> = reports
+            .iter()
+            .map(|it| Some(it.as_ref()?.holder.id))
+            .collect();
+        command.order.next = Some(HolderSet::try_from(ids.ok_or(Refusal::NoSet)?).unwrap());
+
+        let file = plan.has_history.then(|| command.history.as_import(KEY));
+        let is_let_in = plan.kind == Kind::TakeIn || scenario.drops(Rule::DeletedKeyIsLeftOut);
+        if !is_let_in && may_sign_elsewhere(&reports, file.as_ref()) {
+            return Err(Refusal::Deleted);
+        }
+
+        for (host, entry) in members(command.list).zip(&mut reports) {
+            // The liar can always show a record that passes.
+            let Some(Report { holder, record, .. }) =
+                entry.as_mut().filter(|_| self.is_honest(host))
+            else {
+                continue;
+            };
+            command.deleted_at_ms[host] = record.deleted_at_ms();
+            let waivers = command.waivers(plan, host);
+            if host::stop(scenario, record, *holder, &command.order, waivers).is_err() {
+                *entry = None;
+            }
+        }
+        command
+            .check(scenario, plan, reports)
+            .map_err(Refusal::Obstacle)?;
+        Ok(())
+    }
+
+    /// Takes the remaining steps of the newest command.
+    pub(super) fn finish(&mut self, scenario: &Scenario, plan: Plan, lie: Lie) -> Option<()> {
+        let index = self.commands.len() - 1;
+        let mut hosts = members(self.commands[index].list & self.honest);
+        for host in hosts.clone() {
+            self.deliver_order(scenario, plan, index, host);
+        }
+
+        if self.commands[index].is_waiting() {
+            self.conclude(scenario, plan, index, lie)?;
+        }
+        if self.commands[index].phase == Phase::Dealt {
+            hosts.try_for_each(|host| self.deliver_share(scenario, index, host))?;
+        }
+        Some(())
+    }
+
+    pub(super) fn deliver_order(
+        &mut self,
+        scenario: &Scenario,
+        plan: Plan,
+        index: usize,
+        host: usize,
+    ) -> Option<()> {
+        let holder = self.holder(scenario, host);
+        let (state, command) = (
+            Arc::make_mut(&mut self.hosts[host]),
+            &mut self.commands[index],
+        );
+        if plan.kind == Kind::Resume {
+            return state
+                .correct_floor(scenario, holder, command.order.at_ms, command.justified)
+                .ok();
+        }
+
+        let waivers = command.waivers(plan, host);
+        host::stop(scenario, &mut state.record, holder, &command.order, waivers).ok()?;
+        if let Phase::Stopping(answers) = &mut Arc::make_mut(command).phase {
+            answers.insert(host, Arc::new(state.report(holder)));
+        }
+        Some(())
+    }
+
+    pub(super) fn conclude(
+        &mut self,
+        scenario: &Scenario,
+        plan: Plan,
+        index: usize,
+        lie: Lie,
+    ) -> Option<()> {
+        let command = &self.commands[index];
+        let Phase::Stopping(answers) = &command.phase else {
+            return None;
+        };
+        let reports = members(command.list).map(|host| match answers.get(&host) {
+            None if host == LIAR => lie.report(self.true_ms),
+            answer => answer.map(|report| Report::clone(report)),
+        });
+        let merged = command.check(scenario, plan, reports.collect()).ok()?;
+
+        let command = Arc::make_mut(&mut self.commands[index]);
+        if plan.kind == Kind::Delete {
+            command.phase = Phase::Ended;
+            self.other.history.merge(&merged);
+            self.other.is_running = true;
+        } else {
+            (command.phase, command.history) = (Phase::Dealt, History::default());
+            command.history.merge(&merged);
+        }
+        Some(())
+    }
+
+    pub(super) fn deliver_share(
+        &mut self,
+        scenario: &Scenario,
+        index: usize,
+        host: usize,
+    ) -> Option<()> {
+        let (holder, command) = (
+            self.holder(scenario, host),
+            Arc::clone(&self.commands[index]),
+        );
+        let order = (&command.order, command.history);
+        self.host_mut(host)
+            .accept(scenario, holder, order, command.justified)
+            .ok()?;
+
+        if !self.other.is_running && self.have_all_accepted(&command) {
+            self.other.history = History::default();
+        }
+        Some(())
+    }
+
+    /// The honest hosts that have a share from this command now.
+    pub(super) fn holders_of(&self, command: &Command) -> Group {
+        let dealing = |host: usize| self.hosts[host].share().map(|share| share.dealing);
+        let holders = members(self.honest).filter(|host| dealing(*host) == Some(command.order.id));
+        holders.map(|host| 1 << host).sum()
+    }
+
+    pub(super) fn have_all_accepted(&self, command: &Command) -> bool {
+        self.holders_of(command) == command.list & !(1 << LIAR)
+    }
+}

@@ -1,0 +1,136 @@
+//! An honest holder: the shipped functions, with a dropped rule undone around each call.
+
+use super::KEY;
+use crate::scenario::{Rule, Scenario};
+use consigner_safety::primitives::{Epoch, HolderId, Root};
+use consigner_safety::slashing::{AgreedDuty, History};
+use consigner_safety::threshold::command::Report;
+use consigner_safety::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
+use consigner_safety::threshold::{ShareId, Stop};
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Host {
+    pub id: HolderId,
+    pub record: Record,
+    watermarks: History,
+}
+
+impl Host {
+    pub fn new(id: HolderId) -> Self {
+        Self {
+            id,
+            record: Record::default(),
+            watermarks: History::default(),
+        }
+    }
+
+    pub fn share(&self) -> Option<ShareId> {
+        self.record.share_of(self.id)
+    }
+
+    pub fn report(&self, holder: Holder) -> Report {
+        Report {
+            holder,
+            record: self.record.clone(),
+            watermarks: self.watermarks,
+        }
+    }
+
+    /// Returns the share that has signed.
+    pub fn sign(
+        &mut self,
+        scenario: &Scenario,
+        mut holder: Holder,
+        duty: AgreedDuty,
+        root: Root,
+    ) -> Option<ShareId> {
+        if scenario.drops(Rule::Ceiling) {
+            holder.clock = None;
+        }
+
+        let share = self.share()?;
+        self.record.check_bounds(&holder, &duty).ok()?;
+        self.watermarks.judge(&duty, &root, None).ok()?;
+        Some(share)
+    }
+
+    pub fn accept(
+        &mut self,
+        scenario: &Scenario,
+        holder: Holder,
+        (order, mut merged): (&Stop, History),
+        justified: Option<Epoch>,
+    ) -> Result<(), OrderRefusal> {
+        if scenario.drops(Rule::AcceptFollowsItsStop) {
+            self.record.last_stop = Some(order.clone());
+        }
+        if scenario.drops(Rule::AcceptMerges) {
+            merged = History::default();
+        }
+
+        let histories = (&mut self.watermarks, &merged.as_import(KEY));
+        self.record.accept(&holder, order, histories, justified)?;
+
+        if scenario.drops(Rule::Floor) {
+            self.record.floor = None;
+        }
+        if scenario.drops(Rule::FloorHasSource) {
+            self.record.floor.as_mut().unwrap().marks.source = 0;
+        }
+        Ok(())
+    }
+
+    pub fn correct_floor(
+        &mut self,
+        scenario: &Scenario,
+        holder: Holder,
+        at_ms: u64,
+        justified: Option<Epoch>,
+    ) -> Result<(), OrderRefusal> {
+        let record = &mut self.record;
+        let hidden = record
+            .last_stop
+            .take_if(|_| scenario.drops(Rule::NoOlderCorrection));
+
+        let result = record.correct_floor(&holder, at_ms, justified);
+
+        if hidden.is_some() {
+            record.last_stop = hidden;
+        }
+        result
+    }
+}
+
+/// Takes a record, because a command's dry run stops the one in a report.
+pub fn stop(
+    scenario: &Scenario,
+    record: &mut Record,
+    mut holder: Holder,
+    order: &Stop,
+    mut waivers: Waivers,
+) -> Result<(), OrderRefusal> {
+    if scenario.drops(Rule::NoOlderOrder) {
+        // A deletion stays, or rule (i) would be dropped too.
+        record.last_stop.take_if(|last| last.next.is_some());
+    }
+    if scenario.drops(Rule::NoFutureOrder) {
+        holder.now_ms = order.at_ms;
+    }
+    if scenario.drops(Rule::DeletionOutlastsImport) {
+        waivers.deleted_at_ms = record.deleted_at_ms();
+    }
+    let share = record.share;
+    let sets = scenario
+        .drops(Rule::StopRecordsSet)
+        .then(|| record.sets.clone());
+
+    record.stop(&holder, order, waivers)?;
+
+    if scenario.drops(Rule::StopErasesShare) {
+        record.share = share;
+    }
+    if let Some(sets) = sets {
+        record.sets = sets;
+    }
+    Ok(())
+}
