@@ -199,6 +199,13 @@ impl Scenario {
         Self { voters: 1, ..self }
     }
 
+    const fn on_four_nodes(self) -> Self {
+        Self {
+            voters: 0b1111,
+            ..self
+        }
+    }
+
     const fn within(self, entries: u8, epochs: u8, faults: u8) -> Self {
         Self {
             bounds: Bounds {
@@ -343,6 +350,26 @@ fn a_single_node_neither_signs_twice_nor_falls_silent() {
         scenario.on_one_node().within(3, 2, 2).holds();
     }
     OLD_EPOCH.holds();
+}
+
+/// Threshold keys need four hosts, and those can split into halves of which neither is a quorum.
+#[test]
+fn four_voters_neither_sign_twice_nor_fall_silent() {
+    for scenario in [MACHINES, CLOCKS] {
+        scenario.on_four_nodes().within(2, 1, 1).holds();
+    }
+    SICK_NODE.on_four_nodes().within(2, 0, 2).holds();
+
+    let restored = RESTORED_DISKS.on_four_nodes();
+    restored.holds();
+    restored.with(&[OldRule::NoGapRule]).signs_twice();
+}
+
+#[test]
+#[ignore = "slow computation"]
+fn four_voters_survive_longer_runs() {
+    RESTORED_DISKS.on_four_nodes().within(4, 2, 1).holds();
+    MACHINES.on_four_nodes().within(3, 2, 1).holds();
 }
 
 /// This is why nodes track whether they hold every record after their lease has ended.

@@ -64,7 +64,11 @@ impl World {
                 self.run_until(self.snapshot.0);
             }
             Fault::LoseAppends => {
-                let leader = members(group).next().filter(|_| group.count_ones() == 2)?;
+                // The smallest quorum, if it has a follower to lose them.
+                let size = majority(members(self.voters()).count()).max(2);
+                let leader = members(group)
+                    .next()
+                    .filter(|_| members(group).count() == size)?;
                 self.compare_pasts(scenario, leader, group);
                 let mut log = self.propose(scenario, leader, group)?;
                 log.entries.last_mut()?.stored_by = 1 << leader;

@@ -1,5 +1,5 @@
-//! One voter or three, a spare and one key. Every decision about time, about a node's start, and
-//! about the floor of an import or a resumption is made by the code that the nodes run.
+//! One voter, three and a spare, or four, and one key. Every decision about time, about a node's
+//! start, and about the floor of an import or a resumption is made by the code that the nodes run.
 //!
 //! Raft is reduced to its contract: in one step, a node with the newest log of a group commits an
 //! entry with that group. Lost messages appear as the choice of the group, and as entries that only
@@ -19,7 +19,7 @@ use consigner_safety::clock::{SlotClock, clocks_agree};
 use consigner_safety::lineage::must_trust_rollback_claim;
 use consigner_safety::primitives::{Epoch, LogPosition, PublicKey, Root};
 use consigner_safety::proposal::{Delay, LeaderView, Proposer, VOTERS_WAIT};
-use consigner_safety::quorum::is_quorum;
+use consigner_safety::quorum::{is_quorum, majority};
 use consigner_safety::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, History, Ruling};
 use consigner_safety::timeline::operator::{NewKey, check_justified, earliest_resumption};
 use consigner_safety::timeline::outlook::{BlockedVote, FloorEnd, floor_end};
