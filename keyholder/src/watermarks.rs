@@ -12,7 +12,6 @@ use consigner_rules::slashing::History;
 use consigner_rules::{AgreedDuty, PublicKey, Root, Violation, codec};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::io::Write as _;
 use std::path::Path;
 
 /// The watermarks of all keys that this keyholder has signed with.

@@ -9,12 +9,11 @@ use crate::watermarks::Watermarks;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::Refusal;
 use consigner_keys::keyholder::shares::{
-    Declined, Host, OwnKey, Partial, Partials, Questions, ShareStatus,
+    Declined, Host, IdProof, OwnKey, Partial, Partials, Questions, ShareStatus,
 };
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::{Share, ShareSigner};
 use consigner_keys::{PlainDataKey, unseal};
-use consigner_rules::primitives::HolderId;
 use consigner_rules::threshold::ShareId;
 use consigner_rules::threshold::holder::Holder;
 use consigner_rules::threshold::limits::{Forbidden, Purpose};
@@ -72,12 +71,16 @@ impl ShareHolder {
         self.signer.is_memory_locked()
     }
 
-    fn me(&self, host: &Host) -> Holder {
+    fn id_proof(&self, host: &Host) -> IdProof {
         let file_id = self.watermarks.file.id().unwrap_or_default();
+        IdProof(std::array::from_fn(|byte| {
+            file_id[byte] ^ host.incarnation[byte]
+        }))
+    }
+
+    fn me(&self, host: &Host) -> Holder {
         Holder {
-            id: HolderId(std::array::from_fn(|byte| {
-                file_id[byte] ^ host.incarnation[byte]
-            })),
+            id: self.id_proof(host).id(),
             clock: host.clock,
             now_ms: now_ms(),
         }

@@ -41,7 +41,9 @@ impl ShareHolder {
 
         self.finish_change().await;
         Ok(OrderAnswer {
+            node: host.node,
             holder,
+            id_proof: self.id_proof(host),
             recipient: parcel_key.recipient(),
             counts: self.status(host).counts,
             keys,

@@ -5,13 +5,14 @@ use crate::bls::threshold::PartialSignature;
 use crate::sign_queue::SignPriority;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::DataKey;
-use consigner_rules::primitives::{ClusterId, OrderId};
+use consigner_rules::primitives::{ClusterId, HolderId};
 use consigner_rules::slashing::History;
 use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
 use consigner_rules::threshold::limits::Forbidden;
 use consigner_rules::threshold::{ShareId, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Signable, Violation};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 /// The most questions in one call. Their answers take 30 kB.
 pub const QUESTIONS_MAX: usize = 128;
@@ -22,6 +23,7 @@ pub const ORDER_KEYS_MAX: usize = 200;
 /// What a node tells its keyholder about their host. None of it comes from the log.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Host {
+    pub node: u64,
     /// Identifies the node's data directory. It is part of the holder's id, so that a replaced node
     /// is a new holder even if the keyholder's file remains.
     pub incarnation: [u8; 16],
@@ -113,10 +115,26 @@ impl Order {
     }
 }
 
+/// The secret from which a holder's id is derived. Other holders learn only the id, so none can
+/// claim another's and count twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdProof(pub [u8; 16]);
+
+impl IdProof {
+    #[must_use]
+    pub fn id(&self) -> HolderId {
+        let hash = Sha256::digest(self.0);
+        HolderId(std::array::from_fn(|byte| hash[byte]))
+    }
+}
+
 /// A holder's state after an [`Order`], once that is on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderAnswer {
+    /// The id of its node.
+    pub node: u64,
     pub holder: Holder,
+    pub id_proof: IdProof,
     /// The key to which its shares are to be encrypted.
     pub recipient: Recipient,
     pub counts: ShareCounts,
@@ -144,18 +162,12 @@ pub struct ShareCounts {
     pub awaited: u64,
     /// The most holders among which an open share was dealt.
     pub holders: u8,
-    /// Equal at two holders if their open shares are of the same dealings.
-    pub dealings: u64,
 }
 
 impl ShareCounts {
     pub fn add_open(&mut self, share: ShareId) {
-        let OrderId(dealing) = share.dealing;
         self.open += 1;
         self.holders = self.holders.max(share.holders);
-        self.dealings = self
-            .dealings
-            .wrapping_add(u128::from_le_bytes(dealing) as u64);
     }
 }
 

@@ -1,1 +1,171 @@
+//! Tests that any threshold of holders signs as the whole key does, and that no lie passes.
 
+use super::*;
+use crate::bls::threshold::verify_all;
+use crate::bls::{SecretKey, hash_to_curve, sign_hashed};
+use crate::development::interop_secret;
+use crate::keyholder::shares::Partial;
+use crate::vectors::{load, text};
+use consigner_rules::primitives::OrderId;
+use consigner_rules::threshold::{ShareId, threshold};
+use consigner_rules::{Root, Signature};
+use std::collections::BTreeSet;
+
+const ROOT: Root = Root([7; 32]);
+
+/// The partial signatures of a new dealing, by position.
+#[expect(clippy::disallowed_methods, reason = "tests the signer of shares")]
+fn partials(secret: &SecretKey, holders: u8, root: Root) -> Vec<Partial> {
+    let signer = ShareSigner::default();
+    let shares = split(secret, holders).unwrap();
+    let jobs = Vec::from_iter(shares.iter().map(|share| (root, signer.keep(share))));
+
+    let partial = |(position, signature)| Partial {
+        share: ShareId {
+            dealing: OrderId([1; 16]),
+            holders,
+            position,
+        },
+        signature,
+    };
+    (1..).zip(signer.sign(&jobs)).map(partial).collect()
+}
+
+fn tally(secret: &SecretKey, root: Root, partials: impl IntoIterator<Item = Partial>) -> Tally {
+    let mut tally = Tally::new(secret.public_key(), root);
+    for (node, partial) in (1..).zip(partials) {
+        tally.add(node, partial);
+    }
+    tally
+}
+
+fn whole(secret: &SecretKey) -> Signature {
+    sign_hashed(secret, &hash_to_curve(&ROOT))
+}
+
+fn assert_every_subset_signs(secret: &SecretKey, root: Root, expected: Signature) {
+    for holders in 3..=7 {
+        let all = partials(secret, holders, root);
+        let of_subset = |subset: u8| {
+            let is_member = |it: &&Partial| subset >> (it.share.position - 1) & 1 == 1;
+            tally(secret, root, all.iter().filter(is_member).copied())
+        };
+        let mut tallies = Vec::from_iter((0..1 << holders).map(of_subset));
+
+        assert_eq!(
+            combine_all(&mut Vec::from_iter(&mut tallies)),
+            BTreeSet::new()
+        );
+        for (subset, tally) in tallies.iter().enumerate() {
+            let is_enough = subset.count_ones() as usize >= threshold(holders.into());
+            assert_eq!(
+                tally.signature(),
+                is_enough.then_some(expected),
+                "{subset:b} of {holders}"
+            );
+        }
+    }
+}
+
+#[test]
+fn every_threshold_of_each_size_signs_as_the_whole_key() {
+    let secret = interop_secret(3);
+    assert_every_subset_signs(&secret, ROOT, whole(&secret));
+}
+
+#[test]
+#[ignore = "needs the test vectors"]
+fn the_signing_vectors_are_met_by_every_subset_of_each_size() {
+    let secret = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f";
+    let cases = load("signing-kat");
+    assert!(cases.len() >= 118, "only {} vectors", cases.len());
+
+    for (_, case) in cases {
+        assert_every_subset_signs(
+            &secret.parse().unwrap(),
+            text(&case, "/expected/signing_root").parse().unwrap(),
+            text(&case, "/expected/signature").parse().unwrap(),
+        );
+    }
+}
+
+#[test]
+fn a_share_of_one_dealing_is_useless_in_another() {
+    let secret = interop_secret(0);
+    let [old, new] = [(); 2].map(|()| partials(&secret, 4, ROOT));
+
+    for mixed in [[old[0], new[1], new[2]], [old[0], old[1], new[2]]] {
+        let mut tally = tally(&secret, ROOT, mixed);
+        assert_eq!(combine_all(&mut [&mut tally]), BTreeSet::new());
+        assert!(tally.signature().is_none() && tally.has_mismatch());
+    }
+}
+
+/// A point of the curve that is not in the signatures' group.
+fn outside_the_group() -> PartialSignature {
+    let point = (1..=u8::MAX).find_map(|x| {
+        let mut compressed = [0; 96];
+        (compressed[0], compressed[95]) = (0x80, x);
+        blst::min_pk::Signature::uncompress(&compressed).ok()
+    });
+    PartialSignature(point.unwrap().serialize())
+}
+
+#[test]
+fn a_liar_is_named_and_the_others_sign() {
+    let lies: [fn(&mut Partial); 6] = [
+        |it| it.signature = PartialSignature([0xff; 192]),
+        |it| it.signature = outside_the_group(),
+        |it| it.signature = partials(&interop_secret(9), 4, ROOT)[0].signature,
+        |it| it.share.position = 1,
+        |it| it.share.position = 0,
+        |it| it.share.position = it.share.holders,
+    ];
+    let secrets = [0, 1, 2].map(interop_secret);
+
+    for (holders, lie) in (3..=7).flat_map(|holders| lies.map(|lie| (holders, lie))) {
+        let mut tallies = secrets.each_ref().map(|secret| {
+            let mut answers = partials(secret, holders, ROOT);
+            lie(&mut answers[1]);
+            tally(secret, ROOT, answers)
+        });
+
+        assert_eq!(combine_all(&mut tallies.each_mut()), BTreeSet::from([2]));
+        assert_eq!(
+            tallies.map(|it| it.signature().unwrap()),
+            secrets.each_ref().map(whole)
+        );
+    }
+}
+
+#[test]
+fn a_liar_cannot_lower_the_threshold() {
+    let secret = interop_secret(0);
+    for claimed in [0, 1, 3, u8::MAX] {
+        let mut answers = partials(&secret, 4, ROOT);
+        answers[0].share.holders = claimed;
+        let mut tally = tally(&secret, ROOT, answers);
+
+        assert!(combine_all(&mut [&mut tally]).is_subset(&BTreeSet::from([1])));
+        assert_eq!(tally.signature(), Some(whole(&secret)));
+    }
+}
+
+#[test]
+fn swapped_signatures_and_points_outside_the_group_do_not_pass() {
+    let claim = |number: u64| {
+        let secret = interop_secret(number);
+        let root = Root([u8::from(number > 60); 32]);
+        let all = partials(&secret, 3, root);
+        let combined = Combined::of(3, &[(1, &all[0].signature), (2, &all[1].signature)]);
+        (secret.public_key(), root, combined.unwrap())
+    };
+    let mut claims = Vec::from_iter((0..70).map(claim));
+    assert!(verify_all(&claims));
+
+    (claims[0].2, claims[1].2) = (claims[1].2, claims[0].2);
+    assert!(!verify_all(&claims) && !verify_all(&claims[..2]));
+
+    let right = partials(&interop_secret(0), 3, ROOT)[0].signature;
+    assert!(Combined::of(3, &[(1, &right), (2, &outside_the_group())]).is_none());
+}

@@ -16,6 +16,7 @@
 use crate::message_support;
 use crate::message_support::{field, files, kats, known_roots, network_file, parse};
 use consigner_rules::message::SignPath;
+use consigner_rules::threshold::limits::Purpose;
 use consigner_rules::{AgreedDuty, Moment, Network, ParseError, SignRequest, SigningType};
 use consigner_testkit::need;
 use serde_json::{Value, json};
@@ -58,6 +59,27 @@ fn every_type_has_a_known_root() {
             fee_recipient.is_some(),
             "{name}"
         );
+
+        // Holders of threshold keys refuse any domain that they do not know.
+        let purpose = match request.signing_type {
+            SigningType::Deposit => Purpose::Other,
+            SigningType::VoluntaryExit => Purpose::Exit,
+            SigningType::CommitBoost => Purpose::Commitment,
+            SigningType::ValidatorRegistration => Purpose::Registration {
+                timestamp: request.particulars.timestamp.unwrap(),
+            },
+            _ => Purpose::Duty,
+        };
+        assert_eq!(request.signable.purpose(), purpose, "{name}");
+        let for_whole_key = request.signable.for_whole_key();
+        assert_eq!(for_whole_key.signing_root(), request.signing_root, "{name}");
+        if request.particulars.timestamp.is_some() {
+            assert_eq!(
+                for_whole_key.purpose(),
+                Purpose::Other,
+                "it hides its timestamp"
+            );
+        }
         missing.retain(|signing_type| *signing_type != request.signing_type);
     }
 

@@ -333,7 +333,8 @@ fn two_of_three_sign_twice_if_one_of_them_lies() {
 }
 
 /// The liar is dealt a share under the id of a host that joins later. Rule (g) then counts that
-/// host, and the liar under yet another id, as two holders that have stopped.
+/// host, and the liar under yet another id, as two holders that have stopped. That is why the
+/// commands demand a proof of each id.
 #[test]
 fn a_borrowed_id_signs_twice_only_if_two_holders_are_replaced_at_once() {
     FALSE_IDS.keeps(&[NEVER_TWO, SIGNS_AGAIN]);

@@ -36,7 +36,6 @@ pub struct HolderSettings {
 
 pub(crate) struct Threshold {
     admins: Vec<String>,
-    holders: Arc<Holders>,
     pub(crate) batcher: Batcher,
 }
 
@@ -51,16 +50,16 @@ impl Signer {
     ) -> Self {
         let loader = Arc::clone(&self.keys.loader);
         loader.hold_shares(Host {
+            node: self.cluster.node_id(),
             incarnation: self.cluster.incarnation(),
             clock,
         });
 
         let local = LocalHolder::serve(&self.cluster, loader, settings.limits);
-        let holders = Holders::new(self.cluster.clone(), local);
+        let holders = Holders::new(self.cluster.clone(), local, self.keys.suspects.clone());
         self.threshold = Some(Threshold {
             admins: settings.admins,
             batcher: Batcher::start(&holders),
-            holders,
         });
         self
     }
@@ -69,15 +68,6 @@ impl Signer {
     #[must_use]
     pub fn holder_admins(&self) -> Option<&[String]> {
         Some(&self.threshold.as_ref()?.admins)
-    }
-
-    /// The nodes whose holders have lately given this node a wrong partial signature.
-    #[must_use]
-    pub fn wrong_holders(&self) -> BTreeSet<u64> {
-        let threshold = self.threshold.as_ref();
-        threshold
-            .map(|it| it.holders.suspects())
-            .unwrap_or_default()
     }
 
     /// Has this host's holder carry out the order of one of [`Self::holder_admins`]. Needs no quorum.

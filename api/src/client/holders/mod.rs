@@ -167,6 +167,9 @@ impl HolderClient {
             Ok(answer) if answer.keys.len() != order.keys().len() => {
                 Err(refusal("its answer does not match the order".to_owned()))
             }
+            Ok(answer) if answer.id_proof.id() != answer.holder.id => Err(refusal(
+                "it claims an id that is not its own; replace that host".to_owned(),
+            )),
             Err(CallError::Unreachable(reasons)) => Err(CallError::Unreachable(
                 self.outage.get_or_init(|| reasons).clone(),
             )),
