@@ -4,7 +4,8 @@
 //! with its own wording and severities. The only input is a [`ClusterStatus`], which every release
 //! serves, so the commands can also judge a cluster of older nodes.
 
-use crate::wire::{ClusterStatus, MemberStatus};
+use crate::holder_health::HolderHealth;
+use crate::wire::{ClusterStatus, Finding, MemberStatus};
 use consigner_raft::{FloorStatus, NodeStatus, Sealing, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,8 @@ pub struct ClusterHealth<'a> {
     /// In the order of [`ClusterStatus::nodes`].
     pub members: Vec<MemberHealth<'a>>,
     pub quorum: Quorum,
+    /// `None` without threshold keys.
+    pub holders: Option<HolderHealth>,
     /// The leader, while the quorum is confirmed. A leader that is cut off still claims its role.
     pub leader: Option<u64>,
     /// Why a floor needs the operator.
@@ -76,6 +79,7 @@ impl<'a> ClusterHealth<'a> {
             node: status.node,
             members,
             quorum,
+            holders: HolderHealth::of(&reports, voters.len()),
             leader: status.leader().filter(|_| quorum.is_confirmed),
             floor_alert: current_reports().find_map(|node| node.description.floor_alert()),
             floor: current_reports().find_map(|node| node.description.floor()),
@@ -89,6 +93,21 @@ impl<'a> ClusterHealth<'a> {
     /// The reports of the members that answer.
     pub fn reports(&self) -> impl Iterator<Item = &'a NodeStatus> {
         self.members.iter().filter_map(|member| member.report)
+    }
+
+    /// How many more members may fail. Threshold keys need both a quorum and enough holders.
+    #[must_use]
+    pub fn spare(&self) -> usize {
+        let holders = self
+            .holders
+            .as_ref()
+            .map_or(usize::MAX, HolderHealth::spare);
+        self.quorum.spare().min(holders)
+    }
+
+    #[must_use]
+    pub fn holder_findings(&self) -> &[Finding] {
+        self.holders.as_ref().map_or(&[], |it| &it.findings)
     }
 
     /// How many members are ready to sign.
@@ -158,7 +177,9 @@ impl<'a> Readiness<'a> {
             Some(reason) => Self::NotReady(reason),
             None if !node.ready => Self::NotReady("no reason given"),
             // The key loader gives no reason until it has seen the keys.
-            None if node.keys > 0 && description.keys_open == 0 => {
+            None if node.keys > description.holder.as_ref().map_or(0, |it| it.keys)
+                && description.keys_open == 0 =>
+            {
                 Self::NotReady("none of its keys is open")
             }
             None => Self::Ready,
@@ -272,6 +293,7 @@ pub fn failed_sealers(node: &NodeStatus) -> impl Iterator<Item = (&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_raft::HolderStatus;
     use serde_json::json;
 
     /// Ready members, of which 1 to 3 vote. They send only the fields that the first release knows.
@@ -316,6 +338,63 @@ mod tests {
         assert_eq!(health.master_key_mismatch, None);
         assert_eq!(health.versions, BTreeSet::from(["0.1.0"]));
         assert!(!health.leases_differ);
+    }
+
+    #[test]
+    fn threshold_keys_count_holders_with_shares() {
+        let judge = |change: fn(&mut ClusterStatus)| {
+            let mut status = cluster(5);
+            for id in 1..=5 {
+                let node = report(&mut status, id);
+                node.voters = vec![1, 2, 3, 4, 5];
+                node.description.holder = Some(HolderStatus {
+                    keys: 4,
+                    open: 4,
+                    holders: 5,
+                    ..HolderStatus::default()
+                });
+            }
+            change(&mut status);
+
+            let health = ClusterHealth::of(&status);
+            let findings = health
+                .holder_findings()
+                .iter()
+                .map(|it| format!(", {:?}: {}", it.level, it.what));
+            format!(
+                "{} ready, {} spare{}",
+                health.ready_count(),
+                health.spare(),
+                String::from_iter(findings)
+            )
+        };
+        fn holder(status: &mut ClusterStatus, id: usize) -> &mut HolderStatus {
+            report(status, id).description.holder.as_mut().unwrap()
+        }
+
+        assert_eq!(judge(|_| ()), "5 ready, 1 spare");
+        assert_eq!(
+            judge(|status| {
+                holder(status, 2).open = 0;
+                report(status, 2).description.keys_open = 0;
+            }),
+            "5 ready, 0 spare, Warning: node2 lacks shares"
+        );
+        assert_eq!(
+            judge(|status| (4..=5).for_each(|id| cut_off(status, id))),
+            "3 ready, 0 spare, Critical: too few holders can sign"
+        );
+        assert_eq!(
+            judge(|status| for id in 1..=2 {
+                holder(status, id).open = 3;
+                holder(status, id).awaited = 1;
+            }),
+            "5 ready, 0 spare, Critical: an import is unfinished"
+        );
+        assert_eq!(
+            judge(|status| holder(status, 1).wrong_holders = vec![3]),
+            "5 ready, 0 spare, Critical: node3 answers with wrong partial signatures"
+        );
     }
 
     #[test]

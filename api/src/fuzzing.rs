@@ -66,7 +66,7 @@ pub fn admin_bodies(body: &[u8]) -> bool {
         check::parse_request(body).is_ok(),
         tokens::parse_create(body).is_ok(),
         tokens::parse_revoke(body).is_ok(),
-        cluster::init::parse_members(body, 1).is_ok(),
+        cluster::init::parse_members(body, 1, false).is_ok(),
         keys::parse_import(body, &ROOT).is_ok(),
     ];
     results.into_iter().any(|is_parsed| is_parsed)

@@ -30,6 +30,7 @@ mod follow;
 pub mod fuzzing;
 mod health;
 mod history;
+pub mod holder_health;
 mod idle;
 mod import_request;
 mod json;

@@ -46,7 +46,7 @@ pub use file_user::FileUser;
 pub use keyholder::Keyholder;
 pub use keyring::{Keyring, KeyringOptions, SignError};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
-pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus, ShareHealth};
+pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
 pub use locked::locked_bytes;
 pub use memory::harden_process;
 pub use remote::{AwsKmsConfig, VaultTransitConfig};

@@ -80,8 +80,8 @@ pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::activity;
 pub use status::description::{
-    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth,
-    Sealing, TimeStatus,
+    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, HolderStatus, JoinTokenHash,
+    SealerHealth, Sealing, TimeStatus,
 };
 pub use status::floor::FloorStatus;
 pub use types::{

@@ -51,6 +51,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     let mut findings = match outage {
         Some(outage) => vec![outage],
         None => [
+            health.holder_findings().to_vec(),
             facts.member_findings(),
             facts.validator_findings(),
             facts.request_findings(),
@@ -189,7 +190,13 @@ impl Facts<'_> {
         };
 
         let quorum = self.health.quorum;
-        let margin = match quorum.spare() {
+        let lacks_holders = self
+            .health
+            .holders
+            .as_ref()
+            .is_some_and(|it| it.available < it.needed);
+        let margin = match self.health.spare() {
+            0 if lacks_holders => "Too few holders have all their shares".to_owned(),
             0 if quorum.voters == 1 => "It is the only voter".to_owned(),
             0 => "One more failure stops all signing".to_owned(),
             spare => format!("The cluster can lose {}", count(spare as u64, "node")),

@@ -96,6 +96,10 @@ fn is_healthy(status: &Status) -> bool {
     let health = ClusterHealth::of(&status.cluster);
     health.ready_count() == health.members.len()
         && health.floor_alert.is_none()
+        && health
+            .holders
+            .as_ref()
+            .is_none_or(|it| it.available >= it.needed)
         && admin::are_one_cluster(&status.endpoints)
 }
 

@@ -158,7 +158,7 @@ fn check_members(health: &ClusterHealth<'_>) -> Vec<Finding> {
 
     vec![
         CheckResult::pass(reached).into_finding(&catalog::REACHED, CLUSTER),
-        cluster::check_quorum(health.quorum).into_finding(&catalog::SIZE, CLUSTER),
+        cluster::check_size(health).into_finding(&catalog::SIZE, CLUSTER),
         cluster::check_ready(health).into_finding(&catalog::READY, CLUSTER),
         keys::check_unsealing(health).into_finding(&catalog::OPENING, CLUSTER),
         keys::check_same_master_key(health).into_finding(&catalog::MASTER_KEY, CLUSTER),

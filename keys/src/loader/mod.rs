@@ -23,7 +23,6 @@ use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
 use index::{DataKeyIndex, OpenDataKey};
 use parking_lot::{Mutex, MutexGuard};
-pub use shares::ShareHealth;
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -389,7 +388,7 @@ impl KeyLoader {
             .and_then(|keyholder| keyholder.not_ready_reason());
         keyholder_reason
             .or_else(|| status.unavailable_reason().filter(|_| too_few_keys_loaded))
-            .or_else(|| self.share_health()?.not_ready_reason())
+            .or_else(|| self.holder.get()?.not_ready_reason())
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {

@@ -27,21 +27,22 @@ pub(super) struct OwnHolder {
 }
 
 /// What a node knows of its holder's shares.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ShareHealth {
+#[derive(Default)]
+struct ShareHealth {
     /// `None` until the keyholder has reported.
-    pub counts: Option<ShareCounts>,
+    counts: Option<ShareCounts>,
     /// Why the last attempt to unseal shares failed.
-    pub error: Option<String>,
+    error: Option<String>,
 }
 
-impl ShareHealth {
+impl OwnHolder {
     /// A rolling restart waits for readiness, and must not go on while a holder is missing.
     pub(super) fn not_ready_reason(&self) -> Option<String> {
-        if self.counts.is_some_and(|it| it.sealed <= it.open) {
+        let health = self.health.lock();
+        if health.counts.is_some_and(|it| it.sealed <= it.open) {
             return None;
         }
-        let reason = self.error.as_deref().unwrap_or("being opened");
+        let reason = health.error.as_deref().unwrap_or("being opened");
         Some(format!("this holder's shares are not unsealed: {reason}"))
     }
 }
@@ -58,8 +59,13 @@ impl KeyLoader {
 
     /// `None` on a node without threshold keys.
     #[must_use]
-    pub fn share_health(&self) -> Option<ShareHealth> {
-        Some(self.holder.get()?.health.lock().clone())
+    pub fn share_counts(&self) -> Option<ShareCounts> {
+        let (holder, keyholder) = self.own_holder().ok()?;
+        let mut counts = holder.health.lock().counts.unwrap_or_default();
+        if keyholder.unavailable_reason().is_some() {
+            counts.sealed += std::mem::take(&mut counts.open);
+        }
+        Some(counts)
     }
 
     /// The keyholder applies its ceiling, floors and watermarks, but not the host's local limits.

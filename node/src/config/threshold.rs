@@ -43,7 +43,8 @@ impl Resolver<'_> {
 
 impl Config {
     /// The settings that do not go together with threshold keys, each with the reason.
-    pub(crate) fn threshold_conflicts(&self, has_clock: bool) -> Vec<(&'static str, &'static str)> {
+    #[must_use]
+    pub fn threshold_conflicts(&self, has_clock: bool) -> Vec<(&'static str, &'static str)> {
         let keys = &self.keys;
         if keys.threshold.is_none() {
             return Vec::new();

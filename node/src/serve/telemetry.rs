@@ -4,6 +4,7 @@ use super::audit::{self, NodeAudit};
 use super::keyholder;
 use consigner_api::{App, NodeReadiness};
 use consigner_net::{ListenerCounters, prometheus};
+use consigner_rules::threshold::threshold;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use std::sync::Arc;
 
@@ -13,6 +14,9 @@ const MEMORY_LOCKED: &str = "consigner_key_memory_locked";
 const SEALER_UP: &str = "consigner_sealer_up";
 const KEYHOLDER_UP: &str = "consigner_keyholder_up";
 const KEYS_CLOSED: &str = "consigner_keys_closed";
+const SHARES_MISSING: &str = "consigner_holder_shares_missing";
+const SHARES_AWAITED: &str = "consigner_holder_shares_awaited";
+const THRESHOLD: &str = "consigner_holder_threshold";
 
 /// Registers all help texts, and returns what is to run before each scrape.
 pub(super) fn before_scrape(
@@ -47,6 +51,22 @@ pub(super) fn before_scrape(
 }
 
 fn describe_node_metrics() {
+    describe_gauge!(
+        SHARES_MISSING,
+        "Threshold keys of the cluster for which this holder cannot sign"
+    );
+    describe_gauge!(
+        SHARES_AWAITED,
+        "Keys that an unfinished import has stopped on this holder"
+    );
+    describe_gauge!(
+        THRESHOLD,
+        "How many holders must sign with this holder's shares; 0 without shares"
+    );
+    describe_counter!(
+        consigner_signer::WRONG_PARTIALS,
+        "Times that a holder gave this node wrong partial signatures"
+    );
     describe_gauge!(
         CLUSTER_INFO,
         "Always 1; the label names this node's cluster"
@@ -102,4 +122,11 @@ fn record_keys(app: &App) {
         gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(error.is_none()));
     }
     gauge!(KEYS_CLOSED).set(status.closed_keys() as f64);
+
+    if let Some(shares) = app.signer.keys().share_counts() {
+        let keys = app.cluster.read(|state| state.shared_key_count());
+        gauge!(SHARES_MISSING).set(keys.saturating_sub(shares.open) as f64);
+        gauge!(SHARES_AWAITED).set(shares.awaited as f64);
+        gauge!(THRESHOLD).set(threshold(shares.holders.into()) as f64);
+    }
 }

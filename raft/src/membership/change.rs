@@ -189,7 +189,10 @@ impl MembershipChanger {
         }
 
         let voter_count = MembersView::of(&self.consensus).voters.len();
-        warnings.extend(even_voters_warning(voter_count));
+        // A fourth holder of threshold keys is there for safety.
+        if self.reporter.status().description.holder.is_none() {
+            warnings.extend(even_voters_warning(voter_count));
+        }
         Ok(self.describe_change(leader, warnings))
     }
 

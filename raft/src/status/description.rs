@@ -64,6 +64,24 @@ pub struct Description {
     /// Whether it has kept up with a leader within its lease; earlier versions do not report it.
     #[serde(default)]
     pub is_in_contact: Option<bool>,
+    /// Set if it holds shares of threshold keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<HolderStatus>,
+}
+
+/// A node's shares of threshold keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HolderStatus {
+    /// How many threshold keys the log lists.
+    pub keys: u64,
+    /// How many shares it can sign with.
+    pub open: u64,
+    /// For how many keys it awaits the share of an unfinished import.
+    pub awaited: u64,
+    /// Among how many holders its shares were dealt; 0 without shares.
+    pub holders: usize,
+    /// The members that have lately given it wrong partial signatures.
+    pub wrong_holders: Vec<u64>,
 }
 
 impl Description {

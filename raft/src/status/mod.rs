@@ -53,12 +53,15 @@ impl StatusReporter {
     /// See [`crate::Cluster::status`].
     pub fn status(&self) -> NodeStatus {
         let ready = self.readiness.ready_to_sign();
-        let description = Description {
+        let mut description = Description {
             network: self.network.own.clone(),
             time: Some(time_status(&self.local, &self.consensus)),
             is_in_contact: Some(self.keeps_up()),
             ..self.measurements()
         };
+        if let Some(holder) = &mut description.holder {
+            holder.keys = self.consensus.read(|state| state.shared_key_count());
+        }
 
         let (digest, keys, rules, applied) =
             self.consensus

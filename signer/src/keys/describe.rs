@@ -25,10 +25,7 @@ pub(crate) fn describe_keys(key_loader: &KeyLoader) -> Description {
         });
     }
 
-    let shares = key_loader
-        .share_health()
-        .and_then(|it| it.counts)
-        .unwrap_or_default();
+    let shares = key_loader.share_counts().unwrap_or_default();
     Description {
         not_ready: key_loader.not_ready_reason(),
         sealers,

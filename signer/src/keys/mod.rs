@@ -2,5 +2,6 @@
 
 pub(crate) mod describe;
 pub(crate) mod held;
+pub(crate) mod suspects;
 pub(crate) mod view;
 pub(crate) mod wiring;

@@ -2,11 +2,13 @@
 //! handle that could.
 
 use super::describe::describe_keys;
+use super::suspects::Suspects;
 use consigner_base::error::one_line;
+use consigner_keys::keyholder::shares::ShareCounts;
 use consigner_keys::keyholder::{Identity, KeyholderError, Recipient, Status};
 use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_keys::{KeyLoader, KeyLoaderStatus, Keyholder, ShareHealth};
-use consigner_raft::Description;
+use consigner_keys::{KeyLoader, KeyLoaderStatus, Keyholder};
+use consigner_raft::{Description, HolderStatus};
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct KeyView {
     pub(crate) loader: Arc<KeyLoader>,
+    pub(crate) suspects: Suspects,
 }
 
 /// A sealer that is configured on this node.
@@ -40,17 +43,14 @@ impl KeyView {
 
     #[must_use]
     pub fn open_count(&self) -> usize {
-        let shares = self
-            .share_health()
-            .and_then(|it| it.counts)
-            .map_or(0, |it| it.open);
+        let shares = self.share_counts().map_or(0, |it| it.open);
         self.loader.keyring().len() + shares as usize
     }
 
     /// `None` on a node without threshold keys.
     #[must_use]
-    pub fn share_health(&self) -> Option<ShareHealth> {
-        self.loader.share_health()
+    pub fn share_counts(&self) -> Option<ShareCounts> {
+        self.loader.share_counts()
     }
 
     /// How many requests wait to be signed.
@@ -81,7 +81,17 @@ impl KeyView {
     /// This node's report to its peers about its sealers and keys.
     #[must_use]
     pub fn describe(&self) -> Description {
-        describe_keys(&self.loader)
+        let holder = self.share_counts().map(|counts| HolderStatus {
+            open: counts.open,
+            awaited: counts.awaited,
+            holders: counts.holders.into(),
+            wrong_holders: self.suspects.nodes(),
+            ..HolderStatus::default()
+        });
+        Description {
+            holder,
+            ..describe_keys(&self.loader)
+        }
     }
 
     pub fn sealers(&self) -> impl Iterator<Item = SealerSummary> {

@@ -1,5 +1,6 @@
 //! Builds the keyring, and connects it to the cluster's state and to its keyholder.
 
+use super::suspects::Suspects;
 use super::view::KeyView;
 use consigner_keys::keyholder::{HandOver, Identity, KeyholderError};
 use consigner_keys::{KeyLoader, Keyholder, Keyring, KeyringOptions, Sealers};
@@ -34,7 +35,10 @@ impl NodeKeys {
             None => Keyring::new(&KeyringOptions::default())?,
         };
         let loader = KeyLoader::new(Arc::new(keyring), sealers, cluster_id);
-        Ok(Self(KeyView { loader }))
+        Ok(Self(KeyView {
+            loader,
+            suspects: Suspects::default(),
+        }))
     }
 
     /// Passes every change of the replicated keys and data keys on to the keyring. It is called by

@@ -1,6 +1,7 @@
 //! Asks all holders about some messages, and answers each as soon as its signature is verified.
 
 use super::holder::LocalHolder;
+use crate::keys::suspects::Suspects;
 use consigner_base::error::one_line;
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::SignRequest;
@@ -13,9 +14,9 @@ use consigner_rules::{Signature, Violation, codec};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
 /// Counts the rounds in which a holder gave a wrong partial signature.
@@ -28,9 +29,7 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 /// connection, which Raft shares.
 const CALLS_MAX: usize = 32;
 
-/// For this long after a wrong answer, a holder's answers are held back by [`SUSPECT_DELAY`], so
-/// they count only if they are needed.
-const SUSPECT_TIME: Duration = Duration::from_secs(600);
+/// A suspect's answers are held back this long, so they count only if they are needed.
 const SUSPECT_DELAY: Duration = Duration::from_millis(100);
 
 /// Why the holders gave no signature that the cluster had allowed.
@@ -61,23 +60,21 @@ pub(super) struct Holders {
     cluster: Committer,
     local: Arc<LocalHolder>,
     calls: Mutex<BTreeMap<(u64, usize), Arc<Semaphore>>>,
-    last_wrong: Mutex<BTreeMap<u64, Instant>>,
+    suspects: Suspects,
 }
 
 impl Holders {
-    pub(super) fn new(cluster: Committer, local: Arc<LocalHolder>) -> Arc<Self> {
+    pub(super) fn new(
+        cluster: Committer,
+        local: Arc<LocalHolder>,
+        suspects: Suspects,
+    ) -> Arc<Self> {
         Arc::new(Self {
             cluster,
             local,
             calls: Mutex::default(),
-            last_wrong: Mutex::default(),
+            suspects,
         })
-    }
-
-    pub(super) fn suspects(&self) -> BTreeSet<u64> {
-        let mut last_wrong = self.last_wrong.lock();
-        last_wrong.retain(|_, time| time.elapsed() < SUSPECT_TIME);
-        last_wrong.keys().copied().collect()
     }
 
     pub(super) async fn run_round(self: Arc<Self>, priority: SignPriority, jobs: Vec<Job>) {
@@ -168,7 +165,7 @@ impl Holders {
             Err(_) => Err(format!("no answer within {ANSWER_DEADLINE:?}")),
         };
 
-        if self.suspects().contains(&node) {
+        if self.suspects.nodes().contains(&node) {
             tokio::time::sleep(SUSPECT_DELAY).await;
         }
         (node, answer)
@@ -193,12 +190,7 @@ impl Holders {
 
         for (node, member) in members.iter().filter(|(node, _)| liars.contains(node)) {
             metrics::counter!(WRONG_PARTIALS, "holder" => member.name.clone()).increment(1);
-            if self
-                .last_wrong
-                .lock()
-                .insert(*node, Instant::now())
-                .is_none()
-            {
+            if self.suspects.add(*node) {
                 tracing::error!(
                     node,
                     name = member.name,

@@ -8,6 +8,7 @@ use crate::json::Json;
 use crate::wire::{ClusterInitialised, InitCluster, InitMember};
 use axum::extract::Request;
 use consigner_raft::Member;
+use consigner_rules::threshold::HOLDERS;
 use http::Uri;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,9 @@ pub(crate) async fn post(
     request: Request,
 ) -> Result<Json<ClusterInitialised>, ApiError> {
     let body = read_body(request, BodyLimits::SMALL, None).await?;
-    let members =
-        parse_members(&body, admin.app.cluster.node_id()).map_err(ApiError::BadRequest)?;
+    let is_holder = admin.app.signer.holder_admins().is_some();
+    let members = parse_members(&body, admin.app.cluster.node_id(), is_holder)
+        .map_err(ApiError::BadRequest)?;
 
     let cluster_id = admin.app.identity.cluster_id.to_string();
     let ids: Vec<u64> = members.keys().copied().collect();
@@ -42,10 +44,19 @@ pub(crate) async fn post(
     initialised.await.map(Json)
 }
 
-pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64, Member>, String> {
+pub(crate) fn parse_members(
+    body: &[u8],
+    this_node: u64,
+    is_holder: bool,
+) -> Result<BTreeMap<u64, Member>, String> {
     let init: InitCluster = serde_json::from_slice(body).map_err(|reason| reason.to_string())?;
     let count = init.members.len();
-    if !CLUSTER_SIZES.contains(&count) {
+    if is_holder && !HOLDERS.contains(&count) {
+        return Err(format!(
+            "members: a cluster with threshold keys has 3 to 7 members, not {count}"
+        ));
+    }
+    if !is_holder && !CLUSTER_SIZES.contains(&count) {
         return Err(format!(
             "members: a cluster has 1, 3, 5 or 7 members, not {count}"
         ));

@@ -3,6 +3,7 @@
 use crate::doctor::report::CheckResult;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::cluster_health::{ClusterHealth, Quorum, Readiness, StateComparison};
+use consigner_api::wire::{Finding, Level};
 use consigner_node::config::Config;
 use consigner_node::serve::network;
 use consigner_raft::TimeStatus;
@@ -32,6 +33,42 @@ pub fn check_single_cluster(endpoints: &[Endpoint]) -> CheckResult {
             "stop all clusters but one: each cluster may sign. Wipe the disks of the stopped \
              nodes and add those nodes to the remaining cluster",
         ),
+    }
+}
+
+/// Checks that enough voters are available, and enough holders of threshold keys.
+pub fn check_size(health: &ClusterHealth<'_>) -> CheckResult {
+    let quorum = health.quorum;
+    let is_holder = health
+        .reports()
+        .any(|node| node.description.holder.is_some());
+    if !is_holder || quorum.available < quorum.needed() {
+        return check_quorum(quorum);
+    }
+
+    let (voters, spare) = (quorum.voters, health.spare());
+    let margin = format!(
+        "{} of {voters} nodes are available; {spare} more may fail",
+        quorum.available
+    );
+    match health.holder_findings().first() {
+        Some(Finding {
+            level: Level::Critical,
+            what,
+            why,
+            cure,
+        }) => CheckResult::fail(format!("{what}. {why}"), cure),
+        Some(Finding {
+            what, why, cure, ..
+        }) => CheckResult::warn(format!("{what}. {why}"), cure),
+        None if quorum.available < voters => {
+            CheckResult::warn(margin, "bring the unavailable nodes back online")
+        }
+        None if voters < 4 => CheckResult::warn(
+            "with fewer than four holders, an intruder on one host can get validators slashed",
+            "add a fourth host, and run `consigner keys import` again",
+        ),
+        None => CheckResult::pass(margin),
     }
 }
 

@@ -82,17 +82,14 @@ fn can_sign(reports: &[Option<Report>]) -> bool {
 /// Only a warning, because the voters come from the log.
 async fn compare_with_voters(client: &ClusterClient, holders: &Holders<'_>) -> Option<String> {
     let status = admin::status(client).await.ok()?;
-    let voters = &status.reports().next()?.voters;
-    let reporting = status.reports().filter(|node| voters.contains(&node.id));
+    let voters = BTreeSet::from_iter(&status.reports().next()?.voters);
+    let answers = holders.inspect(&[], false).await;
+    let listed = BTreeSet::from_iter(answers.all().ok()?.into_iter().map(|it| &it.node));
 
-    let names = BTreeSet::from_iter(reporting.map(|node| node.member.name.as_str()));
-    let listed = BTreeSet::from_iter(holders.names());
-    (voters.len() != listed.len() || !names.is_subset(&listed)).then(|| {
+    (voters != listed).then(|| {
         format!(
-            "the cluster's {} voters are not the listed holders ({}); only members are asked to \
-             sign, and only listed holders get shares",
-            voters.len(),
-            Vec::from_iter(listed).join(", ")
+            "the voters are nodes {voters:?}, but the listed holders are nodes {listed:?}; only \
+             members are asked to sign, and only listed holders get shares"
         )
     })
 }

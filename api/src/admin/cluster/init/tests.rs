@@ -13,7 +13,7 @@ fn members(ids: &[u64]) -> serde_json::Value {
 }
 
 fn judged(body: &serde_json::Value) -> Result<BTreeMap<u64, Member>, String> {
-    parse_members(body.to_string().as_bytes(), 1)
+    parse_members(body.to_string().as_bytes(), 1, false)
 }
 
 #[test]

@@ -1,0 +1,123 @@
+//! Judges the holders of threshold keys from the members' reports. These findings inform the
+//! operator; no order relies on them.
+
+use crate::wire::{Finding, Level};
+use consigner_raft::{HolderStatus, NodeStatus};
+use consigner_rules::threshold::{HOLDERS, threshold};
+
+const IMPORT: &str = "Run `consigner keys import` with all keystores.";
+
+/// How many holders can sign, and what is wrong with the others.
+#[derive(Debug)]
+pub struct HolderHealth {
+    /// The members that answer and have a share of every key.
+    pub available: usize,
+    /// The threshold.
+    pub needed: usize,
+    /// The worst comes first.
+    pub findings: Vec<Finding>,
+}
+
+impl HolderHealth {
+    /// `None` unless a member is a holder and there are threshold keys.
+    pub(crate) fn of(reports: &[&NodeStatus], voters: usize) -> Option<Self> {
+        let statuses = || {
+            reports
+                .iter()
+                .filter_map(|node| node.description.holder.as_ref())
+        };
+        statuses().find(|it| it.keys > 0 || it.awaited > 0)?;
+
+        let dealt_among = statuses().map(|it| it.holders).filter(|it| *it > 0).max();
+        let holders = dealt_among.unwrap_or(voters).max(*HOLDERS.start());
+        let needed = threshold(holders);
+        let is_wrong = |node: &NodeStatus| statuses().any(|it| it.wrong_holders.contains(&node.id));
+        let can_sign = |node: &NodeStatus, it: &HolderStatus| {
+            it.open >= it.keys && node.agrees_to_nothing.is_none() && !is_wrong(node)
+        };
+        let complete = names(reports, can_sign);
+        // A member that is no longer listed keeps old shares, which combine with no others.
+        let available = complete.len().min(holders);
+
+        let mut findings = Vec::new();
+        let mut report = |level, what: String, why: String, cure: &str| {
+            findings.push(Finding {
+                level,
+                what,
+                why,
+                cure: cure.to_owned(),
+            });
+        };
+        let level = if available < needed {
+            Level::Critical
+        } else {
+            Level::Warning
+        };
+
+        for name in names(reports, |node, _| is_wrong(node)) {
+            report(
+                Level::Critical,
+                format!("{name} answers with wrong partial signatures"),
+                "Its host is faulty or was broken into. No wrong signature reaches a client"
+                    .to_owned(),
+                "Reinstall that host, replace its node, and run `consigner keys import` again.",
+            );
+        }
+
+        let waiting = names(reports, |_, it| it.awaited > 0);
+        if !waiting.is_empty() {
+            report(
+                level,
+                "an import is unfinished".to_owned(),
+                format!(
+                    "It has stopped keys on {}, and has not brought their new shares",
+                    waiting.join(", ")
+                ),
+                "Unless the import is still running, repeat `consigner keys import`.",
+            );
+        } else if available < needed {
+            report(
+                level,
+                "too few holders can sign".to_owned(),
+                format!("{available} have all their shares, and {needed} are needed"),
+                "Bring back the missing nodes and keyholders. If their shares are lost, run \
+                 `consigner keys import` with all keystores.",
+            );
+        }
+
+        let lacks_shares = |node: &NodeStatus, it: &HolderStatus| {
+            it.open + it.awaited < it.keys && node.description.not_ready.is_none()
+        };
+        for name in names(reports, lacks_shares) {
+            let why = "It is new, or has lost its shares".to_owned();
+            report(Level::Warning, format!("{name} lacks shares"), why, IMPORT);
+        }
+
+        Some(Self {
+            available,
+            needed,
+            findings,
+        })
+    }
+
+    /// How many more holders may fail.
+    #[must_use]
+    pub const fn spare(&self) -> usize {
+        self.available.saturating_sub(self.needed)
+    }
+}
+
+/// The names of the holders that match.
+fn names<'a>(
+    reports: &[&'a NodeStatus],
+    matches: impl Fn(&NodeStatus, &HolderStatus) -> bool,
+) -> Vec<&'a str> {
+    let is_match = |node: &NodeStatus| {
+        node.description
+            .holder
+            .as_ref()
+            .is_some_and(|it| matches(node, it))
+    };
+    let matching = reports.iter().filter(|node| is_match(node));
+    matching.map(|node| node.member.name.as_str()).collect()
+}
