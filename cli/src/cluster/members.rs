@@ -1,5 +1,6 @@
 //! `consigner cluster add|replace|move|promote|remove|transfer-leader`.
 
+use super::needed_holder::NeededHolderArgs;
 use crate::access::AccessArgs;
 use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
@@ -77,6 +78,8 @@ pub(super) struct ReplaceArgs {
     peer_addr: Option<String>,
     #[command(flatten)]
     new: NewNode,
+    #[command(flatten)]
+    holder: NeededHolderArgs,
 }
 
 const REPLACE_EXAMPLES: &str = "Examples:
@@ -139,6 +142,8 @@ pub(super) struct RemoveArgs {
     /// Id of the node; it may be dead, and it may be the leader
     #[arg(long, value_name = "ID")]
     id: u64,
+    #[command(flatten)]
+    holder: NeededHolderArgs,
 }
 
 const REMOVE_EXAMPLES: &str = "Examples:
@@ -204,6 +209,9 @@ pub(super) async fn add(args: &AddArgs) -> CommandResult {
 }
 
 pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
+    args.holder
+        .check(&args.access, args.id, args.new.wait)
+        .await?;
     let request = ReplaceMember {
         id: args.id,
         with: args
@@ -254,6 +262,7 @@ pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
 }
 
 pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
+    args.holder.check(&args.access, args.id, None).await?;
     let summary = format!("node {} was removed; its id cannot be reused", args.id);
     request_change(
         &args.access,

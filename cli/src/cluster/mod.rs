@@ -7,6 +7,7 @@ mod backup_keys;
 mod init;
 mod join_token;
 mod members;
+mod needed_holder;
 mod restore;
 mod resume;
 mod status;

@@ -119,6 +119,8 @@ async fn rewrap(
     })
     .await?;
 
+    rewrap_shares(client, &views, &report.sealer, timeout).await?;
+
     let existing_ids: Vec<String> = views[0]
         .1
         .data
@@ -175,6 +177,45 @@ async fn rewrap(
 }
 
 type MemberView = (u64, DataKeys);
+
+/// Has each holder of threshold keys move its shares. They are not in the log, and a holder takes
+/// its master key only from its own configuration.
+async fn rewrap_shares(
+    client: &ClusterClient,
+    views: &[MemberView],
+    sealer: &str,
+    timeout: Duration,
+) -> Result<()> {
+    let Some(holders) = client.holders()? else {
+        let status = retry(timeout, CallError::is_transient, || {
+            consigner_api::client::admin::status(client)
+        })
+        .await;
+        if status.is_ok_and(|it| it.reports().any(|node| node.description.holder.is_some())) {
+            bail!(
+                "the holders' shares would stay under the old master key; use an administrator's certificate for threshold keys"
+            );
+        }
+        return Ok(());
+    };
+    if views.iter().any(|(_, view)| view.in_use != sealer) {
+        bail!(
+            "shares move only to the sealer in use; first set keys.sealer.use to {sealer} on every node"
+        );
+    }
+
+    let answers = holders.inspect(&[], true).await;
+    for (name, answer) in holders.names().zip(answers.all()?) {
+        let sealed = answer.counts.sealed;
+        if sealed > 0 {
+            bail!(
+                "holder {name} cannot unseal {sealed} of its shares; give it the old master key back, or run `consigner keys import` again"
+            );
+        }
+    }
+    output::stderr_line("all holders have sealed their shares under the current master key");
+    Ok(())
+}
 
 /// Counts the keys that are sealed under data keys other than `id`.
 fn count_keys_not_under(view: &DataKeys, id: &str) -> u64 {

@@ -48,6 +48,19 @@ pub fn is_dealt(reports: &[Option<Report>]) -> bool {
         && reports.iter().all(|it| it.as_ref().is_some_and(has_share))
 }
 
+/// Whether these holders can sign, or can finish the import that has stopped them.
+pub fn has_enough_holders(reports: &[Option<Report>]) -> bool {
+    let shares = || {
+        reports
+            .iter()
+            .flatten()
+            .filter_map(|it| it.record.last_stop.as_ref()?.share_of(it.holder.id))
+    };
+    shares().any(|share| {
+        shares().filter(|it| it.dealing == share.dealing).count() >= threshold(share.holders.into())
+    })
+}
+
 /// Whether the key was deleted, and `history` does not show what it has signed since. Only the
 /// operator can let such a key back in.
 pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryImport>) -> bool {
