@@ -8,7 +8,7 @@ use super::plan::{
     parse_holder_name,
 };
 use super::steps::Steps;
-use super::{derive, shared};
+use super::{derive, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_base::durable::{PUBLIC, SECRET};
@@ -50,6 +50,10 @@ pub(super) struct CreateArgs {
     #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
+    /// Split each validator key among the hosts, so that none of them has a whole key. Takes 3 to 7
+    /// hosts; four is the usual choice
+    #[arg(long)]
+    threshold: bool,
     /// Names of the validator clients, comma-separated; each gets a certificate
     #[arg(
         long = "client",
@@ -151,7 +155,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         network: add_network(args, network, &mut batch)?,
         genesis_validators_root: args.genesis_validators_root.map(|root| root.to_string()),
         genesis_time: args.genesis_time,
-        nodes: plan_nodes(&args.hosts)?,
+        nodes: plan_nodes(args)?,
         clients: args.clients.clone(),
         admin: args.admin.clone(),
         further_admins: Vec::new(),
@@ -170,7 +174,9 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         last_removed_id: 0,
         master_keys: Vec::new(),
         has_revocation_lists: false,
+        has_threshold_keys: args.threshold,
     };
+    threshold::check_size(&plan)?;
     parse_allowlist("--metrics-from", &plan.metrics_from)?;
 
     // A balancer on a node's machine moves to a free port, unless its port was given explicitly.
@@ -204,6 +210,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
 
     let steps = Steps { plan: &plan, dir };
     steps.print_overview(issuers.as_ref().map(Issuers::earliest_expiry));
+    threshold::warn_if_two_of_three(&plan);
     if args.requests {
         steps.print_sign_requests(&holders);
     } else {
@@ -262,8 +269,9 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
     Ok(built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()))
 }
 
-fn plan_nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
-    if ![1, 3, 5, 7].contains(&hosts.len()) {
+fn plan_nodes(args: &CreateArgs) -> CommandResult<Vec<Node>> {
+    let hosts = &args.hosts;
+    if !args.threshold && ![1, 3, 5, 7].contains(&hosts.len()) {
         return Err(usage(format!(
             "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number of nodes \
              tolerates no more failures than one node fewer would, and a cluster can have at most \

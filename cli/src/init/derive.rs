@@ -3,7 +3,7 @@
 
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
 use super::steps::HAND_OUT_SCRIPT;
-use super::{hand_out, released, revoke, shared, texts};
+use super::{hand_out, released, revoke, shared, texts, threshold};
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use consigner_base::durable::{Mode, PUBLIC, SECRET};
@@ -201,6 +201,9 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
         );
     }
 
+    if plan.has_threshold_keys {
+        derived.extend(threshold::holder_lists(plan)?);
+    }
     if plan.has_policy {
         derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan));
     }

@@ -6,7 +6,7 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{Node, OPERATOR, Plan, parse_holder_name};
 use super::steps::Steps;
-use super::{derive, lockout, revoke, shared};
+use super::{derive, hand_out, lockout, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_net::IpAllowlist;
@@ -88,8 +88,18 @@ pub(super) fn add_admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandRes
     }
 
     let holders = [Holder::admin(&plan, name)];
-    let batch = batch_for_new_holders(&plan, dir, &holders)?;
-    write_changes(&old_plan, &plan, dir, &holders, batch)?.print_admit_admin(name);
+    let mut batch = batch_for_new_holders(&plan, dir, &holders)?;
+    let needs_restart = plan.threshold_admins() != old_plan.threshold_admins();
+    if needs_restart {
+        hand_out::mark_restart_needed(&plan, &mut batch);
+    }
+
+    let steps = write_changes(&old_plan, &plan, dir, &holders, batch)?;
+    steps.print_admit_admin(name);
+    if needs_restart {
+        steps.print_threshold_admins();
+        steps.print_restart_nodes();
+    }
     Ok(Exit::Done)
 }
 
@@ -101,6 +111,7 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     let mut plan = old_plan.clone();
     plan.nodes.retain(|node| Some(node.id) != args.replaces);
     plan.nodes.push(node.clone());
+    threshold::check_size(&plan)?;
 
     let allowlist = IpAllowlist::parse(&plan.allow)?;
     let unlisted_address = node

@@ -1,6 +1,7 @@
 //! Certificate holders: which CA issues each one's certificate, and where its files are stored.
 
 use super::plan::{BALANCER_NAME, Node, Plan};
+use consigner_api::wire::THRESHOLD_MARK;
 use consigner_node::certs::{Subject, Usage};
 
 /// The file names of the revocation lists: `API_CRL` for the clients' and administrators' CAs,
@@ -107,14 +108,14 @@ impl Holder {
         };
 
         let api = Subject {
-            name: api_name(node),
             hosts: plan.api_hosts(node),
             usage: Usage::Server,
+            ..Subject::client(&api_name(node))
         };
         let peer = Subject {
-            name: node.name(),
             hosts: vec![node.host.name.clone()],
             usage: Usage::Peer,
+            ..Subject::client(&name)
         };
 
         [
@@ -138,7 +139,12 @@ impl Holder {
         } else {
             format!("admin-{name}")
         };
-        Self::caller(&stem, &plan.admin_folder(name), name, Ca::Admins)
+
+        let mut admin = Self::caller(&stem, &plan.admin_folder(name), name, Ca::Admins);
+        if plan.has_threshold_keys {
+            admin.subject.uris.push(THRESHOLD_MARK.to_owned());
+        }
+        admin
     }
 
     fn caller(stem: &str, folder: &str, name: &str, issuer: Ca) -> Self {

@@ -84,7 +84,11 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
             "the nodes do not use {current} yet: restart them with their new folders first"
         )));
     }
-    if data_keys.data.iter().any(|data_key| !data_key.current) {
+
+    // Shares are under no data key of the cluster. Only `keys rewrap` then makes one, and it does so
+    // after all holders have moved their shares.
+    let has_old_shares = plan.has_threshold_keys && data_keys.data.is_empty();
+    if has_old_shares || data_keys.data.iter().any(|data_key| !data_key.current) {
         return Err(usage(
             "the cluster still needs the old master key: run `consigner keys rewrap` first",
         ));

@@ -25,6 +25,7 @@ mod revoke;
 mod shared;
 mod steps;
 mod texts;
+mod threshold;
 mod update;
 
 use crate::exit::{CommandResult, run_async};
@@ -46,6 +47,7 @@ const EXAMPLES: &str = "Examples:
   consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
   consigner init --to cluster --network mainnet --host a.example,b.example,c.example --balancer signer.example \\
     --client lighthouse-1,teku-1 --allow 10.1.0.0/16 --aws-kms alias/consigner --aws-region eu-central-1
+  consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4
   consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120
 
 It contacts no host, overwrites nothing, and prints the commands that start the cluster.";

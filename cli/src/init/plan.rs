@@ -80,6 +80,9 @@ pub(super) struct Plan {
     /// Whether a certificate has ever been revoked.
     #[serde(default)]
     pub has_revocation_lists: bool,
+    /// Whether each node gets only a share of each validator key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_threshold_keys: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -240,6 +243,13 @@ impl Plan {
     pub fn active_operators(&self) -> impl Iterator<Item = &String> {
         self.active_admins()
             .filter(|name| self.role_of_admin(name) == OPERATOR)
+    }
+
+    /// The administrators from whom the nodes take orders about shares.
+    pub fn threshold_admins(&self) -> Vec<&String> {
+        self.active_operators()
+            .filter(|_| self.has_threshold_keys)
+            .collect()
     }
 
     /// The administrator whose profile `--dir` and the printed commands use.

@@ -10,6 +10,7 @@ use crate::output;
 use clap::Args;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::{bail, pem, time};
+use consigner_net::PeerCertificate;
 use consigner_net::tls::{CertificateInfo, Side, verify_chain};
 use consigner_node::batch::Batch;
 use consigner_node::certs::{Key, Usage};
@@ -286,6 +287,15 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     {
         bail!(
             "{file} is not valid for {host}: {advice}, with its extensions (openssl: -copy_extensions copy)"
+        );
+    }
+
+    let has_uri = |uri| {
+        PeerCertificate::parse(&leaf.der.as_slice().into()).is_ok_and(|it| it.uris.contains(uri))
+    };
+    if let Some(uri) = holder.subject.uris.iter().find(|uri| !has_uri(*uri)) {
+        bail!(
+            "{file} lacks the URI {uri}: {advice}, with its extensions (openssl: -copy_extensions copy)"
         );
     }
 

@@ -18,7 +18,7 @@ pub(super) const FOLDER: &str = "shared";
 
 /// Settings that `shared.yaml` must not override. The balancer's file, the profiles and the
 /// certificates are derived from the same values, and would no longer match.
-const DERIVED_SETTINGS: [&str; 11] = [
+const DERIVED_SETTINGS: [&str; 12] = [
     "node.id",
     "node.name",
     "cluster.id",
@@ -30,6 +30,7 @@ const DERIVED_SETTINGS: [&str; 11] = [
     "peer.advertise",
     "peer.tls.cert",
     "peer.tls.key",
+    "keys.threshold.admins",
 ];
 
 /// Reads `shared.yaml` into the plan, if every node would accept it.
@@ -150,8 +151,19 @@ pub(super) fn master_key_files(plan: &Plan) -> Result<Vec<String>> {
 }
 
 fn config_problems(file: &Path, document: Tree) -> Vec<Problem> {
-    match config::resolve(&config::settings_in(file, document)) {
-        Ok(_) => Vec::new(),
+    let settings = config::settings_in(file, document);
+    let problem =
+        |(key, reason): (&str, &str)| Problem::new(settings.origin(key), key, reason.to_owned());
+
+    match config::resolve(&settings) {
+        // `init` accepts no network without a clock.
+        Ok(loaded) => Vec::from_iter(
+            loaded
+                .config
+                .threshold_conflicts(true)
+                .into_iter()
+                .map(problem),
+        ),
         Err(error) => error.0,
     }
 }

@@ -11,6 +11,7 @@ use super::shared::{self, SETTINGS_FILE};
 use super::texts::{HAPROXY_FILE, config_file, profile_file, uses_ipv6};
 use crate::output;
 use crate::output::shell_word;
+use consigner_rules::threshold::threshold;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -44,10 +45,20 @@ impl Steps<'_> {
         self.print_files(expiry.is_some());
 
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
+        if plan.has_threshold_keys {
+            let count = plan.nodes.len();
+            output::line(&format!(
+                "Each key is split, and {} of the {count} hosts sign. Keep your keystores or mnemonic: no backup has the\n\
+                 keys, and you need them to replace a host. Never copy an administrator's folder to a host.",
+                threshold(count)
+            ));
+        }
         if plan.has_policy {
-            output::line(
-                "Validator clients may sign duties, but no exits or deposits. To change that, edit admin/policy.yaml.",
-            );
+            output::line(if plan.has_threshold_keys {
+                "Validator clients may sign duties. Exits need a role in admin/policy.yaml, and keys.threshold.exits in shared.yaml."
+            } else {
+                "Validator clients may sign duties, but no exits or deposits. To change that, edit admin/policy.yaml."
+            });
             if plan.fee_recipients.is_empty() {
                 output::line(
                     "They may direct builders' payments to any address. To prevent that, give --fee-recipient.",
@@ -179,9 +190,7 @@ impl Steps<'_> {
             "Form the cluster, and import keys:",
             [
                 format!("consigner cluster init {profile} --wait 2m"),
-                format!(
-                    "consigner keys import {profile} --from validator_keys --password-file password.txt"
-                ),
+                self.import_command(),
             ],
         );
 
@@ -420,7 +429,59 @@ impl Steps<'_> {
             "With Consigner installed on its host, start the node and let it join:",
             self.join_commands(node, replaces),
         );
+        self.print_new_holders();
         self.print_deploy_balancer("Give HAProxy its new configuration", "reload");
+    }
+
+    /// Prints what threshold keys need after a change of members.
+    fn print_new_holders(&self) {
+        if self.plan.has_threshold_keys {
+            print_step(
+                "Import all keys again, before any other change of members. Only then do exactly these hosts have shares.\n\
+                 Each validator misses up to an epoch. Also replace every copy of an administrator's folder: it lists the hosts.",
+                [self.import_command()],
+            );
+        }
+    }
+
+    pub fn print_threshold_admins(&self) {
+        let names = Vec::from_iter(self.plan.threshold_admins().into_iter().cloned());
+        output::line(&format!(
+            "\nWho may import and delete threshold keys does not follow the policy. It changes to {} only\n\
+             when you hand out the folders and restart the nodes.",
+            names.join(", ")
+        ));
+    }
+
+    /// Prints what follows `update --threshold`, once the nodes are restarted.
+    pub fn print_split_keys(&self, admins: &[Holder]) {
+        if self.plan.days.is_none() {
+            self.print_sign_requests(admins);
+        }
+        self.print_hand_out(admins);
+
+        let profile = self.profile_flag();
+        print_step(
+            "The cluster's present keys stay whole, and keep signing. To split them, make sure that you have all their\n\
+             keystores, list their public keys in keys.txt, and run this. Then erase old disks and backups, which have them whole.",
+            [
+                format!(
+                    "consigner keys delete {profile} --pubkey-file keys.txt --slashing-protection-out history.json"
+                ),
+                format!(
+                    "{} --slashing-protection history.json",
+                    self.import_command()
+                ),
+                format!("consigner keys rewrap {profile}"),
+            ],
+        );
+    }
+
+    fn import_command(&self) -> String {
+        format!(
+            "consigner keys import {} --from validator_keys --password-file password.txt",
+            self.profile_flag()
+        )
     }
 
     fn join_commands(&self, node: &Node, replaces: Option<u64>) -> Vec<String> {
@@ -450,6 +511,7 @@ impl Steps<'_> {
             .iter()
             .map(|id| format!("consigner cluster remove {} --id {id}", self.profile_flag()));
         print_step("Then remove them from the cluster:", commands);
+        self.print_new_holders();
 
         let folders: Vec<String> = ids
             .iter()
@@ -551,6 +613,12 @@ impl Steps<'_> {
                 others
                     .iter()
                     .flat_map(|node| self.join_commands(node, None)),
+            );
+        }
+        if self.plan.has_threshold_keys {
+            print_step(
+                "A backup has no shares, so nothing signs until you import all keys again:",
+                [format!("{} --old-holders-stopped", self.import_command())],
             );
         }
 

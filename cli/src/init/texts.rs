@@ -91,7 +91,7 @@ peer:  # for the other nodes
 metrics: {metrics}
 limits: {{identity: {{per-second: 5000, burst: 50000}}}}  # stops a client that runs wild
 keys:
-  sealer: {sealer}{keyholder}
+  sealer: {sealer}{keyholder}{threshold}
 ",
         cluster_id = quoted(&plan.cluster_id),
         join = if node.joins { ", join-token-file: join-token" } else { "" },
@@ -110,6 +110,7 @@ keys:
         callers = "client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem".to_owned() + &crl_entry(plan, API_CRL),
         peer_crl = crl_entry(plan, PEER_CRL),
         sealer = sealer_yaml(plan),
+        threshold = optional_line("  threshold", threshold_yaml(plan)),
         keyholder =
             optional_line("  keyholder", plan.has_keyholder.then(|| "{address: child}  # a sandboxed process".to_owned())),
     )
@@ -174,6 +175,12 @@ fn metrics_yaml(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
     }
 
     format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
+}
+
+fn threshold_yaml(plan: &Plan) -> Option<String> {
+    let admins = yaml_list(&plan.threshold_admins());
+    plan.has_threshold_keys
+        .then(|| format!("{{admins: {admins}}}  # only they may give or take this host's shares"))
 }
 
 fn sealer_yaml(plan: &Plan) -> String {

@@ -4,7 +4,7 @@
 use super::holder::Holder;
 use super::plan::{Node, Plan};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, master_key, revoke, shared};
+use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -48,15 +48,22 @@ pub(super) struct UpdateArgs {
     /// Remove the old master keys from the settings; refused while the cluster needs them
     #[arg(long, conflicts_with = "new_master_key")]
     drop_old_master_keys: bool,
+    /// Split every key that is imported from now on among the hosts, as `init --threshold` does.
+    /// This cannot be undone
+    #[arg(long)]
+    threshold: bool,
 }
 
 pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     let dir = &args.dir;
     let (old_plan, _lock) = Plan::open(dir)?;
     let mut plan = old_plan.clone();
+    plan.has_threshold_keys |= args.threshold;
+    plan.has_keyholder |= args.threshold;
     shared::read_settings(&mut plan, dir)?;
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
+    threshold::check_size(&plan)?;
 
     lockout::check_shared_lists(&plan)?;
     if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old_plan) {
@@ -77,6 +84,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
         revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;
     }
 
+    if args.threshold {
+        threshold::mark_admins(&plan, &mut batch)?;
+    }
     if args.new_master_key {
         master_key::add(&mut plan, dir)?;
     } else if args.drop_old_master_keys {
@@ -112,12 +122,19 @@ fn has_new_settings(old: &Plan, plan: &Plan) -> bool {
     plan.shared_settings != old.shared_settings
         || plan.master_keys != old.master_keys
         || plan.has_revocation_lists != old.has_revocation_lists
+        || plan.threshold_admins() != old.threshold_admins()
 }
 
 fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
     let plan = steps.plan;
+    if args.threshold || !args.remove.is_empty() {
+        threshold::warn_if_two_of_three(plan);
+    }
     if !args.remove.is_empty() {
         steps.print_remove(&args.remove);
+    }
+    if plan.threshold_admins() != old.threshold_admins() {
+        steps.print_threshold_admins();
     }
 
     // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a
@@ -134,6 +151,9 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
 
     if args.new_master_key {
         steps.print_rewrap();
+    }
+    if args.threshold {
+        steps.print_split_keys(&threshold::admins(plan));
     }
 }
 

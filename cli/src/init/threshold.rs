@@ -1,0 +1,81 @@
+//! What a directory needs for threshold keys: a fitting number of nodes, marked administrators, and
+//! the list of the nodes that hold shares.
+
+use super::certificates::Issuers;
+use super::holder::{Ca, Holder, api_name};
+use super::plan::{Node, Plan};
+use super::revoke;
+use crate::exit::{CommandResult, usage};
+use crate::output;
+use consigner_api::wire::{HOLDER_LIST_FILE, HolderList, ListedHolder};
+use consigner_base::durable::PUBLIC;
+use consigner_base::error::Result;
+use consigner_node::batch::Batch;
+use consigner_node::certs::Key;
+use consigner_rules::threshold::HOLDERS;
+
+pub(super) fn check_size(plan: &Plan) -> CommandResult<()> {
+    let count = plan.nodes.len();
+    if !plan.has_threshold_keys || HOLDERS.contains(&count) {
+        return Ok(());
+    }
+
+    let advice = if count < *HOLDERS.start() {
+        "add hosts first; four is the usual choice"
+    } else {
+        "use fewer; `consigner init node --replaces` exchanges one for another"
+    };
+    Err(usage(format!(
+        "threshold keys are split among 3 to 7 hosts, not {count}: {advice}"
+    )))
+}
+
+pub(super) fn warn_if_two_of_three(plan: &Plan) {
+    if plan.has_threshold_keys && plan.nodes.len() == 3 {
+        output::stderr_line(
+            "warning: with three hosts, 2 of 3 shares sign. Root on one host gets no key, but can \
+             get your validators slashed, and so can one unnoticed rollback of a disk. Four hosts \
+             prevent both",
+        );
+    }
+}
+
+/// The list of holders beside each administrator's certificate, by its path in the directory.
+pub(super) fn holder_lists(plan: &Plan) -> Result<Vec<(String, String)>> {
+    let listed = |node: &Node| ListedHolder {
+        name: api_name(node),
+        url: node.host.url(),
+    };
+    let holders = plan.nodes.iter().map(listed).collect();
+    let text = serde_json::to_string_pretty(&HolderList { holders })? + "\n";
+
+    let folders = plan.active_admins().map(|name| plan.admin_folder(name));
+    Ok(folders
+        .map(|folder| (format!("{folder}/{HOLDER_LIST_FILE}"), text.clone()))
+        .collect())
+}
+
+/// Gives the administrators of an existing directory marked certificates, or requests for them.
+pub(super) fn mark_admins(plan: &Plan, batch: &mut Batch) -> Result<()> {
+    let admins = admins(plan);
+    let issuers = plan
+        .days
+        .map(|days| Issuers::open(&admins, days, batch))
+        .transpose()?;
+    revoke::save_replaced(&admins, batch);
+
+    for admin in &admins {
+        let key = Key::read(&batch.path(&admin.key_file))?;
+        match &issuers {
+            Some(issuers) => issuers.issue(admin, &key, batch)?,
+            None => batch.replace(&admin.request_file(), key.request(&admin.subject)?, PUBLIC),
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn admins(plan: &Plan) -> Vec<Holder> {
+    let mut holders = Holder::all(plan);
+    holders.retain(|holder| holder.issuer == Ca::Admins);
+    holders
+}
