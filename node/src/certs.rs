@@ -1,6 +1,7 @@
 //! Issues certificates: for `consigner init`, for a development cluster, and for the first node of
 //! a migration from Web3Signer.
 
+use consigner_api::wire::THRESHOLD_MARK;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
@@ -9,7 +10,7 @@ use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyC
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
-    RevokedCertParams, date_time_ymd,
+    RevokedCertParams, SanType, date_time_ymd,
 };
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,6 +24,9 @@ pub const ADMIN_NAME: &str = "dev-admin";
 
 /// Common name of the CA.
 const AUTHORITY_NAME: &str = "Consigner development CA";
+
+/// Common name of the administrators' CA, in a cluster with threshold keys.
+const ADMIN_AUTHORITY_NAME: &str = "Consigner development admin CA";
 
 /// The subjects of every node certificate: a development cluster runs on loopback.
 const NODE_SUBJECTS: [&str; 2] = ["127.0.0.1", "localhost"];
@@ -74,6 +78,8 @@ pub struct Subject {
     pub name: String,
     /// DNS names and IP addresses.
     pub hosts: Vec<String>,
+    /// URIs among its alternative names.
+    pub uris: Vec<String>,
     /// What it may be used for.
     pub usage: Usage,
 }
@@ -85,12 +91,16 @@ impl Subject {
         Self {
             name: name.to_owned(),
             hosts: Vec::new(),
+            uris: Vec::new(),
             usage: Usage::Client,
         }
     }
 
     fn parameters(&self) -> Result<CertificateParams> {
         let mut params = named_params(&self.name, &self.hosts)?;
+        for uri in &self.uris {
+            params.subject_alt_names.push(SanType::URI(uri.parse()?));
+        }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match self.usage {
             Usage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
@@ -397,6 +407,17 @@ impl CertificateDir {
         )
     }
 
+    /// Creates `admin-ca`, and from it an `admin` that may order the holders of threshold keys,
+    /// unless they exist. Call it before [`Self::ensure`], which would create an ordinary `admin`.
+    pub fn ensure_threshold_admin(&self) -> Result<()> {
+        let authority = self.open_or_create_authority("admin-ca", ADMIN_AUTHORITY_NAME)?;
+        let admin = Subject {
+            uris: vec![THRESHOLD_MARK.to_owned()],
+            ..Subject::client(ADMIN_NAME)
+        };
+        self.ensure_leaf(&authority, "admin", &admin)
+    }
+
     /// Like [`Self::ensure`], with the given names.
     pub fn ensure_named<'n>(
         &self,
@@ -414,9 +435,7 @@ impl CertificateDir {
             .map(str::to_owned)
             .collect();
 
-        std::fs::create_dir_all(&self.dir)
-            .with_context(|| format!("{} cannot be created", self.dir.display()))?;
-        let authority = self.open_or_create_authority(names.authority)?;
+        let authority = self.open_or_create_authority("ca", names.authority)?;
         self.ensure_leaf(&authority, "client", &Subject::client(names.client))?;
         self.ensure_leaf(&authority, "admin", &Subject::client(names.admin))?;
 
@@ -427,6 +446,7 @@ impl CertificateDir {
                 &Subject {
                     name: node.to_owned(),
                     hosts: hosts.clone(),
+                    uris: Vec::new(),
                     usage: Usage::Peer,
                 },
             )?;
@@ -435,16 +455,18 @@ impl CertificateDir {
         Ok(())
     }
 
-    /// Opens the CA, or creates it on first use.
-    fn open_or_create_authority(&self, name: &str) -> Result<Authority> {
-        if self.has_key_pair("ca") {
-            return Authority::open(&self.cert("ca"), &self.key("ca"));
+    /// Opens a CA, or creates it on first use.
+    fn open_or_create_authority(&self, stem: &str, name: &str) -> Result<Authority> {
+        if self.has_key_pair(stem) {
+            return Authority::open(&self.cert(stem), &self.key(stem));
         }
 
+        std::fs::create_dir_all(&self.dir)
+            .with_context(|| format!("{} cannot be created", self.dir.display()))?;
         let key = Key::generate()?;
         let key_pem = key.pem();
         let (authority, certificate) = Authority::create(name, key, LONG_VALIDITY)?;
-        self.save("ca", &key_pem, &certificate)?;
+        self.save(stem, &key_pem, &certificate)?;
         Ok(authority)
     }
 
