@@ -16,7 +16,8 @@ pub struct DevArgs {
     /// Directory of the cluster; if it already holds a cluster, that one is resumed
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
-    /// Number of nodes: 1, 3, 5 or 7 [default: 3, or what the directory holds]
+    /// Number of nodes: 1, 3, 5 or 7; with --threshold 3 to 7 [default: 3, with --threshold 4, or
+    /// what the directory holds]
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
     /// Node i (from 1) uses the ports BASE+10(i-1) (API), +1 (peers), +2 (metrics) [default: 9000]
@@ -32,6 +33,10 @@ pub struct DevArgs {
     /// only
     #[arg(long)]
     keyholder: bool,
+    /// Give each node only a share of each key; with 4 nodes, 3 shares sign. The directory keeps
+    /// this choice
+    #[arg(long)]
+    threshold: bool,
     /// Demonstrate the cluster's guarantees step by step, then stop; exit 0 only if all of them
     /// held
     #[arg(long)]
@@ -54,6 +59,7 @@ const EXAMPLES: &str = "Examples:
   consigner dev
   consigner dev --tour
   consigner dev --tour --keyholder
+  consigner dev --tour --threshold --dir /tmp/shares
   consigner dev --dir /tmp/cluster --nodes 5 --base-port 9500 --validators 1000
 
 DIR/cluster.json says which processes run where and which certificates to use, e.g.
@@ -74,6 +80,7 @@ impl DevArgs {
             follower_requests: self.follower_requests,
             config_overlay: self.config_overlay,
             keyholder: self.keyholder,
+            threshold: self.threshold,
             tour: self.tour,
         })
     }

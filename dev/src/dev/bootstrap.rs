@@ -1,5 +1,6 @@
 //! Initialises the started nodes as a cluster, once, and waits until all are ready.
 
+use super::DevOptions;
 use super::layout::{Layout, Plan, node_name};
 use super::supervisor::Supervisor;
 use crate::faults::{POLL, unready_reasons, wait_until_up};
@@ -17,7 +18,12 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 ///
 /// Fails if initialisation is refused or a file cannot be written. Keeps waiting for unresponsive
 /// nodes.
-pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<()> {
+pub async fn until_ready(
+    options: &DevOptions,
+    layout: &Layout,
+    plan: &mut Plan,
+    supervisor: &Supervisor,
+) -> Result<()> {
     let started = Instant::now();
     let admin = supervisor.deployment().admin()?;
 
@@ -29,17 +35,10 @@ pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
 
     super::growth::join_missing(layout, plan, &admin).await?;
 
-    let mut last_report = Instant::now();
-    loop {
-        let unready_nodes = unready_reasons(&admin).await;
-        if unready_nodes.is_empty() {
-            break;
-        }
-        if last_report.elapsed() > PROGRESS_INTERVAL {
-            last_report = Instant::now();
-            say(&format!("waiting for {}", unready_nodes.join("; ")));
-        }
-        tokio::time::sleep(POLL).await;
+    until_nodes_are_ready(&admin).await;
+    if plan.threshold {
+        super::shares::import_missing(options, &admin).await?;
+        until_nodes_are_ready(&admin).await;
     }
 
     let deployment = supervisor.deployment();
@@ -50,6 +49,21 @@ pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
         deployment.endpoints().join(" ")
     ));
     Ok(())
+}
+
+async fn until_nodes_are_ready(admin: &ClusterClient) {
+    let mut last_report = Instant::now();
+    loop {
+        let unready_nodes = unready_reasons(admin).await;
+        if unready_nodes.is_empty() {
+            break;
+        }
+        if last_report.elapsed() > PROGRESS_INTERVAL {
+            last_report = Instant::now();
+            say(&format!("waiting for {}", unready_nodes.join("; ")));
+        }
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Initialises the cluster through node 1, once all nodes respond.

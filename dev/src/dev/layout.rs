@@ -54,6 +54,9 @@ pub struct Plan {
     /// Nodes that were removed from the cluster and do not run any more.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removed: BTreeSet<u64>,
+    /// Whether the nodes hold shares instead of whole keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub threshold: bool,
 }
 
 /// The directory of a development cluster.
@@ -185,6 +188,7 @@ impl Plan {
             initialised: false,
             joined: None,
             removed: BTreeSet::new(),
+            threshold: false,
         })
     }
 

@@ -8,6 +8,7 @@ mod child;
 mod growth;
 mod layout;
 mod node_config;
+mod shares;
 mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use consigner_node::serve::development_keys::raw_secrets;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use consigner_rules::primitives::Root;
+use consigner_rules::threshold::HOLDERS;
 use layout::{Plan, SEALING_KEY_FILE, node_name};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
@@ -34,9 +36,12 @@ use std::time::Duration;
 use supervisor::Supervisor;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The allowed cluster sizes. They are odd, because an even number of voters tolerates no more
-/// failures than one voter fewer.
+/// The cluster sizes for whole keys. They are odd, because an even number of voters tolerates no
+/// more failures than one voter fewer.
 const CLUSTER_SIZES: [u64; 4] = [1, 3, 5, 7];
+
+/// The fewest holders of threshold keys among which one may be dishonest.
+pub(crate) const THRESHOLD_NODES: u64 = 4;
 
 /// Ends a tour whose cluster never becomes ready.
 const TOUR_READY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -46,7 +51,7 @@ const TOUR_READY_TIMEOUT: Duration = Duration::from_secs(180);
 pub struct DevOptions {
     /// The cluster's directory.
     pub dir: PathBuf,
-    /// Nodes; default 3.
+    /// Nodes; default 3, or 4 with threshold keys.
     pub nodes: Option<u64>,
     /// First port; default 9000.
     pub base_port: Option<u16>,
@@ -64,6 +69,8 @@ pub struct DevOptions {
     pub config_overlay: Option<PathBuf>,
     /// Each node starts a keyholder for its keys.
     pub keyholder: bool,
+    /// Each node of a new cluster holds only a share of each key.
+    pub threshold: bool,
     /// Demonstrate the cluster's guarantees, then stop.
     pub tour: bool,
 }
@@ -105,6 +112,11 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
         plan.nodes,
         layout.dir.display()
     ));
+    if plan.threshold && plan.nodes - (plan.removed.len() as u64) < THRESHOLD_NODES {
+        say(
+            "warning: with 2 of 3 shares, one dishonest host can get a validator slashed; use 4 nodes",
+        );
+    }
 
     let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan))?;
     let result_on_signal = || {
@@ -131,7 +143,7 @@ async fn serve(
     plan: &mut Plan,
     supervisor: &Supervisor,
 ) -> Result<(), Error> {
-    let ready = bootstrap::until_ready(layout, plan, supervisor);
+    let ready = bootstrap::until_ready(options, layout, plan, supervisor);
     if !options.tour {
         ready.await?;
         return growth::stop_removed_nodes(layout, plan, supervisor).await;
@@ -171,10 +183,7 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
         raw_secrets(file, LoosePermissions::Warn).map_err(usage_error)?;
     }
 
-    let names: Vec<String> = (1..=plan.nodes).map(node_name).collect();
-    layout
-        .certificates()
-        .ensure(names.iter().map(String::as_str))?;
+    ensure_certificates(&layout, &plan)?;
 
     let mut batch = Batch::new(&layout.dir);
     batch.ensure_master_key(SEALING_KEY_FILE)?;
@@ -192,6 +201,28 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
         plan,
         _lock: lock,
     })
+}
+
+fn ensure_certificates(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
+    let certificates = layout.certificates();
+    // A first start that failed leaves its certificates, but no plan.
+    if certificates.cert("admin").exists()
+        && layout.read_plan()?.is_none()
+        && certificates.cert("admin-ca").exists() != plan.threshold
+    {
+        return Err(usage_error(Error::new(format!(
+            "the certificates in {} were made {} --threshold: use another --dir",
+            layout.dir.display(),
+            if plan.threshold { "without" } else { "with" }
+        ))));
+    }
+
+    if plan.threshold {
+        certificates.ensure_threshold_admin()?;
+        shares::write_holder_list(&layout.deployment(plan))?;
+    }
+    let names: Vec<String> = (1..=plan.nodes).map(node_name).collect();
+    Ok(certificates.ensure(names.iter().map(String::as_str))?)
 }
 
 /// Validates each node's configuration, since an overlay may hold anything. A child that exits
@@ -245,6 +276,9 @@ fn resume_plan(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<
 
     let (stored, requested) = match options {
         DevOptions {
+            threshold: true, ..
+        } if !plan.threshold => ("whole keys".to_owned(), "--threshold".to_owned()),
+        DevOptions {
             nodes: Some(nodes), ..
         } if *nodes != plan.nodes => (format!("{} nodes", plan.nodes), format!("--nodes {nodes}")),
         DevOptions {
@@ -287,18 +321,30 @@ fn new_plan(options: &DevOptions) -> Result<Plan, DevError> {
         .network
         .clone()
         .unwrap_or_else(|| "mainnet".to_owned());
+    let default_nodes = if options.threshold {
+        THRESHOLD_NODES
+    } else {
+        3
+    };
     let mut plan = Plan::new(
-        options.nodes.unwrap_or(3),
+        options.nodes.unwrap_or(default_nodes),
         options.base_port.unwrap_or(9000),
         network,
     )?;
     plan.genesis_validators_root = options.genesis_validators_root;
+    plan.threshold = options.threshold;
     check_size(&plan).map_err(usage_error)?;
     Ok(plan)
 }
 
 fn check_size(plan: &Plan) -> Result<(), Error> {
-    if !CLUSTER_SIZES.contains(&plan.nodes) {
+    if plan.threshold && !HOLDERS.contains(&usize::try_from(plan.nodes)?) {
+        bail!(
+            "--nodes {}: a cluster with threshold keys has 3 to 7 nodes",
+            plan.nodes
+        );
+    }
+    if !plan.threshold && !CLUSTER_SIZES.contains(&plan.nodes) {
         bail!("--nodes {}: a cluster has 1, 3, 5 or 7 nodes", plan.nodes);
     }
     if !plan.ports_fit() {

@@ -94,14 +94,21 @@ fn config_tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
         "keys.sealer.local.key-file",
         format!("../{SEALING_KEY_FILE}"),
     );
-    if options.keyholder {
+    if options.keyholder || plan.threshold {
         set("keys.keyholder.address", "child".into());
     }
-    set("keys.import.interop-count", options.validators.to_string());
-    if let Some(file) = &options.raw_keys {
-        set("keys.import.raw-keys-file", file.display().to_string());
-        // Throw-away keys in the user's own file: accept its permissions, with a warning.
-        set("keys.source.allow-loose-permissions", "true".into());
+    if plan.threshold {
+        set("api.tls.admin-ca", cert("admin-ca"));
+        // The supervisor imports the keys. The setting only makes this a development node.
+        set("keys.import.interop-count", "0".into());
+        tree.set("keys.threshold.admins", Tree::list([ADMIN_NAME]));
+    } else {
+        set("keys.import.interop-count", options.validators.to_string());
+        if let Some(file) = &options.raw_keys {
+            set("keys.import.raw-keys-file", file.display().to_string());
+            // Throw-away keys in the user's own file: accept its permissions, with a warning.
+            set("keys.source.allow-loose-permissions", "true".into());
+        }
     }
 
     tree.set("api.clients", Tree::list([CLIENT_NAME]));

@@ -17,6 +17,7 @@ fn options(dir: &Path) -> DevOptions {
         follower_requests: "auto".to_owned(),
         config_overlay: None,
         keyholder: false,
+        threshold: false,
         tour: false,
     }
 }
@@ -76,6 +77,10 @@ fn another_cluster_in_the_directory_is_refused() {
             ..options(dir.path())
         },
         DevOptions {
+            threshold: true,
+            ..options(dir.path())
+        },
+        DevOptions {
             base_port: Some(9100),
             ..options(dir.path())
         },
@@ -104,6 +109,43 @@ fn an_even_cluster_is_a_usage_error() {
         ..options(dir.path())
     };
     assert!(usage_error(&even).starts_with("--nodes 4"));
+}
+
+#[test]
+fn threshold_keys_take_three_to_seven_nodes_and_stay_with_the_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let threshold = |nodes| DevOptions {
+        nodes,
+        threshold: true,
+        ..options(dir.path())
+    };
+    for nodes in [1, 2, 8] {
+        assert!(usage_error(&threshold(Some(nodes))).ends_with("3 to 7 nodes"));
+    }
+    drop(prepare(&threshold(None)).unwrap());
+
+    let resumed = prepare(&options(dir.path())).unwrap();
+    let admin = resumed.layout.deployment(&resumed.plan).admin().unwrap();
+    let holders = admin.holders().unwrap().unwrap();
+    assert_eq!(
+        Vec::from_iter(holders.names()),
+        ["node1", "node2", "node3", "node4"]
+    );
+}
+
+#[test]
+fn certificates_for_the_other_kind_of_keys_are_refused() {
+    for threshold in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let with = |threshold| DevOptions {
+            threshold,
+            ..options(dir.path())
+        };
+        drop(prepare(&with(threshold)).unwrap());
+        std::fs::remove_file(dir.path().join("dev.json")).unwrap();
+
+        assert!(usage_error(&with(!threshold)).ends_with("use another --dir"));
+    }
 }
 
 #[test]

@@ -1,0 +1,122 @@
+//! The operator's part in a development cluster with threshold keys: lists the holders, and imports
+//! the keys, which no node may see whole.
+
+use super::DevOptions;
+use super::layout::node_name;
+use crate::deployment::Deployment;
+use crate::faults::{POLL, TIMEOUT};
+use crate::output::say;
+use consigner_api::client::holders::Holders;
+use consigner_api::client::keys::{self, ImportTerms};
+use consigner_api::client::{CallError, ClusterClient, retry};
+use consigner_api::wire::{HOLDER_LIST_FILE, HolderList, KeyStatus, ListedHolder};
+use consigner_base::error::{Context as _, Result};
+use consigner_base::{bail, durable};
+use consigner_keys::SecretKey;
+use consigner_keys::development::interop_secret;
+use consigner_keys::source::LoosePermissions;
+use consigner_node::serve::development_keys::raw_secrets;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::command::{Report, is_dealt, may_sign_elsewhere};
+use consigner_rules::threshold::threshold;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+pub(super) fn write_holder_list(deployment: &Deployment) -> Result<()> {
+    let holders = deployment.nodes.iter().map(|node| ListedHolder {
+        name: node_name(node.id),
+        url: node.api_url.clone(),
+    });
+    let list = HolderList {
+        holders: holders.collect(),
+    };
+
+    let path = deployment.admin_cert.with_file_name(HOLDER_LIST_FILE);
+    durable::replace(&path, &serde_json::to_vec_pretty(&list)?, durable::PUBLIC)
+        .with_context(|| format!("{} cannot be written", path.display()))
+}
+
+/// Splits the keys of which some node lacks a share, and waits until every node lists them.
+pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) -> Result<()> {
+    let holders = admin
+        .holders()?
+        .context("certs/admin.pem is not marked for threshold keys: delete it, and start again")?;
+    let (validators, raw_keys) = (options.validators, options.raw_keys.clone());
+    // On a thread of its own, so that signals are still handled.
+    let secrets =
+        tokio::task::spawn_blocking(move || derive_keys(validators, raw_keys.as_deref())).await??;
+
+    let import = || deal_missing(admin, &holders, &secrets);
+    let statuses = retry(TIMEOUT, CallError::is_transient, import).await?;
+    if let Some(failed) = statuses.iter().find(|it| it.status == "error") {
+        bail!(
+            "key {} cannot be imported: {}",
+            failed.pubkey.as_deref().unwrap_or_default(),
+            failed.message.as_deref().unwrap_or_default()
+        );
+    }
+
+    let imported: BTreeSet<PublicKey> = statuses
+        .iter()
+        .filter_map(|it| it.pubkey.as_ref()?.parse().ok())
+        .collect();
+    for endpoint in admin.endpoints() {
+        let node = admin.only(endpoint);
+        while !listed_keys(&node)
+            .await
+            .is_ok_and(|listed| listed.is_superset(&imported))
+        {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+    Ok(())
+}
+
+fn derive_keys(validators: u64, raw_keys: Option<&Path>) -> Result<BTreeMap<PublicKey, SecretKey>> {
+    let mut secrets = Vec::from_iter((0..validators).map(interop_secret));
+    if let Some(file) = raw_keys {
+        secrets.extend(raw_secrets(file, LoosePermissions::Warn)?);
+    }
+    Ok(secrets
+        .into_iter()
+        .map(|secret| (secret.public_key(), secret))
+        .collect())
+}
+
+/// A deleted key stays deleted, as it does with whole keys.
+async fn deal_missing(
+    admin: &ClusterClient,
+    holders: &Holders<'_>,
+    secrets: &BTreeMap<PublicKey, SecretKey>,
+) -> std::result::Result<Vec<KeyStatus>, CallError> {
+    let listed = listed_keys(admin).await?;
+    let mut missing = Vec::new();
+    let choose = |key, reports: &[Option<Report>]| {
+        let is_complete = is_dealt(reports) && listed.contains(&key);
+        if !is_complete && !may_sign_elsewhere(reports, None) {
+            missing.push(&secrets[&key]);
+        }
+    };
+    holders
+        .survey(&Vec::from_iter(secrets.keys().copied()), choose)
+        .await?;
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let nodes = holders.names().len();
+    say(&format!(
+        "splitting {} keys; {} of {nodes} shares sign",
+        missing.len(),
+        threshold(nodes)
+    ));
+    keys::import(admin, &missing, None, ImportTerms::default()).await
+}
+
+async fn listed_keys(admin: &ClusterClient) -> std::result::Result<BTreeSet<PublicKey>, CallError> {
+    Ok(keys::list(admin)
+        .await?
+        .iter()
+        .map(|entry| entry.pubkey)
+        .collect())
+}
