@@ -5,7 +5,7 @@ use crate::output;
 use crate::platform::require_linux;
 use clap::Args;
 use clap::builder::ArgPredicate;
-use consigner_dev::bench::compare::{self, Others};
+use consigner_dev::bench::compare::{self, Others, Twin};
 use consigner_dev::bench::{self, BenchOptions};
 use consigner_rules::SignBatch;
 use futures::FutureExt as _;
@@ -28,6 +28,7 @@ pub struct BenchArgs {
     #[arg(long, value_name = "N", default_value_t = 8)]
     #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("compare_keyholder", "true", COMPARED_SLOTS))]
+    #[arg(default_value_if("threshold", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("against", ArgPredicate::IsPresent, COMPARED_SLOTS))]
     #[arg(default_value_if("real_slots", ArgPredicate::IsPresent, COMPARED_SLOTS))]
     slots: u64,
@@ -53,6 +54,10 @@ pub struct BenchArgs {
     /// started as a temporary cluster
     #[arg(long)]
     compare_keyholder: bool,
+    /// Compare threshold keys (3 of 4) with whole keys (3 nodes with keyholders), on two temporary
+    /// clusters
+    #[arg(long, conflicts_with_all = ["dir", "compare_keyholder", "against"])]
+    threshold: bool,
     /// Compare with a temporary cluster of another consigner program, such as an earlier release
     #[arg(long, value_name = "PROGRAM", value_parser = parse_program_path)]
     against: Option<PathBuf>,
@@ -71,6 +76,7 @@ const COMPARED_SLOTS: &str = "48";
 const EXAMPLES: &str = "Examples:
   consigner bench --compare-postgres --against ./consigner-old   (starts all it needs; prints a Markdown table)
   consigner bench --compare-keyholder --kills 0   (what a keyholder costs)
+  consigner bench --threshold   (what threshold keys cost)
   consigner bench --compare-postgres --real-slots 5   (what a whole slot costs, idle time included)
   consigner dev --dir /tmp/c --validators 10000   (in another terminal, until it prints `ready`)
   consigner bench --dir /tmp/c --validators 10000 --slots 8 --kills 10
@@ -106,12 +112,14 @@ async fn measure(args: BenchArgs) -> CommandResult {
 
     if args.compare_postgres
         || args.compare_keyholder
+        || args.threshold
         || args.against.is_some()
         || args.real_slots.is_some()
     {
+        let twin = args.compare_keyholder.then_some(Twin::Keyholder);
         let others = Others {
             postgres: args.compare_postgres,
-            keyholder: args.compare_keyholder,
+            twin: twin.or(args.threshold.then_some(Twin::Threshold)),
             against: args.against,
             real_slots: args.real_slots,
         };

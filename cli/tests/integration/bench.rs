@@ -360,3 +360,45 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
         }
     }
 }
+
+#[test]
+#[ignore = "heavy load"]
+fn threshold_keys_are_compared_with_whole_keys_in_keyholders() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = "--threshold --validators 32 --slots 2 --connections 2 --kills 1 --json";
+    let result = bench(dir.path(), &Vec::from_iter(flags.split(' ')))
+        .output()
+        .unwrap();
+    assert!(result.status.success(), "{result:?}");
+
+    let report: Value = serde_json::from_slice(&result.stdout).unwrap();
+    let (columns, threshold) = (
+        &report["comparison"]["columns"],
+        &report["comparison"]["threshold"],
+    );
+    assert_eq!(
+        [&report["kills"]["count"], &threshold["kills"]["count"]],
+        [1, 1]
+    );
+
+    for (number, name) in ["one_head", "distinct_roots", "batches"]
+        .into_iter()
+        .enumerate()
+    {
+        let pair = [0, 1].map(|side| &columns[2 * number + side]);
+        assert_eq!(
+            pair.map(|column| &column["name"]),
+            [name, &format!("{name}_threshold")]
+        );
+
+        let figures = |field| pair.map(|column| column[field].as_f64().unwrap());
+        assert!(
+            figures("keyholder_cpu_us_per_attestation")
+                .iter()
+                .all(|cpu| *cpu > 0.0)
+        );
+        let [whole, shared] = figures("median_slot_burst_us");
+        let ratio = threshold["loads"][number]["burst_ratio"].as_f64().unwrap();
+        assert!((ratio - shared / whole).abs() < 1e-6, "{report}");
+    }
+}

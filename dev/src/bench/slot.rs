@@ -63,6 +63,8 @@ pub struct Measurements {
     pub keyholder_attestation_cpu: Option<Duration>,
     /// The p99 of each slot's attestations.
     pub slot_p99_us: Vec<f64>,
+    /// The time from each slot's first request for an attestation to the last answer.
+    pub slot_burst_us: Vec<f64>,
 }
 
 impl Measurements {
@@ -73,6 +75,7 @@ impl Measurements {
         if !tally.latency.is_empty() {
             self.slot_p99_us
                 .push(tally.latency.value_at_quantile(0.99) as f64);
+            self.slot_burst_us.push(tally.elapsed.as_secs_f64() * 1e6);
         }
     }
 
@@ -111,6 +114,7 @@ pub struct Cluster {
     /// The number of slots simulated so far.
     slots_run: u64,
     nodes: usize,
+    has_threshold_keys: bool,
     /// The node ID for each entry of `meters`.
     node_ids: Vec<u64>,
     /// The CPU meters: first those of the nodes, then those of their keyholders.
@@ -123,9 +127,9 @@ impl Cluster {
     pub async fn open(dir: &Path, validators: Option<usize>, connections: usize) -> Result<Self> {
         let deployment = Deployment::read(dir)?;
         let plan = Layout::open(dir)?.read_plan()?;
-        let chain = plan
-            .with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?
-            .chain()?;
+        let plan =
+            plan.with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?;
+        let chain = plan.chain()?;
 
         let mut keys = public_keys(&deployment.signer(1)?).await?;
         let requested = validators.unwrap_or(keys.len()).max(1);
@@ -156,6 +160,7 @@ impl Cluster {
             keys,
             slots_run: 0,
             nodes: deployment.nodes.len(),
+            has_threshold_keys: plan.threshold,
             node_ids: servers.iter().map(|(id, _)| *id).collect(),
             meters: servers
                 .iter()
@@ -172,6 +177,10 @@ impl Cluster {
     /// Whether its nodes have started keyholders.
     pub const fn has_keyholders(&self) -> bool {
         self.meters.len() > self.nodes
+    }
+
+    pub const fn has_threshold_keys(&self) -> bool {
+        self.has_threshold_keys
     }
 
     /// Opens all connections, and signs once with each attester of the first `slots` slots on every

@@ -1,5 +1,5 @@
 //! Runs the same slots against several targets and compares them in one table: a cluster, a cluster
-//! with keyholders, a cluster of another build, and Postgres.
+//! with keyholders or threshold keys, a cluster of another build, and Postgres.
 //!
 //! The sides take turns slot by slot, so that noise on the machine hits all alike.
 
@@ -17,6 +17,7 @@ use super::report::{self, Kills};
 use super::slot::{Cluster, Measurements, Shape};
 use super::{BenchOptions, cpu};
 use crate::deployment::Deployment;
+use crate::dev::THRESHOLD_NODES;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_node::serve::preflight::is_in_memory;
@@ -51,13 +52,32 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The index of the cluster that the others are compared with.
 const OUR_CLUSTER: usize = 0;
 
+/// The index of the [`Twin`], if there is one.
+const TWIN: usize = 1;
+
+/// A second cluster of this program, which gets every load that ours gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Twin {
+    /// With keyholders, or without if ours has them.
+    Keyholder,
+    /// With threshold keys. Ours is then a temporary cluster with keyholders.
+    Threshold,
+}
+
+/// Where a cluster has its keys.
+#[derive(Clone, Copy)]
+enum Keys {
+    InNodes,
+    InKeyholders,
+    Shared,
+}
+
 /// What the cluster is compared with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Others {
     /// The slashing check of a usual signer on Postgres, alone and with a synchronous standby.
     pub postgres: bool,
-    /// A cluster with keyholders, or without if ours has them.
-    pub keyholder: bool,
+    pub twin: Option<Twin>,
     /// Another `consigner` program.
     pub against: Option<PathBuf>,
     /// The number of slots to also run in real time, both idle and with duties.
@@ -147,7 +167,12 @@ async fn compare(
     scratch: &mut Scratch,
     say: fn(&str),
 ) -> Result<Comparison> {
-    let running = running_deployment(&options.dir).await;
+    let compares_threshold = others.twin == Some(Twin::Threshold);
+    let (running, our_keys) = if compares_threshold {
+        (None, Keys::InKeyholders)
+    } else {
+        (running_deployment(&options.dir).await, Keys::InNodes)
+    };
     let mut setup = Setup {
         options,
         scratch,
@@ -174,18 +199,26 @@ async fn compare(
     } else {
         let validators = options.validators.unwrap_or(VALIDATORS).max(1);
         setup
-            .cluster(&program, "cluster", validators, false)
+            .cluster(&program, "cluster", validators, our_keys)
             .await?
     };
 
+    if our_cluster.has_threshold_keys() && (others.twin.is_some() || others.against.is_some()) {
+        bail!(
+            "the cluster in {} has threshold keys: compare those with --threshold, or use another --dir",
+            options.dir.display()
+        );
+    }
+
     let validators = our_cluster.keys().len();
     let mut clusters = vec![our_cluster];
-    if others.keyholder {
-        let with_keyholders = !clusters[OUR_CLUSTER].has_keyholders();
-        let twin = setup
-            .cluster(&program, "twin", validators, with_keyholders)
-            .await?;
-        clusters.push(twin);
+    if let Some(twin) = others.twin {
+        let keys = match twin {
+            Twin::Keyholder if clusters[OUR_CLUSTER].has_keyholders() => Keys::InNodes,
+            Twin::Keyholder => Keys::InKeyholders,
+            Twin::Threshold => Keys::Shared,
+        };
+        clusters.push(setup.cluster(&program, "twin", validators, keys).await?);
     }
 
     let loads = request_patterns(options);
@@ -200,10 +233,12 @@ async fn compare(
         .iter()
         .flat_map(|load| load.sides(&clusters))
         .collect();
-    let paired_columns = if others.keyholder { sides.len() } else { 0 };
+    let paired_columns = sides.len();
 
     if let Some(program) = &others.against {
-        let cluster = setup.cluster(program, "against", validators, false).await?;
+        let cluster = setup
+            .cluster(program, "against", validators, Keys::InNodes)
+            .await?;
         cluster.warm_up(slots).await;
         let shape = Shape {
             distinct_roots: options.distinct_roots,
@@ -256,6 +291,11 @@ async fn compare(
     if kills > 0 {
         say(&format!("killing the leader {kills} times"));
     }
+    let twin_kills = if compares_threshold {
+        Kills::of(clusters[TWIN].kill_leaders(kills).await?)
+    } else {
+        None
+    };
     let kills = Kills::of(clusters[OUR_CLUSTER].kill_leaders(kills).await?);
 
     let unbatched_options = BenchOptions {
@@ -277,22 +317,23 @@ async fn compare(
         is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
     let mut columns = Vec::new();
     for side in &sides {
-        let column = Column::new(
+        let mut column = Column::new(
             &side.name,
             &side.title,
             &report_of(side, None),
             &side.measured,
         );
+        if compares_threshold {
+            column = column.with_burst(&side.measured);
+        }
         columns.push(column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us)));
     }
-    let comparison = Sides::new(
-        setup.nodes,
-        columns,
-        paired_columns,
-        postgres,
-        in_memory,
-        steal_percent,
-    );
+    let comparison = Sides::new(setup.nodes, columns, postgres, in_memory, steal_percent);
+    let comparison = match others.twin {
+        None => comparison,
+        Some(Twin::Keyholder) => comparison.with_keyholder_cost(paired_columns),
+        Some(Twin::Threshold) => comparison.with_threshold_cost(paired_columns, twin_kills),
+    };
     Ok(Comparison {
         report: report_of(&sides[0], kills),
         comparison,
@@ -307,14 +348,18 @@ struct RequestPattern {
 }
 
 impl RequestPattern {
-    /// This load's column on our cluster, followed by its column on the cluster with the opposite
-    /// keyholder setting, if there is one.
+    /// This load's column on our cluster, followed by its column on the twin, if there is one.
     fn sides(&self, clusters: &[Cluster]) -> Vec<Side> {
         let Self { name, title, shape } = self;
         let side = |(number, cluster): (usize, &Cluster)| {
             let target = Target::Cluster(number, *shape);
             match (number, cluster.has_keyholders()) {
                 (OUR_CLUSTER, _) => Side::new(*name, title, target),
+                _ if cluster.has_threshold_keys() => Side::new(
+                    format!("{name}_threshold"),
+                    format!("{title}, threshold"),
+                    target,
+                ),
                 (_, true) => Side::new(
                     format!("{name}_keyholder"),
                     format!("{title}, keyholder"),
@@ -419,10 +464,14 @@ impl Setup<'_> {
         program: &Path,
         name: &str,
         validators: usize,
-        keyholder: bool,
+        keys: Keys,
     ) -> Result<Cluster> {
         let dir = self.scratch.path().join(name);
-        let nodes = self.nodes;
+        let (nodes, flag) = match keys {
+            Keys::InNodes => (self.nodes as u64, None),
+            Keys::InKeyholders => (self.nodes as u64, Some("--keyholder")),
+            Keys::Shared => (THRESHOLD_NODES, Some("--threshold")),
+        };
         (self.say)(&format!(
             "starting {} with {validators} validators in {}",
             program.display(),
@@ -440,7 +489,7 @@ impl Setup<'_> {
         ]);
         dev.args(["--base-port", &port.to_string(), "--dir"])
             .arg(&dir);
-        dev.args(keyholder.then_some("--keyholder"));
+        dev.args(flag);
 
         let dev = self.scratch.spawn(dev, Signal::TERM)?;
         dev.wait_until_ready(async |dev| {

@@ -7,6 +7,7 @@
 use super::real_time::SlotCost;
 use crate::bench::report::{Duty, Kills, Report, median};
 use crate::bench::slot::Measurements;
+use crate::dev::THRESHOLD_NODES;
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
@@ -37,6 +38,8 @@ pub(super) struct Sides {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keyholder: Vec<KeyholderCost>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    threshold: Option<ThresholdCost>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     postgres: Option<PostgresSetup>,
 }
 
@@ -50,6 +53,9 @@ pub(super) struct Column {
     /// The median of each slot's p99. The p99 of all attestations is that of the worst slot or two,
     /// and varies more.
     median_slot_p99_us: f64,
+    /// How long all attestations of a slot take; only in a comparison with threshold keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    median_slot_burst_us: Option<f64>,
     cpu_us_per_attestation: f64,
     /// The part of `cpu_us_per_attestation` that keyholders used.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,6 +105,25 @@ struct KeyholderCost {
     ratios: Ratios,
 }
 
+/// The cluster with threshold keys, beside the one with whole keys.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+struct ThresholdCost {
+    nodes: u64,
+    loads: Vec<ThresholdLoad>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kills: Option<Kills>,
+}
+
+/// One load's figures with threshold keys, divided by those with whole keys.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+struct ThresholdLoad {
+    name: String,
+    title: String,
+    burst_ratio: f64,
+    #[serde(flatten)]
+    ratios: Ratios,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct PostgresSetup {
     pub version: String,
@@ -110,7 +135,7 @@ pub(super) struct PostgresSetup {
 /// A row's label, and the function that formats its cell. A row without any cell is left out.
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
-const ROWS: [Row; 11] = [
+const ROWS: [Row; 12] = [
     ("CPU per attestation, all servers, µs", |column| {
         Some(format!("{:.0}", column.cpu_us_per_attestation))
     }),
@@ -141,6 +166,9 @@ const ROWS: [Row; 11] = [
     ("p99 of the median slot, ms", |column| {
         Some(milliseconds(column.median_slot_p99_us))
     }),
+    ("all attestations of the median slot, ms", |column| {
+        column.median_slot_burst_us.map(milliseconds)
+    }),
     ("block p50/p99, ms", |column| {
         column.block.as_ref().map(latencies)
     }),
@@ -153,6 +181,7 @@ impl Column {
             title: title.to_owned(),
             attestation: report.duties.get("attestation").cloned(),
             median_slot_p99_us: median(&measured.slot_p99_us),
+            median_slot_burst_us: None,
             cpu_us_per_attestation: report.cpu_us_per_attestation,
             keyholder_cpu_us_per_attestation: report.keyholder_cpu_us_per_attestation,
             cpu_us_per_signature: (!measured.cpu.is_empty()).then_some(report.cpu_us_per_signature),
@@ -166,6 +195,11 @@ impl Column {
                 .values()
                 .find_map(|duty| duty.first_error.clone()),
         }
+    }
+
+    pub(super) fn with_burst(mut self, measured: &Measurements) -> Self {
+        self.median_slot_burst_us = Some(median(&measured.slot_burst_us));
+        self
     }
 
     /// Adds the results of the slots that were run in real time, if there were any.
@@ -217,12 +251,40 @@ impl KeyholderCost {
     }
 }
 
+impl ThresholdLoad {
+    fn of([whole, shared]: &[Column; 2]) -> Option<Self> {
+        Some(Self {
+            name: whole.name.clone(),
+            title: whole.title.clone(),
+            burst_ratio: shared.median_slot_burst_us? / whole.median_slot_burst_us?,
+            ratios: shared.ratios_to(whole)?,
+        })
+    }
+}
+
+impl ThresholdCost {
+    fn notes(&self) -> impl Iterator<Item = String> {
+        let loads = self.loads.iter().map(|load| {
+            format!(
+                "With threshold keys on {} nodes ({}): {:.2} times the CPU per attestation, and a \
+                 slot's attestations take {:.2} times as long.",
+                self.nodes, load.title, load.ratios.cpu_ratio, load.burst_ratio
+            )
+        });
+        let kills = self.kills.iter().map(|kills| {
+            format!(
+                "With threshold keys, from killing the leader to the next signature: {}.",
+                gaps(kills)
+            )
+        });
+        kills.chain(loads)
+    }
+}
+
 impl Sides {
-    /// The first `paired_columns` columns come in pairs: the same load with and without keyholders.
     pub(super) fn new(
         nodes: usize,
         columns: Vec<Column>,
-        paired_columns: usize,
         postgres: Option<PostgresSetup>,
         in_memory: bool,
         steal_percent: u64,
@@ -232,12 +294,6 @@ impl Sides {
             .find(|column| column.name == "against")
             .and_then(|other| columns[0].ratios_to(other));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let keyholder = columns[..paired_columns]
-            .as_chunks()
-            .0
-            .iter()
-            .filter_map(KeyholderCost::of)
-            .collect();
 
         Self {
             cores,
@@ -246,9 +302,38 @@ impl Sides {
             steal_percent,
             columns,
             against,
-            keyholder,
+            keyholder: Vec::new(),
+            threshold: None,
             postgres,
         }
+    }
+
+    pub(super) fn with_keyholder_cost(mut self, paired_columns: usize) -> Self {
+        self.keyholder = self.compare_pairs(paired_columns, KeyholderCost::of);
+        self
+    }
+
+    pub(super) fn with_threshold_cost(
+        mut self,
+        paired_columns: usize,
+        kills: Option<Kills>,
+    ) -> Self {
+        self.threshold = Some(ThresholdCost {
+            nodes: THRESHOLD_NODES,
+            loads: self.compare_pairs(paired_columns, ThresholdLoad::of),
+            kills,
+        });
+        self
+    }
+
+    /// The first `paired_columns` columns come in pairs: the same load on our cluster and its twin.
+    fn compare_pairs<T>(
+        &self,
+        paired_columns: usize,
+        compare: fn(&[Column; 2]) -> Option<T>,
+    ) -> Vec<T> {
+        let (pairs, _) = self.columns[..paired_columns].as_chunks();
+        pairs.iter().filter_map(compare).collect()
     }
 }
 
@@ -306,6 +391,7 @@ impl Comparison {
             columns,
             against,
             keyholder,
+            threshold,
             postgres,
             in_memory,
             steal_percent,
@@ -357,18 +443,13 @@ impl Comparison {
             ));
         }
 
-        if let Some(Kills {
-            count,
-            median_ms,
-            max_ms,
-            ..
-        }) = &self.report.kills
-        {
+        if let Some(kills) = &self.report.kills {
             notes.push(format!(
-                "From killing the leader to the next signature: {median_ms:.0} ms (median; at most {max_ms:.0} ms in \
-                 {count} kills)."
+                "From killing the leader to the next signature: {}.",
+                gaps(kills)
             ));
         }
+        notes.extend(threshold.iter().flat_map(ThresholdCost::notes));
 
         if *in_memory {
             notes.push(
@@ -401,6 +482,13 @@ impl Comparison {
 
         notes
     }
+}
+
+fn gaps(kills: &Kills) -> String {
+    format!(
+        "{:.0} ms (median; at most {:.0} ms in {} kills)",
+        kills.median_ms, kills.max_ms, kills.count
+    )
 }
 
 fn table_row<'a>(label: &str, cells: impl Iterator<Item = &'a str>) -> String {
