@@ -261,6 +261,13 @@ impl Facts<'_> {
                 "no keyholder is working",
                 "Check each keyholder's process, memory and disk.",
             )
+        } else if let Some(worst) = self
+            .health
+            .holder_findings()
+            .first()
+            .filter(|it| quorum.is_confirmed && it.level == Level::Critical)
+        {
+            (worst.what.as_str(), worst.cure.as_str())
         } else if quorum.is_confirmed && self.overview.keys.level >= Level::Warning {
             ("keys are waiting for a sealer", CHECK_SEALER)
         } else {

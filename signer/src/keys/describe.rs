@@ -27,7 +27,6 @@ pub(crate) fn describe_keys(key_loader: &KeyLoader) -> Description {
 
     let shares = key_loader.share_counts().unwrap_or_default();
     Description {
-        not_ready: key_loader.not_ready_reason(),
         sealers,
         keys_open: key_loader.keyring().len() as u64 + shares.open,
         keys_waiting: status.closed_keys() as u64 + shares.sealed,

@@ -2,6 +2,6 @@
 
 pub(crate) mod describe;
 pub(crate) mod held;
-pub(crate) mod suspects;
+pub(crate) mod other_holders;
 pub(crate) mod view;
 pub(crate) mod wiring;

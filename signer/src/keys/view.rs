@@ -2,7 +2,7 @@
 //! handle that could.
 
 use super::describe::describe_keys;
-use super::suspects::Suspects;
+use super::other_holders::OtherHolders;
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ShareCounts;
 use consigner_keys::keyholder::{Identity, KeyholderError, Recipient, Status};
@@ -23,7 +23,7 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct KeyView {
     pub(crate) loader: Arc<KeyLoader>,
-    pub(crate) suspects: Suspects,
+    pub(crate) other_holders: Arc<OtherHolders>,
 }
 
 /// A sealer that is configured on this node.
@@ -71,7 +71,9 @@ impl KeyView {
 
     #[must_use]
     pub fn not_ready_reason(&self) -> Option<String> {
-        self.loader.not_ready_reason()
+        self.loader
+            .not_ready_reason()
+            .or_else(|| self.other_holders.shortage.lock().clone())
     }
 
     pub async fn until_keys_are_missing(&self) {
@@ -85,10 +87,11 @@ impl KeyView {
             open: counts.open,
             awaited: counts.awaited,
             holders: counts.holders.into(),
-            wrong_holders: self.suspects.nodes(),
+            wrong_holders: self.other_holders.suspects(),
             ..HolderStatus::default()
         });
         Description {
+            not_ready: self.not_ready_reason(),
             holder,
             ..describe_keys(&self.loader)
         }

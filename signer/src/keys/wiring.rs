@@ -1,6 +1,5 @@
 //! Builds the keyring, and connects it to the cluster's state and to its keyholder.
 
-use super::suspects::Suspects;
 use super::view::KeyView;
 use consigner_keys::keyholder::{HandOver, Identity, KeyholderError};
 use consigner_keys::{KeyLoader, Keyholder, Keyring, KeyringOptions, Sealers};
@@ -37,7 +36,7 @@ impl NodeKeys {
         let loader = KeyLoader::new(Arc::new(keyring), sealers, cluster_id);
         Ok(Self(KeyView {
             loader,
-            suspects: Suspects::default(),
+            other_holders: Arc::default(),
         }))
     }
 

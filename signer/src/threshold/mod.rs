@@ -3,11 +3,13 @@
 
 mod batch;
 mod holder;
+mod probe;
 mod round;
 
 pub use round::{HoldersError, WRONG_PARTIALS};
 
 use crate::error::SignerError;
+use crate::keys::view::KeyView;
 use crate::signer::Signer;
 use batch::Batcher;
 use consigner_base::error::one_line;
@@ -56,7 +58,8 @@ impl Signer {
         });
 
         let local = LocalHolder::serve(&self.cluster, loader, settings.limits);
-        let holders = Holders::new(self.cluster.clone(), local, self.keys.suspects.clone());
+        let holders = Holders::new(self.cluster.clone(), local, KeyView::clone(&self.keys));
+        tokio::spawn(probe::keep_probing(Arc::downgrade(&holders)));
         self.threshold = Some(Threshold {
             admins: settings.admins,
             batcher: Batcher::start(&holders),

@@ -1,7 +1,7 @@
 //! Asks all holders about some messages, and answers each as soon as its signature is verified.
 
 use super::holder::LocalHolder;
-use crate::keys::suspects::Suspects;
+use crate::keys::view::KeyView;
 use consigner_base::error::one_line;
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::SignRequest;
@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinHandle;
 
 /// Counts the rounds in which a holder gave a wrong partial signature.
 pub const WRONG_PARTIALS: &str = "consigner_holder_wrong_answers_total";
@@ -57,23 +58,19 @@ struct Pending {
 
 /// The holders of all members, as this node sees them.
 pub(super) struct Holders {
-    cluster: Committer,
+    pub(super) cluster: Committer,
     local: Arc<LocalHolder>,
     calls: Mutex<BTreeMap<(u64, usize), Arc<Semaphore>>>,
-    suspects: Suspects,
+    pub(super) keys: KeyView,
 }
 
 impl Holders {
-    pub(super) fn new(
-        cluster: Committer,
-        local: Arc<LocalHolder>,
-        suspects: Suspects,
-    ) -> Arc<Self> {
+    pub(super) fn new(cluster: Committer, local: Arc<LocalHolder>, keys: KeyView) -> Arc<Self> {
         Arc::new(Self {
             cluster,
             local,
             calls: Mutex::default(),
-            suspects,
+            keys,
         })
     }
 
@@ -85,16 +82,8 @@ impl Holders {
             priority,
             messages: messages.collect(),
         };
-        let body = codec::encode(&questions);
-        let call = Arc::new((questions, body));
-
-        // The calls outlive the round, so that a slower holder's watermarks stay current.
         let members = self.cluster.known_members();
-        let mut answers: FuturesUnordered<_> = members
-            .clone()
-            .into_iter()
-            .map(|member| tokio::spawn(Arc::clone(&self).ask(member, Arc::clone(&call))))
-            .collect();
+        let mut answers = self.ask_all(&members, questions);
 
         let mut pending = BTreeMap::from_iter(jobs.into_iter().map(Pending::new).enumerate());
         let mut silent = BTreeMap::new();
@@ -133,6 +122,18 @@ impl Holders {
         }
     }
 
+    /// The calls go on if nobody waits for them, so that a slower holder's watermarks stay current.
+    pub(super) fn ask_all(
+        self: &Arc<Self>,
+        members: &BTreeMap<u64, Member>,
+        questions: Questions,
+    ) -> FuturesUnordered<JoinHandle<(u64, Result<Partials, String>)>> {
+        let body = codec::encode(&questions);
+        let call = Arc::new((questions, body));
+        let ask = |member| tokio::spawn(Arc::clone(self).ask(member, Arc::clone(&call)));
+        members.clone().into_iter().map(ask).collect()
+    }
+
     async fn ask(
         self: Arc<Self>,
         (node, member): (u64, Member),
@@ -165,7 +166,7 @@ impl Holders {
             Err(_) => Err(format!("no answer within {ANSWER_DEADLINE:?}")),
         };
 
-        if self.suspects.nodes().contains(&node) {
+        if self.keys.other_holders.suspects().contains(&node) {
             tokio::time::sleep(SUSPECT_DELAY).await;
         }
         (node, answer)
@@ -190,7 +191,7 @@ impl Holders {
 
         for (node, member) in members.iter().filter(|(node, _)| liars.contains(node)) {
             metrics::counter!(WRONG_PARTIALS, "holder" => member.name.clone()).increment(1);
-            if self.suspects.add(*node) {
+            if self.keys.other_holders.suspect(*node) {
                 tracing::error!(
                     node,
                     name = member.name,

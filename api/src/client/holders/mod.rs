@@ -158,7 +158,15 @@ impl HolderClient {
             return Err(CallError::Unreachable(reasons.clone()));
         }
 
-        let is_too_fast = |error: &CallError| matches!(error, CallError::Status { status, .. } if *status == StatusCode::TOO_MANY_REQUESTS);
+        let is_too_fast = |error: &CallError| {
+            matches!(
+                error,
+                CallError::Status {
+                    status: StatusCode::TOO_MANY_REQUESTS,
+                    ..
+                }
+            )
+        };
         let post = || {
             self.client
                 .post_within::<OrderAnswer>(path::HOLDER, order, ORDER_TIMEOUT)
