@@ -42,3 +42,51 @@ groups:
             docs/concepts/keyholder.md#refusals explains each reason. If you have changed nothing, find out who is connecting to the
             keyholder.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderrefusals
+      - alert: ConsignerHolderAnswersWrongly
+        # The series begins with the first wrong answer, which increase() would miss.
+        expr: |
+          increase(consigner_holder_wrong_answers_total[1h]) > 0
+          or consigner_holder_wrong_answers_total unless last_over_time(consigner_holder_wrong_answers_total[1h] offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: "The holder {{ $labels.holder }} gave {{ $labels.instance }} a wrong partial signature"
+          description: >-
+            That holder's host is faulty or was broken into. No wrong signature reaches a client, and the other holders sign without
+            it. Reinstall the host and import the keys again (docs/runbooks/replace-a-holder.md).
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderanswerswrongly
+      - alert: ConsignerHolderLacksShares
+        expr: consigner_holder_shares_missing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot sign for some threshold keys"
+          description: >-
+            The cluster can lose one host fewer than planned. If this host is new or has lost its shares, run `consigner keys import`
+            with all keystores. Otherwise `consigner cluster status` says why its shares are not unsealed.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderlacksshares
+      - alert: ConsignerImportUnfinished
+        # A running import stops each batch for a fraction of a second.
+        expr: consigner_holder_shares_awaited > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "An import has stopped threshold keys on {{ $labels.instance }}, and has not brought their new shares"
+          description: >-
+            These keys may sign nothing until you repeat `consigner keys import`. It takes the stopped keys first.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerimportunfinished
+      - alert: ConsignerTooFewHolders
+        # If no holder has a share, none knows the threshold, which is at least 2.
+        expr: |
+          sum by (job, cluster_id) (
+            (consigner_holder_shares_missing == bool 0) * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info
+          ) < clamp_min(
+            max by (job, cluster_id) (consigner_holder_threshold * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info), 2
+          )
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Too few holders have all their shares, so threshold keys do not sign"
+          description: >-
+            Bring back the missing nodes and keyholders; `consigner cluster status` names them. If their shares are lost, or an import
+            was interrupted, run `consigner keys import` with all keystores (docs/runbooks/replace-a-holder.md).
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertoofewholders

@@ -47,3 +47,33 @@ tests:
         expr: *firing
         exp_samples:
           - {labels: '{alertname="ConsignerKeyholderRefusals", instance="visited"}', value: 1}
+  - name: one of three holders misses its shares, a second goes down, and later one lies
+    interval: 1m
+    input_series:
+      - {series: 'consigner_cluster_info{instance="good",cluster_id="a"}', values: 1x120}
+      - {series: 'consigner_cluster_info{instance="empty",cluster_id="a"}', values: 1x120}
+      - {series: 'consigner_cluster_info{instance="down",cluster_id="a"}', values: 1x20 stale _x8 1x90}
+      - {series: 'consigner_holder_threshold{instance="good"}', values: 2x120}
+      - {series: 'consigner_holder_shares_missing{instance="good"}', values: 0x120}
+      - {series: 'consigner_holder_shares_missing{instance="empty"}', values: 9x30 0x90}
+      - {series: 'consigner_holder_shares_missing{instance="down"}', values: 0x20 stale _x8 0x90}
+      - {series: 'consigner_holder_shares_awaited{instance="good"}', values: 0x3 9 9 0x115}
+      - {series: 'consigner_holder_shares_awaited{instance="empty"}', values: 9x10 0x110}
+      - {series: 'consigner_holder_wrong_answers_total{instance="asking",holder="node3"}', values: _x40 1x80}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerImportUnfinished", instance="empty"}', value: 1}
+      - eval_time: 26m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerHolderLacksShares", instance="empty"}', value: 1}
+          - {labels: '{alertname="ConsignerTooFewHolders"}', value: 1}
+      - eval_time: 40m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerHolderAnswersWrongly", instance="asking"}', value: 1}
+      - eval_time: 110m
+        expr: *firing
+        exp_samples: []
