@@ -253,6 +253,21 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/KeyholderStatus"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /admin/v1/holder:
+    post:
+      summary: Give an order to this host's holder of threshold keys.
+      description: >-
+        Only for Consigner's own commands, since an order is safe only together with their checks. No permission of the policy applies:
+        the caller's certificate must be from admin-ca, be marked for threshold keys, and be named in keys.threshold.admins.
+      x-permission: []
+      requestBody:
+        content: {application/json: {schema: {type: object, description: "`Order` of keys/src/keyholder/shares.rs."}}}
+      responses:
+        "200":
+          description: The holder's state after the order.
+          content: {application/json: {schema: {type: object, description: "`OrderAnswer` of the same file."}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /admin/v1/history/export:
     get:
       summary: A minimal interchange (EIP-3076).
@@ -396,6 +411,8 @@ paths:
     post:
       summary: "Delete keys, as the key manager API does."
       x-permission: [admin.keys-delete]
+      parameters:
+        - {name: holders_stopped, in: query, schema: {type: boolean}, description: "The caller has stopped the holders. Without it, a threshold key gets `error`."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/DeleteKeys"}}}
       responses:
@@ -858,6 +875,16 @@ components:
           anyOf: [{$ref: "#/components/schemas/TimeStatus"}, {type: "null"}]
           description: "The ceiling and the gap rule; earlier versions have neither."
         is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease; earlier versions do not report it."}
+        holder:
+          description: Its shares; only with threshold keys.
+          type: object
+          required: [keys, open, awaited, holders, wrong_holders]
+          properties:
+            keys: {type: integer, description: How many threshold keys the log lists.}
+            open: {type: integer, description: How many shares it can sign with.}
+            awaited: {type: integer, description: For how many keys it awaits the share of an unfinished import.}
+            holders: {type: integer, description: "Among how many holders its shares were dealt; 0 without shares."}
+            wrong_holders: {type: array, items: {type: integer}, description: The members that have lately given it wrong partial signatures.}
 
     DiskUse:
       description: How full a file system is.
@@ -1057,6 +1084,10 @@ components:
         encrypted:
           anyOf: [{$ref: "#/components/schemas/EncryptedKeys"}, {type: "null"}]
           description: "In place of `keys`: secrets that only the node's keyholder can read."
+        shared:
+          type: array
+          items: {$ref: "#/components/schemas/PublicKey"}
+          description: "In place of `keys`: threshold keys, whose holders have just been given their shares."
         slashing_protection: {type: [string, "null"], description: "What they have signed: an EIP-3076 interchange, as text."}
         accept:
           type: array
@@ -1129,6 +1160,7 @@ components:
         data_key: {type: string, description: Id of the data key that it is sealed under.}
         sealer: {type: [string, "null"], description: Kind of the sealer that wrapped that data key.}
         open: {type: boolean, description: Whether the node that answers has unsealed it.}
+        shared: {type: boolean, description: "True for a threshold key, whose `data_key` is empty."}
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.
