@@ -94,7 +94,11 @@ async fn unwrap_data_keys_in_use(
     data_keys: &[DataKey],
     keys: &[Arc<SealedKey>],
 ) -> Result<BTreeMap<[u8; 16], PlainDataKey>, Error> {
-    let ids_in_use: BTreeSet<[u8; 16]> = keys.iter().map(|sealed| sealed.data_key).collect();
+    let ids_in_use: BTreeSet<[u8; 16]> = keys
+        .iter()
+        .filter(|key| !key.is_shared())
+        .map(|sealed| sealed.data_key)
+        .collect();
 
     let mut plain_data_keys = BTreeMap::new();
     for record in data_keys

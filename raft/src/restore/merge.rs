@@ -292,7 +292,8 @@ fn apply_removals(
 pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
     // Only a held key can be deleted, so an empty placeholder is imported for a missing one.
     let data_key = DataKey {
-        id: [0; 16],
+        // Threshold keys name the id of all zeros.
+        id: [0xff; 16],
         sealer: String::new(),
         wrapped: Vec::new(),
     };
