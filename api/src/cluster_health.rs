@@ -374,6 +374,10 @@ mod tests {
 
         assert_eq!(judge(|_| ()), "5 ready, 1 spare");
         assert_eq!(
+            judge(|status| holder(status, 5).dealings = 7),
+            "5 ready, 0 spare, Warning: node5 lacks shares"
+        );
+        assert_eq!(
             judge(|status| {
                 holder(status, 2).open = 0;
                 report(status, 2).description.keys_open = 0;

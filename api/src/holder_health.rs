@@ -28,16 +28,32 @@ impl HolderHealth {
         };
         statuses().find(|it| it.keys > 0 || it.awaited > 0)?;
 
-        let dealt_among = statuses().map(|it| it.holders).filter(|it| *it > 0).max();
+        // Shares from other imports than those of most holders combine with nothing. A holder that
+        // has missed a deletion cannot be compared.
+        let comparable = || statuses().filter(|it| it.open == it.keys);
+        let usual = comparable().max_by_key(|one| {
+            comparable()
+                .filter(|it| it.dealings == one.dealings)
+                .count()
+        });
+        let is_outdated = |it: &HolderStatus| {
+            it.open == it.keys && usual.is_some_and(|usual| usual.dealings != it.dealings)
+        };
+
+        let dealt_among = statuses()
+            .filter(|it| it.holders > 0 && !is_outdated(it))
+            .map(|it| it.holders)
+            .max();
         let holders = dealt_among.unwrap_or(voters).max(*HOLDERS.start());
         let needed = threshold(holders);
         let is_wrong = |node: &NodeStatus| statuses().any(|it| it.wrong_holders.contains(&node.id));
         let can_sign = |node: &NodeStatus, it: &HolderStatus| {
-            it.open >= it.keys && node.agrees_to_nothing.is_none() && !is_wrong(node)
+            it.open >= it.keys
+                && !is_outdated(it)
+                && node.agrees_to_nothing.is_none()
+                && !is_wrong(node)
         };
-        let complete = names(reports, can_sign);
-        // A member that is no longer listed keeps old shares, which combine with no others.
-        let available = complete.len().min(holders);
+        let available = names(reports, can_sign).len().min(holders);
 
         let mut findings = Vec::new();
         let mut report = |level, what: String, why: String, cure: &str| {
@@ -86,10 +102,12 @@ impl HolderHealth {
         }
 
         let lacks_shares = |node: &NodeStatus, it: &HolderStatus| {
-            it.open + it.awaited < it.keys && node.description.not_ready.is_none()
+            (it.open + it.awaited < it.keys || is_outdated(it))
+                && node.description.not_ready.is_none()
         };
         for name in names(reports, lacks_shares) {
-            let why = "It is new, or has lost its shares".to_owned();
+            let why =
+                "It is new, has lost its shares, or has only those of an earlier import".to_owned();
             report(Level::Warning, format!("{name} lacks shares"), why, IMPORT);
         }
 

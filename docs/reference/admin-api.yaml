@@ -878,12 +878,13 @@ components:
         holder:
           description: Its shares; only with threshold keys.
           type: object
-          required: [keys, open, awaited, holders, wrong_holders]
+          required: [keys, open, awaited, holders, dealings, wrong_holders]
           properties:
             keys: {type: integer, description: How many threshold keys the log lists.}
             open: {type: integer, description: How many shares it can sign with.}
             awaited: {type: integer, description: For how many keys it awaits the share of an unfinished import.}
             holders: {type: integer, description: "Among how many holders its shares were dealt; 0 without shares."}
+            dealings: {type: integer, description: A checksum that is equal where the shares come from the same imports.}
             wrong_holders: {type: array, items: {type: integer}, description: The members that have lately given it wrong partial signatures.}
 
     DiskUse:

@@ -162,11 +162,16 @@ pub struct ShareCounts {
     pub awaited: u64,
     /// The most holders among which an open share was dealt.
     pub holders: u8,
+    /// A checksum of the dealings of its open shares.
+    pub dealings: u32,
 }
 
 impl ShareCounts {
     pub fn add_open(&mut self, share: ShareId) {
         self.open += 1;
+        self.dealings = self
+            .dealings
+            .wrapping_add(u128::from_le_bytes(share.dealing.0) as u32);
         self.holders = self.holders.max(share.holders);
     }
 }

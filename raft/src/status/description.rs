@@ -80,6 +80,8 @@ pub struct HolderStatus {
     pub awaited: u64,
     /// Among how many holders its shares were dealt; 0 without shares.
     pub holders: usize,
+    /// A checksum that is equal where the shares come from the same imports.
+    pub dealings: u32,
     /// The members that have lately given it wrong partial signatures.
     pub wrong_holders: Vec<u64>,
 }

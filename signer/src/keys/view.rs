@@ -87,6 +87,7 @@ impl KeyView {
             open: counts.open,
             awaited: counts.awaited,
             holders: counts.holders.into(),
+            dealings: counts.dealings,
             wrong_holders: self.other_holders.suspects(),
             ..HolderStatus::default()
         });

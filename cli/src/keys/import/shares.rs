@@ -1,12 +1,17 @@
 //! Chooses which threshold keys an import deals, from what their holders report.
 
 use consigner_api::client::holders::Holders;
-use consigner_api::client::{CallError, ClusterClient, admin};
+use consigner_api::client::{ClusterClient, admin};
 use consigner_api::wire::KeyEntry;
+use consigner_base::bail;
+use consigner_base::error::Result;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::command::{Report, is_dealt};
 use consigner_rules::threshold::threshold;
 use std::collections::BTreeSet;
+
+const TWO_OF_THREE: &str =
+    "with only three holders, an intruder on one host can get validators slashed";
 
 /// The cluster's threshold keys.
 #[derive(Default)]
@@ -26,10 +31,14 @@ impl Survey {
         holders: &Holders<'_>,
         entries: &[KeyEntry],
         wants_fresh_shares: bool,
-    ) -> Result<Self, CallError> {
+    ) -> Result<Self> {
         let shared = BTreeSet::from_iter(entries.iter().filter(|it| it.shared).map(|it| it.pubkey));
         let mut survey = Self::default();
+        let mut had_more_than_three = false;
         let sort = |key, reports: &[Option<Report>]| {
+            let mut sets = reports.iter().flatten().flat_map(|it| &it.record.sets);
+            had_more_than_three |= sets.any(|set| set.ids().len() > 3);
+
             let group = if is_dealt(reports) && !wants_fresh_shares {
                 &mut survey.complete
             } else if can_sign(reports) {
@@ -41,9 +50,16 @@ impl Survey {
         };
         holders.survey(&Vec::from_iter(shared), sort).await?;
 
-        survey
-            .warnings
-            .extend(compare_with_voters(client, holders).await);
+        let mismatch = compare_with_voters(client, holders).await;
+        if had_more_than_three && holders.names().len() == 3 {
+            if let Some(mismatch) = mismatch {
+                bail!(
+                    "{TWO_OF_THREE}, and {mismatch}. Correct the list of holders, or first remove that member with `consigner cluster remove`"
+                );
+            }
+            survey.warnings.push(TWO_OF_THREE.to_owned());
+        }
+        survey.warnings.extend(mismatch);
         Ok(survey)
     }
 
@@ -79,7 +95,7 @@ fn can_sign(reports: &[Option<Report>]) -> bool {
     })
 }
 
-/// Only a warning, because the voters come from the log.
+/// The voters come from the log, so they never decide who gets a share.
 async fn compare_with_voters(client: &ClusterClient, holders: &Holders<'_>) -> Option<String> {
     let status = admin::status(client).await.ok()?;
     let voters = BTreeSet::from_iter(&status.reports().next()?.voters);
