@@ -51,7 +51,17 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     (
         "dev",
         7,
-        &["base", "rules", "net", "keys", "storage", "api", "node"],
+        &[
+            "base",
+            "rules",
+            "net",
+            "keys",
+            "keyholder",
+            "storage",
+            "raft",
+            "api",
+            "node",
+        ],
     ),
     (
         "cli",

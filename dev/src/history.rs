@@ -5,10 +5,25 @@ use consigner_api::client::{ClusterClient, admin};
 use consigner_base::error::Result;
 use consigner_rules::Epoch;
 use consigner_rules::interchange::Interchange;
+use consigner_rules::threshold::command::Report;
 
 /// An epoch of the newest fork in which no validator has signed, nor in the epoch before.
 pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Epoch> {
-    let histories = Interchange::parse(admin::export(admin).await?)?.reduce();
+    let mut histories = Interchange::parse(admin::export(admin).await?)?.reduce();
+    // The log knows nothing of what the dishonest host of an interrupted tour had signed.
+    if let Some(holders) = admin.holders()? {
+        let keys = Vec::from_iter(histories.iter().map(|history| history.public_key));
+        let add = |key, reports: &[Option<Report>]| {
+            histories.extend(
+                reports
+                    .iter()
+                    .flatten()
+                    .map(|it| it.watermarks.as_import(key)),
+            );
+        };
+        holders.survey(&keys, add).await?;
+    }
+
     let targets = histories
         .iter()
         .filter_map(|history| Some(history.attestation?.max_target_epoch));

@@ -3,6 +3,7 @@
 pub mod bench;
 pub mod deployment;
 pub mod dev;
+pub mod dishonest;
 pub mod faults;
 mod history;
 mod output;

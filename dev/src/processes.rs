@@ -1,5 +1,7 @@
 //! What `/proc` says about processes.
 
+use std::path::PathBuf;
+
 /// The field `ppid` of [`stat`].
 const PARENT_FIELD: usize = 1;
 
@@ -32,6 +34,14 @@ pub fn keyholder_of(node: u32) -> Option<u32> {
     children(node).find(|pid| {
         std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.starts_with(KEYHOLDER))
     })
+}
+
+/// The path of the running binary, through `/proc` if a new build has replaced it on disk.
+pub fn own_binary() -> PathBuf {
+    std::env::current_exe()
+        .ok()
+        .filter(|path| path.exists())
+        .unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
 }
 
 /// The entries of a directory whose names are numbers.

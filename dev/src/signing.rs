@@ -220,6 +220,13 @@ impl Chain {
         self.request_body("SYNC_COMMITTEE_MESSAGE", slot, &payload)
     }
 
+    /// `VOLUNTARY_EXIT`.
+    #[must_use]
+    pub fn exit(&self, epoch: Epoch) -> Bytes {
+        let payload = format!(r#""voluntary_exit":{{"epoch":"{epoch}","validator_index":"1"}}"#);
+        self.request_body("VOLUNTARY_EXIT", self.first_slot(epoch), &payload)
+    }
+
     fn request_body(&self, kind: &str, slot: Slot, payload: &str) -> Bytes {
         let fork = self.network.fork_at_slot(slot);
         let position = Fork::ALL

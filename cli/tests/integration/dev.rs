@@ -190,6 +190,38 @@ fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn threshold_keys_take_the_tour_and_are_split_again_only_for_a_new_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = reserve_nodes(4).to_string();
+    let arguments = ["--base-port", &port, "--validators", "1", "--tour"];
+    let (warning, splitting) = ("warning: with 2 of 3", "splitting 1 keys");
+
+    for (flags, promises, notes) in [
+        (
+            &["--threshold", "--nodes", "3"][..],
+            15,
+            &[warning, splitting][..],
+        ),
+        (&["--nodes", "4"], 19, &[splitting]),
+        (&[], 19, &[]),
+    ] {
+        let mut dev = start_dev(dir.path(), &[&arguments, flags].concat());
+        let status = dev.ended(START);
+
+        let printed = dev.printed.join("\n");
+        assert_eq!(status.code(), Some(0), "{printed}");
+        assert!(
+            printed.contains(&format!("all {promises} promises held")),
+            "{printed}"
+        );
+        for note in [warning, splitting] {
+            assert_eq!(printed.contains(note), notes.contains(&note), "{printed}");
+        }
+    }
+}
+
+#[test]
 fn a_cluster_of_one_takes_the_tour_too() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();

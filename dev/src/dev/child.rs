@@ -5,11 +5,11 @@
 
 use super::layout::Layout;
 use crate::faults::signal_pid;
+use crate::processes::own_binary;
 use consigner_node::config::keys::{KEYS, Key};
 use rustix::process::Signal;
 use std::fs::OpenOptions;
 use std::io;
-use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use tokio::process::{Child, ChildStdin, Command};
 
@@ -73,14 +73,6 @@ impl NodeProcess {
             signal_pid(self.pid, signal);
         }
     }
-}
-
-/// The path of the running binary, through `/proc` if a new build has replaced it on disk.
-fn own_binary() -> PathBuf {
-    std::env::current_exe()
-        .ok()
-        .filter(|path| path.exists())
-        .unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
 }
 
 /// The last line of a node's log, to explain why it died.

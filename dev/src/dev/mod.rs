@@ -156,7 +156,13 @@ async fn serve(
         );
     };
     ready?;
-    crate::tour::run(&layout.dir, plan.chain()?, &options.follower_requests).await
+    crate::tour::run(
+        &layout.dir,
+        plan.chain()?,
+        &options.follower_requests,
+        supervisor.restarts(),
+    )
+    .await
 }
 
 /// The files set up before the first process starts.

@@ -32,6 +32,7 @@ pub struct Supervisor {
 struct Shared {
     layout: Layout,
     deployment: Mutex<Deployment>,
+    restarts: tokio::sync::Mutex<()>,
 }
 
 impl Supervisor {
@@ -50,6 +51,7 @@ impl Supervisor {
         let shared = Arc::new(Shared {
             layout,
             deployment: Mutex::new(deployment),
+            restarts: tokio::sync::Mutex::default(),
         });
         let stop_tokens: BTreeMap<_, _> = started
             .iter()
@@ -71,6 +73,11 @@ impl Supervisor {
     #[must_use]
     pub fn deployment(&self) -> Deployment {
         self.shared.deployment.lock().clone()
+    }
+
+    /// No node is restarted while this is locked.
+    pub fn restarts(&self) -> &tokio::sync::Mutex<()> {
+        &self.shared.restarts
     }
 
     /// Stops one node permanently and removes it from `cluster.json`.
@@ -111,7 +118,7 @@ async fn supervise(
 
         process = loop {
             tokio::select! {
-                () = tokio::time::sleep(RESTART_PAUSE) => {}
+                () = shared.until_restart_is_due() => {}
                 () = stop_token.cancelled() => return,
             }
             match NodeProcess::start(&shared.layout, id) {
@@ -160,6 +167,11 @@ async fn stop_node(id: u64, mut process: NodeProcess) {
 }
 
 impl Shared {
+    async fn until_restart_is_due(&self) {
+        tokio::time::sleep(RESTART_PAUSE).await;
+        drop(self.restarts.lock().await);
+    }
+
     /// Changes the list of nodes and rewrites `cluster.json`.
     fn update_nodes(&self, change: impl FnOnce(&mut Vec<NodeEntry>)) {
         let mut deployment = self.deployment.lock();

@@ -3,6 +3,7 @@
 //!
 //! It treats the nodes as black boxes and verifies every signature against a locally computed root.
 
+mod intrusion;
 mod steps;
 
 use crate::deployment::Deployment;
@@ -15,15 +16,30 @@ use consigner_base::error::{Context as _, Error};
 use consigner_rules::PublicKey;
 use std::path::Path;
 use steps::Tour;
+use tokio::sync::Mutex;
 
-/// Runs all steps, and fails if any of them did.
-pub async fn run(dir: &Path, chain: Chain, follower_requests: &str) -> Result<(), Error> {
+/// Runs all steps, and fails if any of them did. Locking `restarts` keeps a dead node down.
+pub async fn run(
+    dir: &Path,
+    chain: Chain,
+    follower_requests: &str,
+    restarts: &Mutex<()>,
+) -> Result<(), Error> {
     let tour = prepare(dir, chain, follower_requests)
         .await
         .context("the tour cannot begin")?;
 
     let mut scorecard = Scorecard::default();
     tour.run_steps(&mut scorecard).await;
+    if tour.admin.has_threshold_keys()
+        && let Err(error) = tour.run_intrusion(&mut scorecard, restarts).await
+    {
+        scorecard.record_step("a dishonest host has its try", Err(error));
+    }
+    scorecard.record_step(
+        "all nodes hold equal state at equal index",
+        tour.check_digests().await,
+    );
     scorecard.finish()
 }
 

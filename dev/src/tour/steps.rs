@@ -39,10 +39,10 @@ pub(super) struct Tour {
 }
 
 /// A step's observation, or the reason it failed.
-type StepResult = Result<String>;
+pub(super) type StepResult = Result<String>;
 
 impl Tour {
-    pub(super) async fn run_steps(self, scorecard: &mut Scorecard) {
+    pub(super) async fn run_steps(&self, scorecard: &mut Scorecard) {
         print_tour_line(&format!(
             "validator {}, from epoch {}",
             self.key, self.first_epoch
@@ -103,11 +103,6 @@ impl Tour {
                 scorecard.record_step("signing resumes after the leader is killed", Err(error))
             }
         }
-
-        scorecard.record_step(
-            "all nodes hold equal state at equal index",
-            self.check_digests().await,
-        );
     }
 
     /// Signs through a follower, once by redirect and once by forwarding.
@@ -274,7 +269,7 @@ impl Tour {
         ))
     }
 
-    async fn check_digests(&self) -> StepResult {
+    pub(super) async fn check_digests(&self) -> StepResult {
         let (index, digest) = faults::equal_digests(&self.admin).await?;
         Ok(format!(
             "index {index}, digest {digest} on {} nodes",
@@ -314,7 +309,7 @@ impl Tour {
             .map(|url| self.signer.only(url).following_redirects(true))
     }
 
-    fn duty(&self, body: Bytes) -> Duty {
+    pub(super) fn duty(&self, body: Bytes) -> Duty {
         Duty {
             public_key: self.key,
             body,
@@ -322,7 +317,7 @@ impl Tour {
     }
 
     /// A vote whose target lies `step` epochs above the first, for one of several heads.
-    fn vote(&self, step: u64, head: u64) -> Vote {
+    pub(super) fn vote(&self, step: u64, head: u64) -> Vote {
         let target = self.first_epoch + step;
         Vote {
             slot: self.chain.first_slot(target),
@@ -332,7 +327,7 @@ impl Tour {
         }
     }
 
-    fn verify_signature(&self, duty: &Duty, signed: Signed) -> Result<Signature> {
+    pub(super) fn verify_signature(&self, duty: &Duty, signed: Signed) -> Result<Signature> {
         let Signed::Signature(signature) = signed else {
             bail!("expected a signature, got {signed}")
         };
