@@ -1192,6 +1192,7 @@ components:
       properties:
         node: {type: integer, description: The node that answers.}
         configured: {type: boolean, description: Whether it is configured to have a keyholder.}
+        holds_shares: {type: boolean, description: True if the node takes only threshold keys.}
         error: {type: [string, "null"], description: Why the keyholder does not answer.}
         identity: {anyOf: [{$ref: "#/components/schemas/KeyholderIdentity"}, {type: "null"}], description: "Who it is, if it answers."}
         status: {anyOf: [{$ref: "#/components/schemas/KeyholderStatus"}, {type: "null"}], description: "How it is doing, if it answers."}

@@ -35,6 +35,7 @@ pub(crate) async fn get(
     let mut report = KeyholderReport {
         node,
         configured: keyholder.is_some(),
+        holds_shares: app.signer.holder_admins().is_some(),
         error: None,
         identity: None,
         status: None,

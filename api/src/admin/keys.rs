@@ -11,7 +11,7 @@ use crate::import_request::{ImportRequest, Item, KeyResult};
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
-use crate::wire::{Data, EncryptedKey, ImportKeys, PlainKey, SIGNER_STOPPED};
+use crate::wire::{Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED};
 use axum::extract::Request;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
@@ -92,6 +92,10 @@ async fn dry_run_import(
     keys: Vec<PublicKey>,
 ) -> Result<Vec<KeyResult>, ApiError> {
     let app = &request.admin.app;
+    // This also stops the commands of earlier releases before they send a key.
+    if app.signer.holder_admins().is_some() && !request.admin.caller.has_threshold_mark() {
+        return Err(ApiError::Conflict(LACKS_MARK.to_owned()));
+    }
     if let Some(reason) = app.signer.import_obstacle().await {
         return Err(ApiError::Conflict(reason));
     }

@@ -2,6 +2,7 @@
 
 use crate::audit::{Actor, Proof};
 use crate::listener::ListenerKind;
+use crate::wire::THRESHOLD_MARK;
 use consigner_net::{Peer, PeerCertificate};
 use consigner_rules::State;
 use consigner_rules::policy::{self, CertificateNames, Claims, TokenRecord};
@@ -36,6 +37,11 @@ impl Caller {
 
     pub(super) fn certificate(&self) -> Option<&PeerCertificate> {
         self.peer.certificate.as_deref()
+    }
+
+    pub(crate) fn has_threshold_mark(&self) -> bool {
+        self.certificate()
+            .is_some_and(|it| it.uris.iter().any(|uri| uri == THRESHOLD_MARK))
     }
 
     /// Whether the caller presented any valid credential.

@@ -14,7 +14,7 @@ pub(super) fn authorize_order(shared: &ListenerState, caller: &Caller) -> Result
 
     let name = caller
         .certificate()
-        .filter(|it| it.from_admin_ca && it.uris.iter().any(|uri| uri == THRESHOLD_MARK))
+        .filter(|it| it.from_admin_ca && caller.has_threshold_mark())
         .and_then(|it| it.common_name.as_ref())
         .filter(|name| admins.contains(name));
     match name {

@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 /// A URI among the names of an administrator's certificate. With it, no command sends a whole key.
 pub const THRESHOLD_MARK: &str = "urn:consigner:threshold";
 
+/// Why a certificate without that mark must not be used to import.
+pub const LACKS_MARK: &str = "this cluster takes only threshold keys, but the certificate is not marked for them, so \
+    whole keys would be sent. Use the administrator's folder that `consigner init` has written \
+    last; a certificate from another CA needs the URI urn:consigner:threshold";
+
 /// The file with the [`HolderList`], in the directory of such a certificate.
 pub const HOLDER_LIST_FILE: &str = "holders.json";
 

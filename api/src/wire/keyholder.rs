@@ -17,6 +17,9 @@ pub struct KeyholderReport {
     pub node: u64,
     /// Whether the node is configured to have a keyholder.
     pub configured: bool,
+    /// Whether the node takes only threshold keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds_shares: bool,
     /// Why the keyholder does not answer.
     pub error: Option<String>,
     /// `None` if the keyholder does not answer.

@@ -12,8 +12,10 @@ use consigner_api::wire::{ClusterStatus, Marks, path};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{now_ms, unix_ms};
+use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use consigner_rules::command::Floor;
+use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
 use node::BeaconNode;
@@ -78,7 +80,9 @@ async fn read_cluster(client: &ClusterClient) -> Result<(Root, SlotClock, i64)> 
     // The header has whole seconds, so a smaller difference means nothing.
     let ahead_ms = answered_at(&answer)
         .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())
-        .filter(|ahead_ms| ahead_ms.abs() > 1_000);
+        .filter(|ahead_ms| ahead_ms.abs() > 1_000)
+        // No single node is trusted then, and the holders check this machine's clock.
+        .filter(|_| !client.has_threshold_keys());
 
     let status: ClusterStatus = answer.json()?;
     let network = status
@@ -266,7 +270,17 @@ impl Chain {
             explain(&mut live, history.public_key, slot, target);
         }
 
-        if !live.is_empty() {
+        if let Some(holders) = self.cluster.holders()? {
+            // Any member can put a record into the log.
+            for batch in Vec::from_iter(live.keys().copied()).chunks(ORDER_KEYS_MAX) {
+                let answers = holders.inspect(batch, false).await;
+                answers.at_least(2)?;
+                for (index, key) in batch.iter().enumerate() {
+                    let (slot, target) = confirmed_marks(&answers.reports(index));
+                    explain(&mut live, *key, slot, target);
+                }
+            }
+        } else if !live.is_empty() {
             let selection = KeySelection::These(live.keys().copied().collect());
             for validator in records::watermarks(&self.cluster, &selection).await?.data {
                 let Marks {

@@ -93,22 +93,26 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
 
     let holders = client.holders().context("nothing was changed")?;
     let resumed = client.post::<Resumed>(path::RESUME, &request).await;
-    // The holders have floors of their own, also when the cluster has none to correct. A wrong
-    // request gets 400.
-    let is_valid = matches!(
-        resumed,
-        Ok(_)
-            | Err(CallError::Status {
-                status: StatusCode::CONFLICT,
-                ..
-            })
-    );
-    let exit = match holders.filter(|_| is_valid) {
-        Some(holders) => correct_holders(&holders, request.justified_epoch).await,
-        None => Exit::Done,
-    };
+    // The holders have floors of their own, also when a running cluster has none to correct.
+    if let Some(holders) = &holders
+        && let Err(CallError::Status {
+            status: StatusCode::CONFLICT,
+            message,
+            ..
+        }) = &resumed
+        && !awaits_resume(&client).await?
+    {
+        if !args.access.print_if_json(&json!({"raised": 0})) {
+            output::line(&format!("the cluster's floors are unchanged: {message}"));
+        }
+        return Ok(correct_holders(holders, request.justified_epoch).await);
+    }
 
     let resumed = resumed?;
+    let exit = match &holders {
+        Some(holders) => correct_holders(holders, request.justified_epoch).await,
+        None => Exit::Done,
+    };
     if args.access.print_if_json(&resumed) {
         return Ok(exit);
     }
@@ -137,7 +141,17 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
 }
 
 async fn correct_holders(holders: &Holders<'_>, justified: Option<u64>) -> Exit {
-    let failures = holders.correct_floors(justified).await.failures(None);
+    let answers = holders.correct_floors(justified).await;
+    if answers
+        .0
+        .iter()
+        .flat_map(|(_, answer)| answer)
+        .any(|it| it.counts.open == 0)
+    {
+        output::stderr_line("a holder without shares signs only after `consigner keys import`");
+    }
+
+    let failures = answers.failures(None);
     if failures.is_empty() {
         output::stderr_line("all holders have corrected their floors");
         return Exit::Done;

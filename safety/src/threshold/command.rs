@@ -5,8 +5,9 @@
 
 use super::holder::{Holder, Record};
 use super::{HolderSet, threshold};
-use crate::primitives::{HolderId, PublicKey};
+use crate::primitives::{Epoch, HolderId, PublicKey, Slot};
 use crate::slashing::{Floor, History, HistoryImport};
+use crate::timeline::LONG_GAP_MS;
 use crate::timeline::operator::is_long_ago;
 use std::collections::BTreeSet;
 
@@ -80,6 +81,37 @@ pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryIm
         report.record.deleted_at_ms().is_some()
             && !history.is_some_and(|history| is_up_to_date(report, history))
     })
+}
+
+/// Whether a history ends within an hour of the present, by the clocks of two holders. A later one
+/// may come from a node that lied, and holders never lower what they have merged.
+pub fn is_timely(reports: &[Option<Report>], history: &HistoryImport) -> bool {
+    let vouches = |report: &&Report| {
+        let holder = report.holder;
+        let limit = holder
+            .import_floor(holder.now_ms.saturating_add(LONG_GAP_MS))
+            .unwrap_or_default();
+        holder.clock.is_none() || limit.max(highest_marks(history)) == limit
+    };
+    reports.iter().flatten().filter(vouches).count() >= 2
+}
+
+/// The highest block slot and vote target that two holders have reached, so that an honest one has.
+pub fn confirmed_marks(reports: &[Option<Report>]) -> (Option<Slot>, Option<Epoch>) {
+    let second_highest = |mark: fn(&History) -> Option<u64>| {
+        let mut marks = Vec::from_iter(
+            reports
+                .iter()
+                .flatten()
+                .filter_map(|it| mark(&it.watermarks)),
+        );
+        marks.sort_unstable();
+        marks.into_iter().nth_back(1)
+    };
+    (
+        second_highest(|it| Some(it.block?.max_slot)),
+        second_highest(|it| Some(it.attestation?.max_target)),
+    )
 }
 
 /// Checks the answers to an import's stop, and returns the watermarks that the new shares start

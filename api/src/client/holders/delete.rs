@@ -3,22 +3,26 @@
 
 use super::{Holders, key_error, new_stop, refusal};
 use crate::client::{CallError, keys};
-use crate::wire::{Deletion, HOLDERS_STOPPED, path};
+use crate::wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::History;
-use consigner_rules::threshold::command::check_deletion;
+use consigner_rules::threshold::command::{Report, check_deletion, is_timely};
 use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey};
 use std::collections::{BTreeMap, BTreeSet};
+
+const LOG_IN_FUTURE: &str = "the log's record of this key lies in the future, so the next signer will not sign until \
+    then. Unless you have put that record there yourself, a node has forged it: correct the history";
 
 /// A key that can no longer sign.
 struct Stopped {
     history: HistoryImport,
     /// The holders that may still have their shares.
     missed: Vec<String>,
+    reports: Vec<Option<Report>>,
 }
 
 impl Holders<'_> {
@@ -33,7 +37,7 @@ impl Holders<'_> {
                 .at_least(threshold(self.listed.len()))?;
         }
 
-        let outcomes = self.stop_for_deletion(keys).await?;
+        let mut outcomes = self.stop_for_deletion(keys).await?;
         let stopped = Vec::from_iter(keys.iter().filter(|key| outcomes[key].is_ok()).copied());
         let path = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
         let logged = keys::delete_from_log(self.cluster, &path, &stopped).await;
@@ -47,31 +51,32 @@ impl Holders<'_> {
             is_transient: error.is_transient(),
         })?;
 
-        let mut answers = logged.data.into_iter();
-        let data = keys.iter().filter_map(|key| match &outcomes[key] {
-            Ok(Stopped { history, missed }) => {
-                let mut answer = answers.next()?;
-                // An import may have died before the log heard of the key.
-                if answer.status == "not_found" && has_records(history) {
-                    "not_active".clone_into(&mut answer.status);
-                }
-                if answer.message.is_none() && !missed.is_empty() {
-                    let missed = missed.join("; ");
-                    answer.message = Some(format!(
-                        "repeat the command later, to erase the last shares: {missed}"
-                    ));
-                }
-                Some(answer)
+        let file = Interchange::parse(&logged.slashing_protection)
+            .map_err(|error| refusal(one_line(&error)))?;
+        for history in file.reduce() {
+            if let Some(Ok(stopped)) = outcomes.get_mut(&history.public_key) {
+                stopped.merge(&history);
             }
-            Err(reason) => Some(key_error(key, reason.clone())),
-        });
+        }
 
+        let mut answers = logged.data.into_iter();
+        let data = keys
+            .iter()
+            .filter_map(|key| match &outcomes[key] {
+                Ok(stopped) => Some(stopped.amend(answers.next()?)),
+                Err(reason) => Some(key_error(key, reason.clone())),
+            })
+            .collect();
+
+        let histories = outcomes
+            .into_values()
+            .flatten()
+            .filter(Stopped::has_records)
+            .map(|it| it.history);
+        let export = Interchange::for_other_signers(*file.genesis_validators_root(), histories);
         Ok(Deletion {
-            data: data.collect(),
-            slashing_protection: export(
-                &logged.slashing_protection,
-                outcomes.into_values().flatten(),
-            )?,
+            data,
+            slashing_protection: export.to_json(),
         })
     }
 
@@ -100,6 +105,7 @@ impl Holders<'_> {
                     Ok(history) => Ok(Stopped {
                         history,
                         missed: answers.failures(Some(index)),
+                        reports,
                     }),
                     Err(obstacle) => Err(format!(
                         "too few holders have stopped; do not sign with the key elsewhere yet, and \
@@ -114,27 +120,38 @@ impl Holders<'_> {
     }
 }
 
-/// The log's export, raised to what the holders have signed.
-fn export(logged: &str, stopped: impl Iterator<Item = Stopped>) -> Result<String, CallError> {
-    let file = Interchange::parse(logged).map_err(|error| refusal(one_line(&error)))?;
-    let logged = BTreeMap::from_iter(file.reduce().into_iter().map(|it| (it.public_key, it)));
-
-    // Merging drops the log's roots. A forged one would let the next signer repeat a rival message.
-    let histories = stopped.map(|Stopped { history, .. }| {
+impl Stopped {
+    /// Merging drops the log's roots. A forged one would let the next signer repeat a rival message.
+    fn merge(&mut self, logged: &HistoryImport) {
         let mut merged = History::default();
-        for part in logged
-            .get(&history.public_key)
-            .into_iter()
-            .chain([&history])
-        {
-            merged.merge(part);
-        }
-        merged.as_import(history.public_key)
-    });
-    let root = *file.genesis_validators_root();
-    Ok(Interchange::for_other_signers(root, histories.filter(has_records)).to_json())
-}
+        merged.merge(&self.history);
+        merged.merge(logged);
+        self.history = merged.as_import(logged.public_key);
+    }
 
-const fn has_records(history: &HistoryImport) -> bool {
-    history.block.is_some() || history.attestation.is_some()
+    const fn has_records(&self) -> bool {
+        self.history.block.is_some() || self.history.attestation.is_some()
+    }
+
+    /// Adds what the holders know to the log's answer.
+    fn amend(&self, mut answer: KeyStatus) -> KeyStatus {
+        // An import may have died before the log heard of the key.
+        if answer.status == "not_found" && self.has_records() {
+            "not_active".clone_into(&mut answer.status);
+        }
+
+        let mut remarks = Vec::from_iter(answer.message.take());
+        // It stays in the export, since it may be a real signature that only the log was told of.
+        if !is_timely(&self.reports, &self.history) {
+            remarks.push(LOG_IN_FUTURE.to_owned());
+        }
+        if !self.missed.is_empty() {
+            let missed = self.missed.join("; ");
+            remarks.push(format!(
+                "repeat the command later, to erase the last shares: {missed}"
+            ));
+        }
+        answer.message = (!remarks.is_empty()).then(|| remarks.join("; "));
+        answer
+    }
 }

@@ -6,15 +6,17 @@ use crate::client::keys::{self, ImportTerms};
 use crate::client::{CallError, RETRY_TIMEOUT, retry};
 use crate::wire::KeyStatus;
 use consigner_base::error::{Context as _, Error, one_line};
+use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Parcel;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::split;
+use consigner_rules::clock::is_dated_ahead;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::History;
-use consigner_rules::threshold::command::{check_import, may_sign_elsewhere};
-use consigner_rules::threshold::holder::Waivers;
+use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
+use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
 use consigner_rules::threshold::{HolderSet, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use std::collections::BTreeMap;
@@ -22,6 +24,10 @@ use std::collections::BTreeMap;
 const DELETED: &str = "the key was deleted here and may have signed elsewhere since: import it with its \
     up-to-date signing history (--slashing-protection). If no other signer has the key, pass it \
     with --accept";
+
+const IN_FUTURE: &str = "the key's history ends over an hour in the future, and holders would never sign before \
+    then. Check where the file came from. If the key has not really signed that, import it without \
+    the file; the holders keep their own records";
 
 const STOPPED: &str = "the key may not sign until the command is repeated";
 
@@ -184,6 +190,10 @@ impl Holders<'_> {
         check_import(&reports, history, are_others_stopped)
             .map_err(|obstacle| answers.describe(index, &obstacle))?;
 
+        if !is_timely(&reports, history) {
+            return Err(IN_FUTURE.to_owned());
+        }
+
         let is_accepted = terms.accept.contains(&history.public_key);
         if !is_accepted && may_sign_elsewhere(&reports, terms.history.map(|_| history)) {
             return Err(DELETED.to_owned());
@@ -191,6 +201,11 @@ impl Holders<'_> {
 
         let mut all_waivers = Vec::new();
         for (name, mut report) in self.names().zip(reports.into_iter().flatten()) {
+            // It would set its floor in the future.
+            if is_dated_ahead(report.holder.now_ms / 1000, now_ms()) {
+                return Err(format!("holder {name}: {}", OrderRefusal::ClocksDiffer));
+            }
+
             let waivers = Waivers {
                 deleted_at_ms: report.record.deleted_at_ms(),
                 are_others_stopped,

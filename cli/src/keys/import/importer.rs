@@ -9,7 +9,7 @@ use crate::output;
 use consigner_api::client::keyholder::{self, BALANCER_TRIES, KeyholderEvidence};
 use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, admin, keys, retry};
-use consigner_api::wire::KeyStatus;
+use consigner_api::wire::{KeyStatus, LACKS_MARK};
 use consigner_base::bail;
 use consigner_base::error::{Error, one_line};
 use consigner_keys::SecretKey;
@@ -43,6 +43,13 @@ pub(in crate::keys) enum SendError {
 }
 
 impl SendError {
+    fn refused(reason: &str) -> Self {
+        Self::Refused {
+            reasons: BTreeSet::from([reason.to_owned()]),
+            is_transient: false,
+        }
+    }
+
     fn is_transient(&self) -> bool {
         match self {
             Self::Call(error) => error.is_transient(),
@@ -111,10 +118,7 @@ impl Importer {
         if let Some(client) = &self.threshold {
             if self.trust.wants_enclave {
                 let reason = "threshold keys are never in an enclave; leave out its measurements";
-                return Err(SendError::Refused {
-                    reasons: BTreeSet::from([reason.to_owned()]),
-                    is_transient: false,
-                });
+                return Err(SendError::refused(reason));
             }
             if let Some(holders) = client.holders().map_err(SendError::Call)? {
                 holders
@@ -134,6 +138,9 @@ impl Importer {
             }
         };
         let evidence = join_all(self.nodes.iter().map(fetch_evidence)).await;
+        if evidence.iter().flatten().any(holds_shares) {
+            return Err(SendError::refused(LACKS_MARK));
+        }
 
         let mut rejections = BTreeSet::new();
         let mut ranked = Vec::new();
@@ -309,6 +316,9 @@ impl Importer {
                     .await
                     .map(|evidence| (self.trust.verify_evidence(&evidence), evidence));
                 let call_result = match trust_check {
+                    Ok((_, evidence)) if self.threshold.is_none() && holds_shares(&evidence) => {
+                        return Err(SendError::refused(LACKS_MARK));
+                    }
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
                     Ok((Err(rejection @ TrustError::Down(_)), evidence)) => {
                         keyholder_down = Some(describe_rejection(node, &evidence, &rejection));
@@ -371,6 +381,10 @@ fn final_error(
         reasons: rejections,
         is_transient,
     }
+}
+
+fn holds_shares(evidence: &KeyholderEvidence) -> bool {
+    evidence.report.as_ref().is_some_and(|it| it.holds_shares)
 }
 
 fn describe_rejection(

@@ -35,9 +35,14 @@ impl Survey {
         let shared = BTreeSet::from_iter(entries.iter().filter(|it| it.shared).map(|it| it.pubkey));
         let mut survey = Self::default();
         let mut had_more_than_three = false;
+        let mut known_shares = vec![0; holders.names().len()];
         let sort = |key, reports: &[Option<Report>]| {
             let mut sets = reports.iter().flatten().flat_map(|it| &it.record.sets);
             had_more_than_three |= sets.any(|set| set.ids().len() > 3);
+
+            for (count, report) in known_shares.iter_mut().zip(reports) {
+                *count += u64::from(report.as_ref().is_some_and(|it| it.record.share.is_some()));
+            }
 
             let group = if is_dealt(reports) && !wants_fresh_shares {
                 &mut survey.complete
@@ -50,7 +55,18 @@ impl Survey {
         };
         holders.survey(&Vec::from_iter(shared), sort).await?;
 
-        let mismatch = compare_with_voters(client, holders).await;
+        let answers = holders.inspect(&[], false).await;
+        let answers = answers.all()?;
+        for ((name, answer), known) in holders.names().zip(&answers).zip(known_shares) {
+            if let unlisted @ 1.. = answer.counts.open.saturating_sub(known) {
+                survey.warnings.push(format!("before this import, holder {name} had shares of {unlisted} keys that the log does \
+                     not list. If a repeat says so too, compare `consigner keys list` with your own \
+                     list of validators, and import or delete the missing ones"));
+            }
+        }
+
+        let mismatch =
+            compare_with_voters(client, answers.iter().map(|it| it.node).collect()).await;
         if had_more_than_three && holders.names().len() == 3 {
             if let Some(mismatch) = mismatch {
                 bail!(
@@ -96,12 +112,9 @@ fn can_sign(reports: &[Option<Report>]) -> bool {
 }
 
 /// The voters come from the log, so they never decide who gets a share.
-async fn compare_with_voters(client: &ClusterClient, holders: &Holders<'_>) -> Option<String> {
+async fn compare_with_voters(client: &ClusterClient, listed: BTreeSet<u64>) -> Option<String> {
     let status = admin::status(client).await.ok()?;
-    let voters = BTreeSet::from_iter(&status.reports().next()?.voters);
-    let answers = holders.inspect(&[], false).await;
-    let listed = BTreeSet::from_iter(answers.all().ok()?.into_iter().map(|it| &it.node));
-
+    let voters = BTreeSet::from_iter(status.reports().next()?.voters.iter().copied());
     (voters != listed).then(|| {
         format!(
             "the voters are nodes {voters:?}, but the listed holders are nodes {listed:?}; only \

@@ -192,7 +192,10 @@ async fn move_batch(
         .iter()
         .zip(data)
         .partition(|(_, result)| result.status == "error");
-    let removed: Vec<PublicKey> = removed.into_iter().map(|(key, _)| *key).collect();
+    let (removed, remarks): (Vec<PublicKey>, Vec<_>) = removed
+        .into_iter()
+        .map(|(key, result)| (*key, result.message))
+        .unzip();
 
     output::stderr_line(&format!(
         "{} validators: enabling them in Web3Signer's database",
@@ -205,12 +208,12 @@ async fn move_batch(
     .map_err(|error| unknown_outcome_error(&one_line(&error)))?;
 
     let mut outcomes = Vec::new();
-    for key in &removed {
+    for (key, remark) in removed.iter().zip(remarks) {
         let without_signer = times_without_signer
             .get(key)
             .filter(|_| !signers.can_sign_on_both_sides(key))
             .copied();
-        outcomes.push(MoveOutcome::moved(*key, without_signer, None));
+        outcomes.push(MoveOutcome::moved(*key, without_signer, remark));
     }
     outcomes.extend(
         failed

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::threshold::command::{
-    Obstacle, check_deletion, check_import, is_dealt, may_sign_elsewhere,
+    Obstacle, check_deletion, check_import, confirmed_marks, has_enough_holders, is_dealt,
+    is_timely, may_sign_elsewhere,
 };
 
 fn dealt(holders: u8) -> Vec<Option<Report>> {
@@ -251,4 +252,41 @@ fn a_second_import_does_not_make_an_outdated_history_look_current() {
         Some(&end_of(99).as_import(KEY))
     ));
     assert!(!may_sign_elsewhere(&reports, Some(&FLOOR.as_import(KEY))));
+}
+
+#[test]
+fn one_holder_cannot_vouch_for_a_history_in_the_future() {
+    let mut reports = dealt(4);
+    let until = |epoch| end_of(epoch).as_import(KEY);
+    assert!(is_timely(&reports, &nothing()) && is_timely(&reports, &until(109)));
+
+    edit(&mut reports, 0).holder.clock = None;
+    assert!(!is_timely(&reports, &until(110)));
+}
+
+#[test]
+fn one_holder_cannot_confirm_a_signature() {
+    let mut reports = dealt(4);
+    edit(&mut reports, 0)
+        .watermarks
+        .merge(&end_of(100).as_import(KEY));
+    assert_eq!(confirmed_marks(&reports), (None, None));
+
+    edit(&mut reports, 1)
+        .watermarks
+        .merge(&end_of(9).as_import(KEY));
+    assert_eq!(confirmed_marks(&reports), (Some(319), Some(9)));
+}
+
+#[test]
+fn only_holders_of_one_import_are_enough() {
+    let mut reports = dealt(4);
+    reports[3] = None;
+    edit(&mut reports, 0).record.share = None;
+    assert!(has_enough_holders(&reports));
+
+    for other in [new_report(holder(2)), after(holder(2), &import(1, 0..4))] {
+        reports[2] = Some(other);
+        assert!(!has_enough_holders(&reports));
+    }
 }
