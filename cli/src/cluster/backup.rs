@@ -248,7 +248,16 @@ fn print_summary(
         "  made      {} by node {node}, version {version}",
         format_ms(*taken_at_ms)
     ));
-    output::line(&format!("  keys      {keys} sealed"));
+    let shared = state.shared_key_count();
+    output::line(&format!(
+        "  keys      {} sealed",
+        keys.saturating_sub(shared)
+    ));
+    if shared > 0 {
+        output::line(&format!(
+            "  shares    {shared} threshold keys are NOT in this backup: keep their keystores"
+        ));
+    }
 
     for NeededKey { sealer, name } in master_keys {
         let name = name.unwrap_or_else(|| "unknown to this build".to_owned());

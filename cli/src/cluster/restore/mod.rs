@@ -177,6 +177,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         data_dir: config.node.data_dir.clone(),
         config: args.config.clone(),
         keys,
+        shared_keys: state.shared_key_count().try_into().ok(),
         deleted_keys: removed,
         missing_keys: missing,
         sealer: config.keys.sealer.in_use.word(),

@@ -8,6 +8,7 @@ use consigner_raft::restore::{Ahead, SourceReport, Wait};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Epoch, PublicKey, Root};
 use serde::Serialize;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 /// What was restored.
@@ -20,6 +21,9 @@ pub(super) struct RestoreReport {
     pub(super) data_dir: PathBuf,
     pub(super) config: PathBuf,
     pub(super) keys: u64,
+    /// How many of them are threshold keys, if any are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) shared_keys: Option<NonZeroU64>,
     /// Keys that a source held and that were deleted since.
     pub(super) deleted_keys: Vec<PublicKey>,
     /// Keys that the old cluster held last, but that no source contains.
@@ -65,6 +69,13 @@ impl RestoreReport {
             "all sources together: {}",
             describe_maxima(maxima)
         ));
+        if let Some(shared) = self.shared_keys {
+            output::line(&format!(
+                "{shared} threshold keys have their histories back, but no shares: they sign only \
+                 after all nodes have joined and you have run `consigner keys import`"
+            ));
+        }
+        let keys = keys.saturating_sub(self.shared_keys.map_or(0, NonZeroU64::get));
         output::line(&if self.sources.iter().any(|source| source.base) {
             format!(
                 "{keys} keys were re-encrypted with the sealer {sealer}; tokens and join tokens \
