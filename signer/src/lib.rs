@@ -7,7 +7,7 @@
 //! | module | job |
 //! |---|---|
 //! | `sign` | a signature in exchange for a permit, and the last check before its release |
-//! | `threshold` | signatures from the holders' shares, and orders to this host's holder |
+//! | `threshold`, `orders` | signatures from the holders' shares, and orders to this host's holder |
 //! | `import` | which keys may come in, and with which history and floor |
 //! | `delete`, `history`, `watermarks` | keys that leave; merged, raised and exported histories |
 //! | `resume` | the one way to lower a floor |
@@ -22,6 +22,7 @@ mod error;
 mod history;
 mod import;
 mod keys;
+mod orders;
 mod resume;
 mod sign;
 mod signer;

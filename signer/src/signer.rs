@@ -3,8 +3,9 @@
 use crate::import::floor::KeyFloor;
 use crate::keys::view::KeyView;
 use crate::keys::wiring::NodeKeys;
-use crate::threshold::Threshold;
+use crate::threshold::{HolderSettings, Threshold};
 use consigner_raft::{Cluster, Committer};
+use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Rejection;
 use consigner_rules::{Network, Root};
 use std::sync::Arc;
@@ -33,6 +34,18 @@ impl Signer {
             network,
             threshold: None,
         }
+    }
+
+    /// Makes this node a holder, and lets it sign with threshold keys. Only a development cluster
+    /// has no `clock`.
+    #[must_use]
+    pub fn with_threshold_keys(
+        mut self,
+        settings: HolderSettings,
+        clock: Option<SlotClock>,
+    ) -> Self {
+        self.threshold = Some(Threshold::start(&self.cluster, &self.keys, settings, clock));
+        self
     }
 
     /// The handle that only reads.

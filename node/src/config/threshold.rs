@@ -3,25 +3,8 @@
 use super::Config;
 use super::keys::TABLE;
 use super::resolve::Resolver;
-use consigner_rules::threshold::limits::{Exits, Limits};
+use consigner_rules::threshold::limits::Limits;
 use consigner_signer::HolderSettings;
-
-pub(super) fn parse_exits(texts: &[String]) -> Result<Exits, String> {
-    if matches!(texts, [only] if only.trim().eq_ignore_ascii_case("all")) {
-        return Ok(Exits::All);
-    }
-
-    let parse = |text: &String| {
-        text.trim().parse().map_err(|error| {
-            format!("\"{text}\" is invalid: {error}; expected public keys, or `all` alone")
-        })
-    };
-    texts
-        .iter()
-        .map(parse)
-        .collect::<Result<_, _>>()
-        .map(Exits::Only)
-}
 
 impl Resolver<'_> {
     pub(super) fn threshold(&mut self) -> Option<HolderSettings> {

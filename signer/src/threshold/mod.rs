@@ -8,19 +8,14 @@ mod round;
 
 pub use round::{HoldersError, WRONG_PARTIALS};
 
-use crate::error::SignerError;
 use crate::keys::view::KeyView;
-use crate::signer::Signer;
 use batch::Batcher;
-use consigner_base::error::one_line;
-use consigner_keys::KeyLoaderError;
-use consigner_keys::keyholder::shares::{Host, ORDER_KEYS_MAX, Order, OrderAnswer};
-use consigner_rules::PublicKey;
+use consigner_keys::keyholder::shares::Host;
+use consigner_raft::Committer;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::threshold::limits::Limits;
 use holder::LocalHolder;
 use round::Holders;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The answer to an import that has shown this node a whole key.
@@ -37,74 +32,29 @@ pub struct HolderSettings {
 }
 
 pub(crate) struct Threshold {
-    admins: Vec<String>,
+    pub(crate) admins: Vec<String>,
     pub(crate) batcher: Batcher,
 }
 
-impl Signer {
-    /// Makes this node a holder, and lets it sign with threshold keys. Only a development cluster
-    /// has no `clock`.
-    #[must_use]
-    pub fn with_threshold_keys(
-        mut self,
+impl Threshold {
+    pub(crate) fn start(
+        cluster: &Committer,
+        keys: &KeyView,
         settings: HolderSettings,
         clock: Option<SlotClock>,
     ) -> Self {
-        let loader = Arc::clone(&self.keys.loader);
-        loader.hold_shares(Host {
-            node: self.cluster.node_id(),
-            incarnation: self.cluster.incarnation(),
+        keys.loader.hold_shares(Host {
+            node: cluster.node_id(),
+            incarnation: cluster.incarnation(),
             clock,
         });
 
-        let local = LocalHolder::serve(&self.cluster, loader, settings.limits);
-        let holders = Holders::new(self.cluster.clone(), local, KeyView::clone(&self.keys));
+        let local = LocalHolder::serve(cluster, Arc::clone(&keys.loader), settings.limits);
+        let holders = Holders::new(cluster.clone(), local, keys.clone());
         tokio::spawn(probe::keep_probing(Arc::downgrade(&holders)));
-        self.threshold = Some(Threshold {
+        Self {
             admins: settings.admins,
             batcher: Batcher::start(&holders),
-        });
-        self
-    }
-
-    /// Who may give orders; `None` if this node is no holder.
-    #[must_use]
-    pub fn holder_admins(&self) -> Option<&[String]> {
-        Some(&self.threshold.as_ref()?.admins)
-    }
-
-    /// Has this host's holder carry out the order of one of [`Self::holder_admins`]. Needs no quorum.
-    pub async fn order_holder(&self, order: Order) -> Result<OrderAnswer, SignerError> {
-        let keys = order.keys();
-        if keys.len() > ORDER_KEYS_MAX || BTreeSet::from_iter(&keys).len() < keys.len() {
-            return Err(SignerError::Invalid(format!(
-                "an order names at most {ORDER_KEYS_MAX} validators, each of them once"
-            )));
         }
-        // A disk that may have been rolled back must not vouch for what was signed.
-        if let Some(reason) = self.cluster.rejoin_waits_for() {
-            return Err(SignerError::Unavailable(reason));
-        }
-
-        let to_error = |error: KeyLoaderError| SignerError::Unavailable(one_line(&error));
-        self.keys.loader.order_holder(order).await.map_err(to_error)
-    }
-
-    /// Those of the keys whose shares this host has unsealed.
-    pub async fn open_shares(&self, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
-        let mut open = BTreeSet::new();
-        for keys in keys.chunks(ORDER_KEYS_MAX) {
-            let order = Order::Inspect {
-                keys: keys.to_vec(),
-                rewrap: false,
-            };
-            let Ok(answer) = self.keys.loader.order_holder(order).await else {
-                break;
-            };
-
-            let reports = keys.iter().zip(answer.keys);
-            open.extend(reports.filter_map(|(key, it)| it.ok()?.record.share.map(|_| *key)));
-        }
-        open
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::config::form::{Form, NETWORKS};
 use crate::config::keyholder::{KeyholderAddress, Measurements};
-use crate::config::threshold::parse_exits;
 use crate::config::values;
 use consigner_base::time;
 use consigner_keyholder::attestation::Pcr;
@@ -281,6 +280,23 @@ pub(super) fn pcr() -> Type<Pcr> {
 
 pub(super) fn exits() -> Type<Exits> {
     Type::new(Form::Texts, |texts, _| parse_exits(texts))
+}
+
+fn parse_exits(texts: &[String]) -> Result<Exits, String> {
+    if matches!(texts, [only] if only.trim().eq_ignore_ascii_case("all")) {
+        return Ok(Exits::All);
+    }
+
+    let parse = |text: &String| {
+        text.trim().parse().map_err(|error| {
+            format!("\"{text}\" is invalid: {error}; expected public keys, or `all` alone")
+        })
+    };
+    texts
+        .iter()
+        .map(parse)
+        .collect::<Result<_, _>>()
+        .map(Exits::Only)
 }
 
 pub(super) fn pcrs() -> Type<Vec<Pcr>> {

@@ -1,0 +1,52 @@
+//! Passes administrators' orders on to this host's holder of threshold keys.
+
+use crate::error::SignerError;
+use crate::signer::Signer;
+use consigner_base::error::one_line;
+use consigner_keys::KeyLoaderError;
+use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
+use consigner_rules::PublicKey;
+use std::collections::BTreeSet;
+
+impl Signer {
+    /// Who may give orders; `None` if this node is no holder.
+    #[must_use]
+    pub fn holder_admins(&self) -> Option<&[String]> {
+        Some(&self.threshold.as_ref()?.admins)
+    }
+
+    /// Has this host's holder carry out the order of one of [`Self::holder_admins`]. Needs no quorum.
+    pub async fn order_holder(&self, order: Order) -> Result<OrderAnswer, SignerError> {
+        let keys = order.keys();
+        if keys.len() > ORDER_KEYS_MAX || BTreeSet::from_iter(&keys).len() < keys.len() {
+            return Err(SignerError::Invalid(format!(
+                "an order names at most {ORDER_KEYS_MAX} validators, each of them once"
+            )));
+        }
+        // A disk that may have been rolled back must not vouch for what was signed.
+        if let Some(reason) = self.cluster.rejoin_waits_for() {
+            return Err(SignerError::Unavailable(reason));
+        }
+
+        let to_error = |error: KeyLoaderError| SignerError::Unavailable(one_line(&error));
+        self.keys.loader.order_holder(order).await.map_err(to_error)
+    }
+
+    /// Those of the keys whose shares this host has unsealed.
+    pub async fn open_shares(&self, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
+        let mut open = BTreeSet::new();
+        for keys in keys.chunks(ORDER_KEYS_MAX) {
+            let order = Order::Inspect {
+                keys: keys.to_vec(),
+                rewrap: false,
+            };
+            let Ok(answer) = self.keys.loader.order_holder(order).await else {
+                break;
+            };
+
+            let reports = keys.iter().zip(answer.keys);
+            open.extend(reports.filter_map(|(key, it)| it.ok()?.record.share.map(|_| *key)));
+        }
+        open
+    }
+}
