@@ -438,7 +438,7 @@ impl Steps<'_> {
         if self.plan.has_threshold_keys {
             print_step(
                 "Import all keys again, before any other change of members. Only then do exactly these hosts have shares.\n\
-                 Each validator misses up to an epoch. Also replace every copy of an administrator's folder: it lists the hosts.",
+                 Each validator misses about an epoch. Replace every copy of an administrator's folder too.",
                 [self.import_command()],
             );
         }
@@ -463,7 +463,7 @@ impl Steps<'_> {
         let profile = self.profile_flag();
         print_step(
             "The cluster's present keys stay whole, and keep signing. To split them, make sure that you have all their\n\
-             keystores, list their public keys in keys.txt, and run this. Then erase old disks and backups, which have them whole.",
+             keystores, list their public keys in keys.txt, and run this. Then erase old disks and backups.",
             [
                 format!(
                     "consigner keys delete {profile} --pubkey-file keys.txt --slashing-protection-out history.json"
@@ -605,7 +605,14 @@ impl Steps<'_> {
             self.restore_commands(first),
         );
 
-        print_step("Wait until it is ready:", [self.wait_command()]);
+        if self.plan.has_threshold_keys {
+            print_step(
+                "Repeat this until it says \"Ready to sign\". It also reports too few holders, until the import below:",
+                [format!("consigner cluster status {}", self.profile_flag())],
+            );
+        } else {
+            print_step("Wait until it is ready:", [self.wait_command()]);
+        }
         self.print_deploy_balancer("Give HAProxy its new configuration", "restart");
         if !others.is_empty() {
             print_step(
