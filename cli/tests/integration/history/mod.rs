@@ -2,10 +2,9 @@
 //! Web3Signer.
 
 #[cfg(feature = "postgres")]
-mod moves;
+pub(crate) mod moves;
 #[cfg(feature = "postgres")]
-#[cfg(feature = "postgres")]
-mod web3signer;
+pub(crate) mod web3signer;
 
 use crate::common::{attestation, consigner, deployment, mainnet, patiently, start_dev};
 use consigner_dev::signing::{Signed, public_keys};

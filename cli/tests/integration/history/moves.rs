@@ -11,7 +11,7 @@ use consigner_dev::signing::{Chain, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
-use consigner_rules::PublicKey;
+use consigner_rules::{PublicKey, Root};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::postgres::{PASSWORD, Postgres, ROLE};
 use consigner_testkit::process::Process;
@@ -58,6 +58,36 @@ REVOKE CREATE ON SCHEMA public FROM PUBLIC;";
 /// What Web3Signer is asked to sign; the cluster is asked for something else.
 const THEIRS: &str = "sha256('theirs')";
 
+/// The database of a Web3Signer that has these validators.
+pub fn create_database(postgres: &Postgres, root: Root, keys: &[PublicKey]) {
+    let bytes = |bytes: &[u8]| format!("'\\x{}'", hex::encode(bytes));
+
+    postgres.sql(
+        "postgres",
+        &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"),
+    );
+    postgres.sql("postgres", &format!("CREATE DATABASE {DATABASE}"));
+    postgres.sql(DATABASE, SCHEMA);
+    postgres.sql(DATABASE, ATTEST);
+    postgres.sql(
+        DATABASE,
+        &format!(
+            "INSERT INTO metadata VALUES (1, {})",
+            bytes(root.as_bytes())
+        ),
+    );
+
+    for key in keys {
+        postgres.sql(
+            DATABASE,
+            &format!(
+                "INSERT INTO validators (public_key) VALUES ({})",
+                bytes(key.as_bytes())
+            ),
+        );
+    }
+}
+
 /// Two signers of the same validators.
 struct Site {
     dir: String,
@@ -98,32 +128,7 @@ impl Site {
         let keys: Vec<PublicKey> = secrets.iter().map(SecretKey::public_key).collect();
         let chain = mainnet();
         let root = chain.network().genesis_validators_root().unwrap();
-        let bytes = |bytes: &[u8]| format!("'\\x{}'", hex::encode(bytes));
-
-        postgres.sql(
-            "postgres",
-            &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"),
-        );
-        postgres.sql("postgres", &format!("CREATE DATABASE {DATABASE}"));
-        postgres.sql(DATABASE, SCHEMA);
-        postgres.sql(DATABASE, ATTEST);
-        postgres.sql(
-            DATABASE,
-            &format!(
-                "INSERT INTO metadata VALUES (1, {})",
-                bytes(root.as_bytes())
-            ),
-        );
-
-        for key in &keys {
-            postgres.sql(
-                DATABASE,
-                &format!(
-                    "INSERT INTO validators (public_key) VALUES ({})",
-                    bytes(key.as_bytes())
-                ),
-            );
-        }
+        create_database(&postgres, root, &keys);
 
         let signer = deployment(dir).signer(1).unwrap().following_redirects(true);
         let text = |path: &Path| path.to_str().unwrap().to_owned();
@@ -444,7 +449,7 @@ async fn a_key_that_was_live_beyond_its_history_moves_only_with_a_flag_and_a_flo
 }
 
 /// What the owner of the database runs before the first move.
-fn create_moves_table() -> String {
+pub fn create_moves_table() -> String {
     format!(
         "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL,
              off_since timestamptz, asked_at timestamptz);

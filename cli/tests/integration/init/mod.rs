@@ -4,6 +4,7 @@
 mod access;
 pub(crate) mod beacon;
 mod credentials;
+mod dishonest;
 mod explain;
 mod files;
 mod first_cluster;
@@ -14,5 +15,6 @@ mod revocation;
 mod runbooks;
 mod running;
 mod site;
+mod threshold;
 mod two_clients;
 mod update;

@@ -156,6 +156,10 @@ impl Site {
         format!("http://{address}")
     }
 
+    pub fn process(&self, name: &str) -> &Process {
+        &self.processes[name]
+    }
+
     pub fn kill(&mut self, name: &str) {
         let mut child = self.processes.remove(name).unwrap();
         child.kill().unwrap();

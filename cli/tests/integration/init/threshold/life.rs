@@ -1,0 +1,100 @@
+//! The rare events of a cluster's life, by the commands that `init` prints for them.
+
+use super::cluster::{Cluster, IMPORT};
+use crate::init::site::assert_says;
+
+/// Runs the printed commands, with the test's files in place of the operator's.
+pub fn follow(cluster: &mut Cluster, steps: &str) {
+    for line in steps
+        .lines()
+        .filter_map(|it| it.strip_prefix("  consigner "))
+    {
+        let line = line
+            .replace(
+                "--from validator_keys --password-file password.txt",
+                "--web3signer-config keys",
+            )
+            .replace("cluster restore", "cluster restore --yes");
+        match line.strip_prefix("run --config cluster/") {
+            Some(path) => cluster.site.start(path.split_once('/').unwrap().0),
+            None => drop(cluster.site.ends(0, &line)),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
+    let mut cluster = Cluster::with_shares(4);
+    let key = cluster.keys()[0];
+    let randao = cluster.chain.randao(1);
+
+    let steps = cluster
+        .site
+        .ends(0, "init update --dir cluster --new-master-key");
+    cluster.restart();
+    let early = cluster
+        .site
+        .ends(2, "init update --dir cluster --drop-old-master-keys");
+    assert_says(&early, &["run `consigner keys rewrap` first"]);
+    follow(&mut cluster, &steps);
+    cluster.restart();
+    cluster.assert_all_sign(1, &randao).await;
+
+    replace_a_wiped_host(&mut cluster).await;
+    cluster
+        .site
+        .write("PASSPHRASE", "a passphrase for the test");
+    cluster.site.ends(
+        0,
+        "cluster backup --dir cluster --to BACKUP --passphrase-file PASSPHRASE",
+    );
+    // Without node 3, nothing is signed unless the new holder takes part.
+    cluster.kill("node3");
+    let target = cluster.until_votes(key).await;
+
+    for node in ["node1", "node2", "node5"] {
+        cluster.kill(node);
+    }
+    std::fs::rename(cluster.site.path("cluster"), cluster.site.path("lost")).unwrap();
+    let steps = cluster.site.ends(0, "init restore --dir lost --to cluster");
+    let (restore, rest) = steps.split_once("  consigner cluster status").unwrap();
+    let (join, import) = rest.split_once("A backup has no shares").unwrap();
+    // Only this file knows of the vote that came after the backup.
+    cluster.site.shell("mkdir -m 700 cluster/node2/data; cp -p lost/node2/data/keyholder-watermarks cluster/node2/data");
+    follow(&mut cluster, restore);
+    cluster.until_status_says("Ready to sign").await;
+    follow(&mut cluster, join);
+    cluster.until_status_says("too few holders can sign").await;
+    assert_says(&cluster.site.ends(3, IMPORT), &["--old-holders-stopped"]);
+    follow(&mut cluster, import);
+
+    let admin = cluster.admin();
+    let holders = admin.holders().unwrap().unwrap();
+    for report in holders.inspect(&[key], false).await.reports(0) {
+        let vote = report.unwrap().watermarks.as_import(key).attestation;
+        assert_eq!(vote.unwrap().max_target_epoch, target);
+    }
+    cluster.until_votes(key).await;
+}
+
+async fn replace_a_wiped_host(cluster: &mut Cluster) {
+    cluster.kill("node4");
+    std::fs::remove_dir_all(cluster.site.path("cluster/node4")).unwrap();
+    let replace = format!(
+        "init node --dir cluster {} --replaces 4",
+        cluster.site.host(4)
+    );
+    let steps = cluster.site.ends(0, &replace);
+    let (join, import) = steps.split_once("Import all keys again").unwrap();
+
+    follow(cluster, join);
+    cluster.assert_all_sign(4, &cluster.chain.randao(1)).await;
+    cluster.until_status_says("node5 lacks shares").await;
+    let refused = cluster.site.ends(1, "cluster remove --dir cluster --id 2");
+    assert_says(&refused, &["--allow-too-few-holders"]);
+
+    follow(cluster, import);
+    cluster.until_ready();
+    assert_says(&cluster.site.ends(0, IMPORT), &["3 duplicate"]);
+}

@@ -1,0 +1,270 @@
+//! What administrators can and cannot make four holders do: steps of the test in `signing`.
+
+use super::cluster::{Cluster, IMPORT};
+use crate::common::{START, patiently};
+use crate::init::site::assert_says;
+use consigner_api::client::ClusterClient;
+use consigner_api::wire::{THRESHOLD_MARK, path};
+use consigner_base::time::now_ms;
+use consigner_dev::signing::{Duty, Vote};
+use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
+use consigner_keys::keystore::{Kdf, Keystore, Password};
+use consigner_node::certs::{Authority, Key, Subject, Validity};
+use consigner_rules::interchange::Interchange;
+use consigner_rules::primitives::OrderId;
+use consigner_rules::threshold::Stop;
+use consigner_rules::threshold::holder::{Record, Waivers};
+use consigner_rules::{Epoch, PublicKey};
+use consigner_testkit::wait::until;
+use http::Method;
+use serde_json::{Value, json};
+
+const LIST: &str = "cluster/admin/holders.json";
+
+/// What each holder keeps for this key.
+async fn records(cluster: &Cluster, key: PublicKey) -> Vec<Record> {
+    let admin = cluster.admin();
+    let answers = admin
+        .holders()
+        .unwrap()
+        .unwrap()
+        .inspect(&[key], false)
+        .await;
+    answers.all().unwrap();
+    answers
+        .reports(0)
+        .into_iter()
+        .map(|report| report.unwrap().record)
+        .collect()
+}
+
+async fn status_of(client: &ClusterClient, order: &Order) -> u16 {
+    let answer = client.post_json(path::HOLDER, json!(order).to_string(), START);
+    answer.await.unwrap().response.status.as_u16()
+}
+
+pub fn a_wrong_list_of_holders_sends_nothing(cluster: &Cluster) {
+    let site = &cluster.site;
+    let list = site.read(LIST);
+    let delete = format!(
+        "keys delete --dir cluster --without-slashing-protection {}",
+        cluster.keys()[0]
+    );
+
+    std::fs::remove_file(site.path(LIST)).unwrap();
+    for command in [IMPORT, &delete] {
+        assert_says(&site.ends(1, command), &[LIST, "must lie beside it"]);
+    }
+
+    let swapped = list
+        .replace("node1", "other")
+        .replace("node2", "node1")
+        .replace("other", "node2");
+    let one_host_twice = list.replace(&site.host(2), &site.host(1));
+    for wrong in [swapped, one_host_twice] {
+        site.write(LIST, &wrong);
+        assert_says(
+            &site.ends(1, IMPORT),
+            &["nothing was sent", "holder node2-api"],
+        );
+    }
+    site.write(LIST, &list);
+}
+
+pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
+    let (site, key) = (&cluster.site, cluster.keys()[0]);
+    let file = site.path("cluster/node1/data/keyholder-watermarks");
+    let size = file.metadata().unwrap().len();
+    let first = records(cluster, key).await;
+
+    assert_says(&site.ends(0, IMPORT), &["0 imported, 3 duplicate"]);
+    assert_eq!(records(cluster, key).await, first);
+
+    let dealt = site.ends(0, &format!("{IMPORT} --fresh-shares"));
+    assert_says(
+        &dealt,
+        &["3 keys that sign now get new shares", "3 imported"],
+    );
+    for (old, new) in first.iter().zip(records(cluster, key).await) {
+        assert_ne!(old.share.unwrap().dealing, new.share.unwrap().dealing);
+    }
+
+    // All that an import does before it dies.
+    let stop = Order::Stop {
+        stop: Stop {
+            id: OrderId([7; 16]),
+            at_ms: now_ms(),
+            next: first[0].sets.first().cloned(),
+        },
+        keys: vec![(key, Waivers::default())],
+    };
+    for place in 1..=4 {
+        assert_eq!(
+            status_of(&site.client("admin", &site.host(place)), &stop).await,
+            200
+        );
+    }
+    cluster
+        .until_unavailable(key, &["consigner keys import"])
+        .await;
+    cluster.until_status_says("import is unfinished").await;
+
+    assert_says(&site.ends(0, IMPORT), &["1 imported, 2 duplicate"]);
+    cluster.assert_all_sign(1, &cluster.chain.randao(1)).await;
+    assert_eq!(file.metadata().unwrap().len(), size);
+}
+
+pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
+    let site = &cluster.site;
+    let inspect = |count: usize| Order::Inspect {
+        keys: (0..=u8::MAX)
+            .take(count)
+            .map(|byte| PublicKey([byte; 48]))
+            .collect(),
+        rewrap: false,
+    };
+    site.ends(0, "policy apply --dir cluster --grant other=operator");
+    std::fs::create_dir(site.path("cluster/caller")).unwrap();
+    site.write("cluster/caller/ca.pem", &site.read("cluster/ca/nodes.pem"));
+
+    for (ca, name, mark, status) in [
+        ("admins", "admin", Some(THRESHOLD_MARK), 200),
+        ("admins", "admin", None, 403),
+        ("admins", "other", Some(THRESHOLD_MARK), 403),
+        ("clients", "admin", Some(THRESHOLD_MARK), 403),
+    ] {
+        let [ca_cert, ca_key] =
+            ["pem", "key"].map(|it| site.path(&format!("cluster/ca/{ca}.{it}")));
+        let subject = Subject {
+            uris: Vec::from_iter(mark.map(str::to_owned)),
+            ..Subject::client(name)
+        };
+        let key = Key::generate().unwrap();
+        let cert =
+            Authority::open(&ca_cert, &ca_key)
+                .unwrap()
+                .issue(&subject, &key, Validity::days(1));
+        site.write("cluster/caller/cert.pem", &cert.unwrap());
+        site.write("cluster/caller/key.pem", &key.pem());
+
+        let caller = site.client("caller", &site.host(1));
+        assert_eq!(
+            status_of(&caller, &inspect(1)).await,
+            status,
+            "{ca} {subject:?}"
+        );
+    }
+
+    let admin = cluster.admin();
+    assert_eq!(status_of(&admin, &inspect(ORDER_KEYS_MAX)).await, 200);
+    assert_eq!(status_of(&admin, &inspect(ORDER_KEYS_MAX + 1)).await, 400);
+    let padded = json!(inspect(1)).to_string() + &" ".repeat(512 << 10);
+    // The node may close the connection while the body is still on its way.
+    until("413", async || {
+        let answer = admin.post_json(path::HOLDER, padded.clone(), START).await;
+        answer.is_ok_and(|it| it.response.status == 413)
+    })
+    .await;
+}
+
+pub async fn the_key_manager_api_gives_advice(cluster: &Cluster) {
+    const ROUTE: &str = "/eth/v1/keystores";
+    let password = "correct horse battery";
+    let keystore = Keystore::encrypt(
+        &cluster.secrets[0],
+        &Password::new(password),
+        "m/12381/3600/0/0/0",
+        Kdf::Pbkdf2 { c: 2 },
+    );
+    let import = json!({"keystores": [keystore.unwrap().to_json()], "passwords": [password]});
+    let delete = json!({"pubkeys": [cluster.keys()[0]]});
+
+    let admin = cluster.admin();
+    for (method, body, advice) in [
+        (Method::POST, import, "consigner keys import"),
+        (Method::DELETE, delete, "consigner keys delete"),
+    ] {
+        let answer = admin
+            .call(method, ROUTE, &[], body.to_string().into(), START)
+            .await;
+        let answer: Value = answer.unwrap().json().unwrap();
+        assert_eq!(answer["data"][0]["status"], "error", "{answer}");
+        assert_says(&answer.to_string(), &[advice]);
+    }
+
+    let listed: Value = admin.get(ROUTE).await.unwrap();
+    assert_eq!(listed["data"].as_array().unwrap().len(), 3);
+}
+
+/// The chain has justified nothing since this epoch, which is before the import.
+pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
+    let public_key = cluster.keys()[0];
+    let sources = async || {
+        let records = records(cluster, public_key).await;
+        Vec::from_iter(records.iter().map(|it| it.floor.unwrap().marks.source))
+    };
+    assert!(sources().await.iter().all(|source| *source > justified));
+
+    let resume = format!("cluster resume --dir cluster --justified-epoch {justified}");
+    assert_says(
+        &cluster.site.ends(0, &resume),
+        &["all holders have corrected"],
+    );
+    assert_eq!(sources().await, [justified; 4]);
+
+    let stalled_vote = |target| {
+        let vote = Vote {
+            slot: cluster.chain.first_slot(target),
+            source: justified,
+            target,
+            head: 1,
+        };
+        Duty {
+            public_key,
+            body: cluster.chain.attestation(&vote),
+        }
+    };
+    cluster.until_signs(stalled_vote).await;
+}
+
+pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
+    let [key, other, _] = cluster.keys();
+    cluster.kill("node4");
+    let target = cluster.until_votes(key).await;
+
+    let site = &cluster.site;
+    let fresh = site.ends(1, &format!("{IMPORT} --fresh-shares"));
+    assert_says(&fresh, &["nothing was sent", "node4"]);
+
+    let delete = format!("keys delete --dir cluster --pubkey {key} --pubkey {other}");
+    let deleted = site.ends(
+        0,
+        &format!("{delete} --slashing-protection-out history.json"),
+    );
+    assert_says(&deleted, &["deleted", "erase the last shares", "node4"]);
+    let histories = Interchange::parse(site.read("history.json"))
+        .unwrap()
+        .reduce();
+    let history = histories.iter().find(|it| it.public_key == key).unwrap();
+    assert_eq!(history.attestation.unwrap().max_target_epoch, target);
+    let answer = patiently(&cluster.validator(1), &cluster.vote(key, target + 1, 1)).await;
+    assert_says(&answer.to_string(), &["404"]);
+
+    cluster.site.start("node4");
+    cluster.until_ready();
+    let site = &cluster.site;
+    assert!(records(cluster, key).await[3].share.is_some());
+    site.ends(0, &format!("{delete} --without-slashing-protection"));
+    assert_says(&site.ends(3, IMPORT), &["was deleted", "2 error"]);
+    assert!(
+        records(cluster, key)
+            .await
+            .iter()
+            .all(|it| it.share.is_none())
+    );
+
+    let accepted = site.ends(3, &format!("{IMPORT} --accept {other}"));
+    assert_says(&accepted, &["1 imported, 1 duplicate, 1 error"]);
+    site.ends(0, &format!("{IMPORT} --slashing-protection history.json"));
+    cluster.assert_all_sign(4, &cluster.chain.randao(1)).await;
+}

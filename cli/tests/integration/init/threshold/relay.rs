@@ -1,0 +1,133 @@
+//! Records what a host gets from the commands. It has that host's certificate, and stands in for
+//! its keyholder as the recipient of secrets, so it reads all that root on the host could.
+
+use crate::common::START;
+use crate::init::site::Site;
+use bytes::Bytes;
+use consigner_api::client::ClusterClient;
+use consigner_keys::keyholder::shares::Order;
+use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};
+use consigner_net::tls::{ALPN_API, ListenerTls};
+use consigner_net::{HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
+use consigner_rules::PublicKey;
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use serde_json::{Value, from_value, json};
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, OnceLock};
+use tokio_util::sync::CancellationToken;
+
+/// Serves until its runtime ends.
+pub struct Relay {
+    pub address: String,
+    /// The bodies of all requests and answers.
+    pub bodies: Mutex<Vec<u8>>,
+    /// The secret of each parcel, in hexadecimal.
+    pub opened: Mutex<Vec<String>>,
+    node: ClusterClient,
+    key: ParcelKey,
+    keyholder: OnceLock<Recipient>,
+}
+
+impl Relay {
+    pub async fn to(site: &Site, place: u16) -> Arc<Self> {
+        let file = |name: &str| site.path(&format!("cluster/node{place}/tls/{name}"));
+        let tls = ListenerTls::from(ServerTls {
+            cert: file(&format!("node{place}-api.pem")),
+            key: file(&format!("node{place}-api.key")),
+            client_ca: file("admins-ca.pem"),
+        });
+        let options = ListenerOptions {
+            name: "relay".into(),
+            addr: "127.0.0.1:0".parse().unwrap(),
+            tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
+            limits: ListenerLimits::default(),
+        };
+        let listener = HttpListener::bind(options).await.unwrap();
+
+        let relay = Arc::new(Self {
+            address: listener.local_addr().to_string(),
+            bodies: Mutex::default(),
+            opened: Mutex::default(),
+            node: site.client("admin", &site.host(place)),
+            key: ParcelKey::generate().unwrap(),
+            keyholder: OnceLock::new(),
+        });
+        let serving = Arc::clone(&relay);
+        let service = tower::service_fn(move |request| Arc::clone(&serving).forward(request));
+        tokio::spawn(listener.serve(service, CancellationToken::new()));
+        relay
+    }
+
+    async fn forward(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Full<Bytes>>, Infallible> {
+        let (head, body) = request.into_parts();
+        let body = self.record(
+            body.collect().await.unwrap().to_bytes(),
+            Self::readdress_request,
+        );
+        let path = head.uri.path_and_query().unwrap().as_str();
+        let answer = self
+            .node
+            .call(head.method, path, &[], body, START)
+            .await
+            .unwrap()
+            .response;
+
+        let mut response = Response::new(self.record(answer.body, Self::name_own_key).into());
+        *response.status_mut() = answer.status;
+        *response.headers_mut() = answer.headers;
+        response.headers_mut().remove(http::header::CONTENT_LENGTH);
+        Ok(response)
+    }
+
+    fn record(&self, body: Bytes, edit: fn(&Self, &mut Value)) -> Bytes {
+        self.bodies.lock().unwrap().extend_from_slice(&body);
+        let Ok(mut json) = serde_json::from_slice(&body) else {
+            return body;
+        };
+        edit(self, &mut json);
+        json.to_string().into()
+    }
+
+    fn name_own_key(&self, answer: &mut Value) {
+        for (name, value) in answer.as_object_mut().into_iter().flatten() {
+            if name == "recipient" {
+                self.keyholder
+                    .get_or_init(|| from_value(value.take()).unwrap());
+                *value = json!(self.key.recipient());
+            }
+            self.name_own_key(value);
+        }
+    }
+
+    fn readdress_request(&self, request: &mut Value) {
+        if let Ok(mut order) = from_value(request.clone()) {
+            if let Order::Accept { shares, .. } = &mut order {
+                for (history, parcel) in shares {
+                    *parcel = self.readdress(&history.public_key, parcel);
+                }
+            }
+            *request = json!(order);
+        } else if let Some(encrypted) = request.get_mut("encrypted").filter(|it| it.is_object()) {
+            encrypted["recipient"] = json!(self.keyholder.get());
+            for entry in encrypted["keys"].as_array_mut().unwrap() {
+                let key = from_value(entry["pubkey"].clone()).unwrap();
+                let parcel = Parcel(hex::decode(&entry["parcel"].as_str().unwrap()[2..]).unwrap());
+                entry["parcel"] = json!(hex::encode(self.readdress(&key, &parcel).0));
+            }
+        }
+    }
+
+    fn readdress(&self, key: &PublicKey, parcel: &Parcel) -> Parcel {
+        let secret = self.key.open_secret(key, parcel).unwrap();
+        self.opened
+            .lock()
+            .unwrap()
+            .push(secret.expose_hex().to_string());
+        Parcel::of_secret(key, &secret, self.keyholder.get().unwrap()).unwrap()
+    }
+}
