@@ -1,4 +1,4 @@
-//! Four machines made of namespaces, on which the manual's commands run as they stand.
+//! Machines made of namespaces, on which the manual's commands run as they stand.
 
 use super::site::{Site, VARIABLES, ended};
 use crate::common::binary;

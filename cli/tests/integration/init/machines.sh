@@ -1,5 +1,5 @@
 #!/bin/bash
-# machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.3. Each has its own network,
+# machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.5. Each has its own network,
 # /etc, /run and /var/lib. Start it in new network, mount and process namespaces, which end everything with it.
 # Under the names ssh, scp, sudo, apt-get and systemctl it stands in for those programs.
 set -eu -o pipefail
@@ -117,7 +117,7 @@ host)
     ip link add lan up type bridge
     ip address add 10.0.0.9/24 dev lan
     mkfifo machines/booted
-    for n in 1 2 3; do
+    for n in 1 2 3 4 5; do
         unshare --net --mount host 10.0.0.$n &
         timeout 60 cat machines/booted >machines/10.0.0.$n.pid
         ip link add host$n up master lan type veth peer name eth0 netns "$(cat machines/10.0.0.$n.pid)"

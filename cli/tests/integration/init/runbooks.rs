@@ -1,7 +1,7 @@
 //! The runbooks as they stand, one after another on one cluster behind HAProxy, while a client
 //! signs.
 
-use super::machines::{Machines, block, curl_for_a_signature, first_signature};
+use super::machines::{INSTALL, Machines, block, curl_for_a_signature, first_signature};
 use super::site::assert_says;
 use consigner_testkit::{need, postgres};
 
@@ -12,6 +12,7 @@ const RESTORE: &str = include_str!("../../../../docs/runbooks/restore.md");
 const POSTGRES: &str = include_str!("../../../../docs/runbooks/postgres-archive.md");
 const MISSED_DUTY: &str = include_str!("../../../../docs/runbooks/missed-duty.md");
 const BACKUPS: &str = include_str!("../../../../docs/runbooks/backups.md");
+const HOLDER: &str = include_str!("../../../../docs/runbooks/replace-a-holder.md");
 const EXIT: &str = include_str!("../../../../docs/runbooks/voluntary-exit.md");
 
 /// What the operator would get from a beacon node on Hoodi.
@@ -145,4 +146,26 @@ fn the_runbooks_lose_no_duty() {
         curl_for_a_signature().split('\'').nth(1).unwrap(),
         "restored.json",
     );
+}
+
+#[test]
+#[ignore = "needs root, iproute2, HAProxy and curl; runs alone"]
+fn holders_are_installed_replaced_added_and_removed() {
+    let machines = Machines::new();
+    let curl = curl_for_a_signature();
+    let script = [
+        block(INSTALL, "threshold: nodes"),
+        block(INSTALL, "install: cluster"),
+        block(INSTALL, "install: sign"),
+        "ssh root@10.0.0.2 'systemctl disable --now consigner && rm -r /etc/consigner /var/lib/consigner/*'\n",
+        &commands(HOLDER),
+        // Now the host that was replaced must take part.
+        "ssh root@10.0.0.3 systemctl disable --now consigner\n",
+        &format!("{curl} >last.json\n"),
+    ];
+
+    let output = machines.run(&script.concat());
+
+    assert_eq!(output.matches("1 imported").count(), 4, "{output}");
+    machines.assert_signed(curl.split('\'').nth(1).unwrap(), "last.json");
 }
