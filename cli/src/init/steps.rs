@@ -472,7 +472,7 @@ impl Steps<'_> {
                     "{} --slashing-protection history.json",
                     self.import_command()
                 ),
-                format!("consigner keys rewrap {profile}"),
+                format!("consigner keys rewrap {profile} --force-new-data-key"),
             ],
         );
     }
