@@ -2,9 +2,9 @@
 
 use super::cluster::{Cluster, IMPORT};
 use crate::common::{START, patiently};
-use crate::init::site::assert_says;
+use crate::init::site::{assert_says, history_until};
 use consigner_api::client::ClusterClient;
-use consigner_api::wire::{THRESHOLD_MARK, path};
+use consigner_api::wire::{HolderList, THRESHOLD_MARK, path};
 use consigner_base::time::now_ms;
 use consigner_dev::signing::{Duty, Vote};
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
@@ -78,6 +78,7 @@ pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
     let first = records(cluster, key).await;
 
     assert_says(&site.ends(0, IMPORT), &["0 imported, 3 duplicate"]);
+    harmful_imports_are_refused(cluster);
     assert_eq!(records(cluster, key).await, first);
 
     let dealt = site.ends(0, &format!("{IMPORT} --fresh-shares"));
@@ -112,6 +113,26 @@ pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
     assert_says(&site.ends(0, IMPORT), &["1 imported, 2 duplicate"]);
     cluster.assert_all_sign(1, &cluster.chain.randao(1)).await;
     assert_eq!(file.metadata().unwrap().len(), size);
+}
+
+fn harmful_imports_are_refused(cluster: &Cluster) {
+    let site = &cluster.site;
+    let list = site.read(LIST);
+    let mut shorter: HolderList = serde_json::from_str(&list).unwrap();
+    shorter.holders.pop();
+    site.write(LIST, &json!(shorter).to_string());
+    assert_says(&site.ends(1, IMPORT), &["Correct the list of holders"]);
+    site.write(LIST, &list);
+
+    let network = cluster.chain.network();
+    let in_two_hours = network.epoch_at_time(now_ms() + 7_200_000).unwrap();
+    let mut history: Value = history_until(&cluster.keys(), in_two_hours)
+        .parse()
+        .unwrap();
+    history["metadata"]["genesis_validators_root"] = json!(network.genesis_validators_root());
+    site.write("ahead.json", &history.to_string());
+    let import = format!("{IMPORT} --fresh-shares --slashing-protection ahead.json");
+    assert_says(&site.ends(3, &import), &["0 imported", "future"]);
 }
 
 pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
@@ -153,6 +174,14 @@ pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
             status,
             "{ca} {subject:?}"
         );
+        if mark.is_none() {
+            site.write(
+                "cluster/caller/profile.yaml",
+                &site.read("cluster/admin/profile.yaml"),
+            );
+            let import = IMPORT.replace("--dir cluster", "--profile cluster/caller/profile.yaml");
+            assert_says(&site.ends(1, &import), &["nothing was sent", "threshold"]);
+        }
     }
 
     let admin = cluster.admin();
@@ -225,6 +254,11 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         }
     };
     cluster.until_signs(stalled_vote).await;
+
+    let resumed = cluster
+        .site
+        .ends(0, "cluster resume --dir cluster --at-epoch now");
+    assert_says(&resumed, &["all holders have corrected"]);
 }
 
 pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {

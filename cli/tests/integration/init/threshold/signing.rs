@@ -115,6 +115,11 @@ async fn one_frozen_process_stops_nothing(cluster: &Cluster) {
     cluster
         .until_unavailable(key, &["too few holders", "node3", "node4"])
         .await;
+    let client = cluster.validator(1);
+    until("node 1 to be not ready", async || {
+        client.probe("/ready", START).await == Some(StatusCode::SERVICE_UNAVAILABLE)
+    })
+    .await;
 }
 
 async fn local_limits_hold_until_a_restart_changes_them(cluster: &mut Cluster) {
