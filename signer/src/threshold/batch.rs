@@ -1,5 +1,5 @@
 //! Gathers messages into rounds. A round has a fixed cost of several signatures, so messages that
-//! arrive during one wait for the next. Each priority has its own queue.
+//! arrive during one wait for the next. Each priority has its own queue, and blocks never wait.
 
 use super::round::{Holders, HoldersError, Job};
 use consigner_keys::SignPriority;
@@ -7,6 +7,7 @@ use consigner_keys::keyholder::SignRequest;
 use consigner_keys::keyholder::shares::QUESTIONS_MAX;
 use consigner_rules::Signature;
 use consigner_rules::threshold::limits::Purpose;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -16,7 +17,11 @@ const WAITING_MAX: usize = 8192;
 
 /// How long a round holds back the next, unless that is full. Any longer wait is for a distant or
 /// silent holder.
-const HOLD_TIME: Duration = Duration::from_millis(30);
+const HOLD_TIME: Duration = Duration::from_millis(100);
+
+/// A few messages at once are the beginning of a burst, so they wait this long for more.
+const FEW: Range<usize> = 2..32;
+const GATHER_TIME: Duration = Duration::from_millis(5);
 
 pub(crate) struct Batcher([Lane; 3]);
 
@@ -76,6 +81,7 @@ async fn start_rounds(
     priority: SignPriority,
     mut queue: mpsc::UnboundedReceiver<Job>,
 ) {
+    let may_wait = priority != SignPriority::High;
     let mut jobs = Vec::new();
     loop {
         if jobs.is_empty() {
@@ -86,6 +92,9 @@ async fn start_rounds(
         }
         // Yield so that the other verdicts of the same log entry join this round.
         tokio::task::yield_now().await;
+        if may_wait && FEW.contains(&(jobs.len() + queue.len())) {
+            tokio::time::sleep(GATHER_TIME).await;
+        }
         while jobs.len() < QUESTIONS_MAX
             && let Ok(job) = queue.try_recv()
         {
@@ -94,6 +103,10 @@ async fn start_rounds(
 
         let round =
             tokio::spawn(Arc::clone(&holders).run_round(priority, std::mem::take(&mut jobs)));
+        if !may_wait {
+            continue;
+        }
+
         let fill_next = async {
             while jobs.len() < QUESTIONS_MAX
                 && let Some(job) = queue.recv().await
