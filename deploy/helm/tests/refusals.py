@@ -15,6 +15,8 @@ MISTAKES = [
     ({"replicas": "3"}, "replicas"),
     ({"replicas": 9}, "replicas"),
     ({"replicas": 4}, "replicas is 4"),
+    ({"config": {"keys": {"threshold": {"admins": ["admin"]}}}}, "needs separate hosts"),
+    ({"extraEnv": [{"name": "CONSIGNER_KEYS_THRESHOLD_ADMINS", "value": "admin"}]}, "needs separate hosts"),
     ({"clusterId": ""}, "clusterId is not set"),
     ({"clusterId": "production"}, "clusterId"),
     ({"network": ""}, "network is not set"),

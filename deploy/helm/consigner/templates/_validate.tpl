@@ -138,6 +138,10 @@
 {{/* Settings that other objects depend on, each with the value that sets it. */}}
 {{- define "consigner.problems.config" -}}
 {{- include "consigner.unknownSettings" (dict "reference" (.Files.Get "files/settings.md") "prefix" "" "section" .Values.config) }}
+{{- $keys := .Values.config.keys }}
+{{- if or (and (kindIs "map" $keys) (hasKey $keys "threshold")) (contains "CONSIGNER_KEYS_THRESHOLD_" (toJson .Values.extraEnv)) }}
+  keys.threshold needs separate hosts, but pods share one control plane: remove it, or use `consigner init --threshold`
+{{- end }}
 {{- $owned := dict
   "node.id" "memberIds" "node.name" "fullnameOverride" "node.data-dir" "persistence" "cluster.id" "clusterId"
   "network" "network" "api.clients" "clients" "api.admins" "admins" "api.advertise-url" "clusterDomain"
