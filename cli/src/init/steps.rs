@@ -447,8 +447,8 @@ impl Steps<'_> {
     pub fn print_threshold_admins(&self) {
         let names = Vec::from_iter(self.plan.threshold_admins().into_iter().cloned());
         output::line(&format!(
-            "\nWho may import and delete threshold keys does not follow the policy. It changes to {} only\n\
-             when you hand out the folders and restart the nodes.",
+            "\nWho may import and delete threshold keys does not follow the policy. The hosts learn the new list ({})\n\
+             only when you hand out the folders and restart the nodes.",
             names.join(", ")
         ));
     }
@@ -463,7 +463,8 @@ impl Steps<'_> {
         let profile = self.profile_flag();
         print_step(
             "The cluster's present keys stay whole, and keep signing. To split them, make sure that you have all their\n\
-             keystores, list their public keys in keys.txt, and run this. Then erase old disks and backups.",
+             keystores, put some public keys of `consigner keys list` into keys.txt, and run this. They sign nothing from\n\
+             the deletion until the epoch after their import. When all are split, erase old disks and backups.",
             [
                 format!(
                     "consigner keys delete {profile} --pubkey-file keys.txt --slashing-protection-out history.json"

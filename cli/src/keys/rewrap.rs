@@ -119,6 +119,8 @@ async fn rewrap(
     })
     .await?;
 
+    // First, because `init update --drop-old-master-keys` takes a new data key as the sign that no
+    // share needs the old master key.
     rewrap_shares(client, &views, &report.sealer, timeout).await?;
 
     let existing_ids: Vec<String> = views[0]

@@ -24,8 +24,8 @@ use std::time::Duration;
 /// checked later, when a call reaches it.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the first enclave attestation check waits for a keyholder that is still starting.
-const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the first check waits for a node or keyholder that is still starting.
+const STARTING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why no node accepted a call.
 #[derive(Debug)]
@@ -120,14 +120,15 @@ impl Importer {
                 let reason = "threshold keys are never in an enclave; leave out its measurements";
                 return Err(SendError::refused(reason));
             }
-            if let Some(holders) = client.holders().map_err(SendError::Call)? {
-                holders
-                    .inspect(&[], false)
-                    .await
-                    .all()
-                    .map_err(SendError::Call)?;
-            }
-            return Ok(());
+            let reach_holders = || async {
+                match client.holders()? {
+                    Some(holders) => holders.inspect(&[], false).await.all().map(drop),
+                    None => Ok(()),
+                }
+            };
+            return retry(STARTING_TIMEOUT, CallError::is_transient, reach_holders)
+                .await
+                .map_err(SendError::Call);
         }
 
         let fetch_evidence = async |node| {
@@ -170,7 +171,7 @@ impl Importer {
         let is_starting = |error: &SendError| {
             error.is_transient() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
         };
-        retry(FIRST_ATTESTATION_TIMEOUT, is_starting, || {
+        retry(STARTING_TIMEOUT, is_starting, || {
             self.call_trusted_node(async |_, _| Ok(()))
         })
         .await?;

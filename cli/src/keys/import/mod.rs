@@ -29,6 +29,7 @@ use consigner_keys::source::{
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_rules::PublicKey;
+use consigner_rules::threshold::threshold;
 pub(super) use flags::ImportArgs;
 #[cfg(feature = "postgres")]
 pub(super) use flags::SourceArgs;
@@ -116,6 +117,11 @@ async fn import(
             let survey = Survey::take(client, &holders, &entries, args.fresh_shares)
                 .await
                 .context("nothing was sent")?;
+            let count = holders.names().len();
+            output::stderr_line(&format!(
+                "each key is split among {count} holders, of which {} sign",
+                threshold(count)
+            ));
             (survey.complete.clone(), survey)
         }
         None if args.fresh_shares => {
