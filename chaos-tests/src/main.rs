@@ -94,6 +94,9 @@ struct Devnet {
     /// Keep the keys in the nodes' own processes
     #[arg(long)]
     no_keyholder: bool,
+    /// Split the keys among four nodes. The default faults are then those that import them again
+    #[arg(long, conflicts_with = "no_keyholder")]
+    threshold: bool,
     /// Where the page with the plots is written [default: devnet.html]
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -117,7 +120,8 @@ struct Partition {
     /// For how many minutes new faults are injected
     #[arg(long, value_name = "M", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=partition::MINUTES_MAX))]
     minutes: u64,
-    /// 3 or 5 voters [default: 3 for an even seed; 5 for an odd one, and with --faults]
+    /// 3 or 5 voters [default: 3 for an even seed; 5 for an odd one, and with --faults]. With
+    /// threshold keys, 4 takes the place of 3
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
     /// Inject these faults, not random ones: `+` combines them, `,` repairs the cluster in between
@@ -131,6 +135,9 @@ struct Partition {
     /// Give each node a keyholder process
     #[arg(long)]
     keyholder: bool,
+    /// Split the keys among the nodes [default: if 3 divides the seed, without --nodes and --faults]
+    #[arg(long)]
+    threshold: bool,
     /// Where the page with the plot is written [default: chaos-SEED.html]
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -229,6 +236,7 @@ const EXAMPLES: &str = "Examples:
   consigner-chaos --seed 7 --scenario mixed --json
   consigner-chaos partition --seed 7 --minutes 30
   consigner-chaos partition --faults ring,delay+bridge+kill
+  consigner-chaos partition --threshold --faults kill-keyholder,wipe
   consigner-chaos devnet --minutes 60
   consigner-chaos devnet --client prysm --standby --faults kill-leader,split,kill-preferred
   consigner-chaos archive --decisions 100000 --seed 7
@@ -378,6 +386,7 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
         nodes,
         faults,
         keyholder,
+        threshold,
         html,
         binary,
         inside,
@@ -385,8 +394,9 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
 
     let seed = seed_or_random(seed)?;
     let binary = binary::absolute(binary.map_or_else(binary::beside, Ok)?)?;
+    let uses_threshold = threshold || nodes.is_none() && faults.is_empty() && seed % 3 == 0;
     let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 {
-        3
+        3 + u64::from(uses_threshold)
     } else {
         5
     });
@@ -396,7 +406,8 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
         nodes,
         minutes,
         faults,
-        uses_keyholder: keyholder,
+        uses_keyholder: keyholder || uses_threshold,
+        uses_threshold,
         binary,
     };
     options.check()?;
@@ -429,11 +440,12 @@ async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::e
         minutes: args.minutes.unwrap_or(0),
         uses_balancer: !args.no_balancer,
         uses_keyholder: !args.no_keyholder,
+        uses_threshold: args.threshold,
         has_standby: args.standby,
         uses_preference: !args.no_preference,
     };
     if options.faults.is_empty() {
-        options.faults = options.playable_faults();
+        options.faults = options.default_faults();
     }
     options.check()?;
 

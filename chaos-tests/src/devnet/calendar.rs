@@ -5,6 +5,8 @@ use crate::oracle::history::Clock;
 use consigner_rules::{Epoch, Slot};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(4);
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Calendar {
     pub chain: Chain,
@@ -49,6 +51,15 @@ impl Calendar {
 
     pub fn epoch(&self) -> Epoch {
         self.chain.epoch_of(self.slot())
+    }
+
+    pub fn epoch_at(&self, time: Duration) -> Epoch {
+        self.chain.epoch_of(self.slot_at(time))
+    }
+
+    /// The last epoch under the floor of an import at this time; see docs/concepts/floors.md.
+    pub fn floor_of_import(&self, time: Duration) -> Epoch {
+        self.epoch_at(time + self.chain.slot.max(CLOCK_DIFFERENCE_MAX) + 2 * CLOCK_DIFFERENCE_MAX)
     }
 
     pub fn start_of(&self, slot: Slot) -> Duration {

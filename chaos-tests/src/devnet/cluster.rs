@@ -1,7 +1,8 @@
-//! Three nodes as `consigner init` writes them, each in a network namespace, and the operator's
-//! commands for them.
+//! The nodes as `consigner init` writes them, each in a network namespace, and the operator's
+//! commands for them. A node goes by the number of its machine, which is also the first id there.
 
-use super::machines::{NODES, machine_dir};
+use super::import_relay::{ImportRelay, ImportStep};
+use super::machines::{SPARE, machine_dir};
 use super::role::Role;
 use super::{Error, Options};
 use crate::archive::database::Database;
@@ -24,6 +25,8 @@ use tokio::sync::watch;
 /// Twice what the manual promises.
 const STOP_MAX: Duration = Duration::from_secs(20);
 
+pub(super) const IMPORT: &str = "keys import --web3signer-config keys";
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Leader {
     pub node: u64,
@@ -35,6 +38,10 @@ pub(super) struct Cluster {
     dir: PathBuf,
     /// The operator's binary.
     binary: PathBuf,
+    uses_threshold: bool,
+    /// The id of each member.
+    ids: BTreeMap<u64, u64>,
+    last_id: u64,
     /// The binary that each node starts next.
     installed: BTreeMap<u64, PathBuf>,
     processes: BTreeMap<u64, Child>,
@@ -46,16 +53,32 @@ pub(super) struct Cluster {
 impl Cluster {
     pub fn new(options: &Options, dir: &Path) -> Self {
         let clients = Vec::from_iter(options.roles().iter().copied().map(Role::name));
+        let size = if options.uses_threshold { 4 } else { 3 };
         Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
-            installed: NODES
+            uses_threshold: options.uses_threshold,
+            ids: (1..=size).map(|node| (node, node)).collect(),
+            last_id: size,
+            installed: (1..=size)
                 .map(|node| (node, options.upgrade_from.clone()))
-                .into(),
+                .collect(),
             processes: BTreeMap::new(),
             pids: watch::Sender::default(),
             clients: clients.join(","),
         }
+    }
+
+    pub fn nodes(&self) -> Vec<u64> {
+        self.ids.keys().copied().collect()
+    }
+
+    pub fn addresses(&self) -> Vec<String> {
+        self.ids.keys().copied().map(network::address).collect()
+    }
+
+    pub fn id(&self, node: u64) -> u64 {
+        self.ids[&node]
     }
 
     /// Runs `init`, and adds `settings` for all nodes.
@@ -67,13 +90,13 @@ impl Cluster {
         settings: &str,
     ) -> io::Result<()> {
         std::fs::write(self.dir.join("network.yaml"), network_file)?;
-        let hosts = NODES.map(network::address).join(",");
+        let hosts = self.addresses().join(",");
         let chain =
             format!("--genesis-time {genesis_time} --genesis-validators-root {validators_root}");
-        run(&mut self.consigner(&format!(
+        let mut init = self.consigner(&format!(
             "init --to cluster --host {hosts} --network network.yaml {chain} --client {} --metrics-from {}", self.clients, network::address(CLIENTS)
-        )))
-        .await?;
+        ));
+        run(init.args(self.uses_threshold.then_some("--threshold"))).await?;
 
         std::fs::write(self.dir.join("cluster/shared.yaml"), settings)?;
         self.operate("init update").await
@@ -82,13 +105,71 @@ impl Cluster {
     /// Starts the nodes, forms the cluster and imports the keys.
     pub async fn form(&mut self, database: &Database, validators: u64) -> io::Result<()> {
         run(self.consigner("archive migrate").args(database.migrating())).await?;
-        for node in NODES {
+        for node in self.nodes() {
             self.start(node)?;
         }
         self.operate("cluster init --wait 1m").await?;
 
         lay(&self.dir, &Vec::from_iter(interop_key_files(validators))).map_err(io::Error::other)?;
-        self.operate("keys import --web3signer-config keys").await
+        if self.uses_threshold {
+            // Only the first import can leave shares of keys that the log does not know.
+            self.kill_import(ImportStep::BeforeRecord).await?;
+        }
+        self.operate(IMPORT).await
+    }
+
+    /// Starts an import of fresh shares, and kills it at this step.
+    pub async fn kill_import(&self, step: ImportStep) -> io::Result<()> {
+        let mut relay = ImportRelay::start(&self.dir, &self.ids, step).await?;
+        let mut command = self.consigner(&format!("{IMPORT} --fresh-shares {}", relay.flags));
+        let mut import = spawn(&mut command, &self.dir.join("killed-import.log"))?;
+
+        tokio::select! {
+            () = relay.until_reached() => import.kill().await,
+            status = import.wait() => Err(io::Error::other(format!(
+                "the import ended with {} before it could be killed {step}; see killed-import.log",
+                status?
+            ))),
+        }
+    }
+
+    /// Makes a member of an empty machine, optionally in place of the one with this id.
+    pub async fn join(&mut self, node: u64, replaced_id: Option<u64>) -> io::Result<()> {
+        self.last_id += 1;
+        let (id, address) = (self.last_id, network::address(node));
+        let (init, change) = match replaced_id {
+            Some(old) => (
+                format!("init node {address} --replaces {old}"),
+                format!("cluster replace --id {old} --with {id}"),
+            ),
+            None => (
+                format!("init node {address}"),
+                format!("cluster add --id {id}"),
+            ),
+        };
+
+        self.operate(&init).await?;
+        self.operate(&format!(
+            "cluster join-token --id {id} --to cluster/node{id}/join-token"
+        ))
+        .await?;
+
+        self.ids.insert(node, id);
+        self.install(node);
+        self.start(node)?;
+        self.operate(&format!("{change} --peer-addr {address}:9001 --wait 2min"))
+            .await
+    }
+
+    /// Kills a node, and erases its disk.
+    pub async fn wipe(&mut self, node: u64) -> Result<(), Error> {
+        if let Some(mut process) = self.processes.remove(&node) {
+            process.kill().await?;
+        }
+        self.ids.remove(&node);
+        Ok(std::fs::remove_dir_all(
+            machine_dir(&self.dir, node).join("data"),
+        )?)
     }
 
     pub fn binary(&self) -> &Path {
@@ -129,7 +210,7 @@ impl Cluster {
         let leader = nodes.find(|node| node["role"] == "leader");
         let leader = leader.and_then(|node| {
             Some(Leader {
-                node: node["id"].as_u64()?,
+                node: *self.ids.iter().find(|(_, id)| node["id"] == **id)?.0,
                 term: node["term"].as_u64()?,
             })
         });
@@ -150,9 +231,10 @@ impl Cluster {
         let machine = machine_dir(&self.dir, node);
         let mut command = network::inside(&machine);
         command.arg(&self.installed[&node]).arg("run");
-        command
-            .arg("--config")
-            .arg(self.dir.join(format!("cluster/node{node}/consigner.yaml")));
+        command.arg("--config").arg(
+            self.dir
+                .join(format!("cluster/node{}/consigner.yaml", self.id(node))),
+        );
         // The machines share a file system, so they cannot all use /var/lib/consigner.
         command.arg("--node-data-dir").arg(machine.join("data"));
         if self.installed[&node] != self.binary {
@@ -214,8 +296,8 @@ impl Cluster {
     }
 
     pub fn data_dirs(&self) -> BTreeMap<u64, PathBuf> {
-        NODES
+        (1..=SPARE)
             .map(|node| (node, machine_dir(&self.dir, node).join("data")))
-            .into()
+            .collect()
     }
 }

@@ -2,7 +2,6 @@
 
 use super::Error;
 use super::cluster::Leader;
-use super::machines::NODES;
 use super::role::Role;
 use super::site::Site;
 use crate::fleet::process::signal;
@@ -51,6 +50,13 @@ pub enum Fault {
     Exit,
     /// All nodes get SIGKILL and stay down for an epoch, which stalls the chain
     PowerCut,
+    /// A fifth host joins. The import gets SIGKILL at each of its steps, and is repeated (needs
+    /// --threshold and Prysm, as do the following)
+    Grow,
+    /// The fifth host leaves, and the keys are imported again in the last slot of the epoch
+    Shrink,
+    /// The leader's host is wiped and replaced, and the keys are imported again
+    ReplaceHost,
 }
 
 /// The epochs from a fault to the recovery from it.
@@ -65,6 +71,11 @@ impl Fault {
     #[must_use]
     pub fn all() -> Vec<Self> {
         Self::value_variants().into()
+    }
+
+    /// Whether it gives threshold keys new shares.
+    pub(super) const fn imports(self) -> bool {
+        matches!(self, Self::Grow | Self::Shrink | Self::ReplaceHost)
     }
 
     /// Whether later rounds play it again. A keyholder that dies every few minutes is a reason to
@@ -104,12 +115,15 @@ impl Site {
             Fault::KillPreferred => self.kill_preferred_client().await,
             Fault::Exit => self.exit(chain.validators - 1).await,
             Fault::PowerCut => self.cut_power().await,
+            Fault::Grow => self.grow().await,
+            Fault::Shrink => self.shrink().await,
+            Fault::ReplaceHost => self.replace_host(leader.node).await,
         }
     }
 
     /// Step 3 of docs/runbooks/upgrade.md.
     async fn upgrade(&mut self) -> Result<(), Error> {
-        for node in NODES {
+        for node in self.cluster.nodes() {
             self.cluster.end(&[node], Signal::TERM).await?;
             self.cluster.install(node);
             self.cluster.start(node)?;
@@ -135,7 +149,7 @@ impl Site {
     }
 
     async fn partition(&self, leader: Leader) -> Result<(), Error> {
-        self.machines.cut(leader.node, &NODES);
+        self.machines.cut(leader.node, &self.cluster.nodes());
         self.calendar.sleep_slots(OUTAGE_SLOTS).await;
         self.machines.reconnect();
         self.wait_until_healthy().await?;
@@ -153,7 +167,7 @@ impl Site {
             .await
     }
 
-    async fn wait_until_healthy(&self) -> Result<(), Error> {
+    pub async fn wait_until_healthy(&self) -> Result<(), Error> {
         Ok(self.cluster.operate("cluster status --wait 2m").await?)
     }
 
@@ -282,11 +296,13 @@ impl Site {
     }
 
     async fn cut_power(&mut self) -> Result<(), Error> {
-        self.cluster.end(&NODES, Signal::KILL).await?;
+        self.cluster
+            .end(&self.cluster.nodes(), Signal::KILL)
+            .await?;
         self.calendar
             .sleep_slots(self.calendar.chain.slots_per_epoch)
             .await;
-        for node in NODES {
+        for node in self.cluster.nodes() {
             self.cluster.start(node)?;
         }
 

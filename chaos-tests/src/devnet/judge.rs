@@ -1,6 +1,7 @@
 //! Counts the duties of each epoch, and checks what a run has observed.
 
 mod alerts;
+mod imports;
 mod standby;
 
 use super::beacon::ChainRecord;
@@ -47,6 +48,8 @@ pub(super) struct Observations {
     pub exchanges: Vec<Exchange>,
     /// Empty without a standby.
     pub contest: Contest,
+    /// When threshold keys were being imported again.
+    pub imports: Vec<Range<Duration>>,
     pub alerts: Vec<Alert>,
     pub archived: Vec<Row>,
     pub refusals: Vec<Row>,
@@ -228,6 +231,7 @@ impl Observations {
         violations.extend(self.unserved_requests());
         violations.extend(self.missed_duties());
         violations.extend(self.duties_lost_to_the_standby());
+        violations.extend(self.long_pauses());
         violations.extend(self.false_alarms());
 
         let is_verified = |(index, exchange): &(usize, &Exchange)| {
@@ -291,7 +295,7 @@ impl Observations {
     }
 
     fn is_unserved(&self, exchange: &Exchange) -> bool {
-        let must_sign = self.must_sign(exchange);
+        let must_sign = self.must_sign(exchange) && !self.is_lost_to_an_import(exchange);
         match exchange.status() {
             Some(200) => false,
             Some(412) => must_sign && !self.has_signed_rival(&exchange.message),
@@ -333,7 +337,9 @@ impl Observations {
                 ..self
                     .calendar
                     .start_of(self.calendar.chain.first_slot(epoch + 1));
-            !matches!(fault, Fault::PowerCut | Fault::TwoClients) && !self.has_stalled(time)
+            !matches!(fault, Fault::PowerCut | Fault::TwoClients)
+                && !self.is_under_an_import(epoch)
+                && !self.has_stalled(time)
         };
         let judged = self
             .tallies()
@@ -358,9 +364,7 @@ impl Observations {
     }
 
     fn epoch_sent(&self, exchange: &Exchange) -> Epoch {
-        self.calendar
-            .chain
-            .epoch_of(self.calendar.slot_at(exchange.sent_at))
+        self.calendar.epoch_at(exchange.sent_at)
     }
 }
 

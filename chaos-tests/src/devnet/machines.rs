@@ -5,7 +5,8 @@ use crate::namespaces::network::{Link, Links, Network};
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub(super) const NODES: [u64; 3] = [1, 2, 3];
+/// The machine of the node by which a cluster grows.
+pub(super) const SPARE: u64 = 5;
 
 pub(super) struct Machines {
     network: Network,
@@ -14,9 +15,7 @@ pub(super) struct Machines {
 impl Machines {
     /// Gives each machine a directory and a network namespace.
     pub async fn new(dir: &Path, roles: &[Role]) -> io::Result<Self> {
-        let hosts = NODES
-            .into_iter()
-            .chain(roles.iter().map(|role| role.host()));
+        let hosts = (1..=SPARE).chain(roles.iter().map(|role| role.host()));
         let machines: Vec<_> = hosts.map(|host| (host, machine_dir(dir, host))).collect();
         for (_, machine) in &machines {
             std::fs::create_dir(machine)?;

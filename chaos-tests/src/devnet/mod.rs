@@ -16,6 +16,8 @@ mod chain;
 mod cluster;
 mod contest;
 mod faults;
+mod holders;
+mod import_relay;
 mod judge;
 mod lodestar;
 mod machines;
@@ -69,6 +71,8 @@ pub struct Options {
     pub uses_balancer: bool,
     /// Whether each node keeps its keys in a keyholder process.
     pub uses_keyholder: bool,
+    /// Whether four nodes have shares, in place of three with whole keys.
+    pub uses_threshold: bool,
     /// Whether a second validator client runs throughout.
     pub has_standby: bool,
     /// Whether the nodes prefer the first client to the standby.
@@ -109,18 +113,42 @@ impl Options {
                 return Err(Error::Failed(format!("the fault `{fault}` needs {need}")));
             }
         }
+
+        let pair = [Fault::Grow, Fault::Shrink];
+        let mut resizes = self.faults.clone();
+        resizes.retain(|fault| pair.contains(fault));
+        if resizes.chunks(2).any(|chunk| chunk != pair) {
+            return Err(Error::Failed(
+                "list the faults `grow` and `shrink` in pairs, and `grow` first".to_owned(),
+            ));
+        }
         Ok(())
     }
 
-    /// All faults that a run with these options can play, in the order of a round.
+    /// The faults of a round, if none are named.
     #[must_use]
-    pub fn playable_faults(&self) -> Vec<Fault> {
+    pub fn default_faults(&self) -> Vec<Fault> {
         let mut faults = Fault::all();
-        faults.retain(|fault| self.unmet_need(*fault).is_none());
+        if self.uses_threshold {
+            faults.retain(|fault| fault.imports());
+        } else {
+            faults.retain(|fault| self.unmet_need(*fault).is_none());
+        }
         faults
     }
 
     fn unmet_need(&self, fault: Fault) -> Option<&'static str> {
+        if fault.imports() && !self.uses_threshold {
+            return Some("--threshold");
+        }
+        if fault.imports() && self.client == Client::Lodestar {
+            return Some(
+                "--client prysm, whose epochs are long enough for an import and its floor",
+            );
+        }
+        if fault == Fault::Exit && self.uses_threshold {
+            return Some("whole keys; leave out --threshold");
+        }
         if fault == Fault::KillKeyholder && !self.uses_keyholder {
             return Some("a keyholder; leave out --no-keyholder");
         }
@@ -145,6 +173,7 @@ impl Options {
         let flags = [
             (!self.uses_balancer, " --no-balancer"),
             (!self.uses_keyholder, " --no-keyholder"),
+            (self.uses_threshold, " --threshold"),
             (self.has_standby, " --standby"),
             (!self.uses_preference, " --no-preference"),
         ];
@@ -223,6 +252,7 @@ async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
             .await?,
         exchanges,
         contest: site.contest().unwrap_or_default(),
+        imports: site.imports.clone(),
         alerts,
         archived,
         refusals,
@@ -254,7 +284,9 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
         progress(&format!("epoch {epoch}: {fault}"));
         let outcome = site.play(*fault, epoch).await;
 
-        let next_epoch = calendar.epoch() + 1;
+        // Finality after an import shows in an epoch's first slot, in time for the next fault.
+        let last_slot = calendar.slot() - u64::from(fault.imports());
+        let next_epoch = calendar.chain.epoch_of(last_slot) + 1;
         periods.push(Period {
             fault: *fault,
             epochs: epoch..next_epoch,

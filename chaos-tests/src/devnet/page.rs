@@ -1,11 +1,11 @@
 //! The report as one HTML page, with plots of the missed duties and of the nodes' resources.
 
 use super::faults::Fault;
-use super::machines::NODES;
 use super::report::{COLUMNS, Report};
 use super::resources::Sample;
 use crate::report::html::{escape, head, label, legend, rectangle, shape};
 use consigner_rules::Slot;
+use std::collections::BTreeSet;
 use std::fmt::{self, Formatter};
 use std::ops::Range;
 
@@ -13,8 +13,8 @@ use std::ops::Range;
 const ACROSS: Range<f64> = 55.0..1085.0;
 const DOWN: Range<f64> = 20.0..140.0;
 
-/// The colours of a plot's three series.
-const CLASSES: [&str; 3] = ["signed", "latency", "election"];
+/// The colours of a plot's series.
+const CLASSES: [&str; 5] = ["signed", "latency", "election", "muted", "slowest"];
 
 /// A name, and a value for each range of slots.
 type Series = (String, Vec<(Range<Slot>, f64)>);
@@ -75,19 +75,23 @@ impl Report {
         all_series
     }
 
-    fn by_node(&self, value: fn(&Sample) -> f64) -> [Series; 3] {
-        NODES.map(|node| {
-            let samples = self.resources.iter().filter(|sample| sample.node == node);
-            (
-                format!("node {node}"),
-                samples
-                    .map(|sample| (sample.slot..sample.slot + 1, value(sample)))
-                    .collect(),
-            )
-        })
+    fn by_node(&self, value: fn(&Sample) -> f64) -> Vec<Series> {
+        let nodes = BTreeSet::from_iter(self.resources.iter().map(|sample| sample.node));
+        nodes
+            .into_iter()
+            .map(|node| {
+                let samples = self.resources.iter().filter(|sample| sample.node == node);
+                (
+                    format!("node {node}"),
+                    samples
+                        .map(|sample| (sample.slot..sample.slot + 1, value(sample)))
+                        .collect(),
+                )
+            })
+            .collect()
     }
 
-    fn plot(&self, f: &mut Formatter<'_>, title: &str, all_series: &[Series; 3]) -> fmt::Result {
+    fn plot(&self, f: &mut Formatter<'_>, title: &str, all_series: &[Series]) -> fmt::Result {
         let slots = self
             .periods
             .last()

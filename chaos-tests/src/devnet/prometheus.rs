@@ -2,7 +2,6 @@
 
 use super::Error;
 use super::calendar::Calendar;
-use super::machines::NODES;
 use super::role::Role;
 use crate::namespaces::network;
 use crate::namespaces::process::spawn;
@@ -51,6 +50,7 @@ pub(super) struct Alert {
 
 pub(super) struct Prometheus {
     calendar: Calendar,
+    node_count: usize,
     client: HttpsClient,
     _process: Child,
 }
@@ -63,9 +63,18 @@ pub(super) fn program() -> Result<PathBuf, Error> {
 
 impl Prometheus {
     /// Scrapes and evaluates once a slot.
-    pub fn start(dir: &Path, calendar: Calendar, roles: &[Role]) -> Result<Self, Error> {
+    pub fn start(
+        dir: &Path,
+        calendar: Calendar,
+        nodes: &[u64],
+        roles: &[Role],
+    ) -> Result<Self, Error> {
         let interval = format!("{}s", calendar.chain.slot.as_secs());
-        let nodes = NODES.map(|node| format!("{}:9002", network::address(node)));
+        let nodes = Vec::from_iter(
+            nodes
+                .iter()
+                .map(|node| format!("{}:9002", network::address(*node))),
+        );
         let sidecars = Vec::from_iter(roles.iter().map(|role| role.sidecar_metrics_address()));
         let config = json!({
             "global": {"scrape_interval": interval, "evaluation_interval": interval},
@@ -85,6 +94,7 @@ impl Prometheus {
         ]);
         Ok(Self {
             calendar,
+            node_count: nodes.len(),
             client: HttpsClient::plain(1).map_err(std::io::Error::other)?,
             _process: spawn(&mut command, &dir.join("prometheus.log"))?,
         })
@@ -95,7 +105,7 @@ impl Prometheus {
     pub async fn check_watching(&self, alerts: &[&str]) -> Result<(), Error> {
         let ready = self.get("query?query=consigner_ready").await?;
         let scraped = list(&ready["result"]).count();
-        if scraped != NODES.len() {
+        if scraped != self.node_count {
             return Err(Error::Failed(format!("it scrapes {scraped} nodes")));
         }
 

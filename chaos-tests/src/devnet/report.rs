@@ -37,6 +37,9 @@ pub struct Report {
     pub(super) faults: BTreeMap<Fault, Tally>,
     pub(super) epochs: BTreeMap<Epoch, Tally>,
     standby: BTreeMap<Fault, StandbyTally>,
+    /// The most that one validator lost in each fault that imports.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lost_epochs: BTreeMap<Fault, usize>,
     alerts: Vec<Alert>,
     /// How often the host kept this program from running.
     stalls: usize,
@@ -81,6 +84,7 @@ impl Report {
                 .map(|(epoch, (_, tally))| (*epoch, *tally))
                 .collect(),
             standby: observations.standby_tallies(),
+            lost_epochs: observations.lost_epochs(),
             alerts: observations.alerts.clone(),
             stalls: observations.stalls.len(),
             resources,
@@ -133,7 +137,7 @@ impl Report {
         })
     }
 
-    /// What the standby did in each fault, and the alerts.
+    /// What the standby did in each fault, what the imports cost, and the alerts.
     pub(super) fn notes(&self) -> Vec<String> {
         let standby = self.standby.iter().map(|(fault, tally)| {
             format!(
@@ -141,6 +145,10 @@ impl Report {
                 tally.rivals, tally.sent_first, tally.won, tally.covered
             )
         });
+        let imports = self
+            .lost_epochs
+            .iter()
+            .map(|(fault, lost)| format!("most epochs that a validator lost in {fault}: {lost}"));
         let alerts = self.alerts.iter().map(|alert| format!("alert: {alert}"));
         let stalls = (self.stalls > 0).then(|| {
             format!(
@@ -148,7 +156,7 @@ impl Report {
                 self.stalls
             )
         });
-        standby.chain(alerts).chain(stalls).collect()
+        standby.chain(imports).chain(alerts).chain(stalls).collect()
     }
 
     pub(super) fn summary(&self) -> String {

@@ -3,7 +3,7 @@
 use super::calendar::Calendar;
 use super::cluster::Cluster;
 use super::contest::Contest;
-use super::machines::{Machines, NODES};
+use super::machines::Machines;
 use super::prometheus::{NAMED_ALERTS, Prometheus};
 use super::role::Role;
 use super::software::{Client, Software};
@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
 use std::iter::once;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
@@ -43,7 +44,11 @@ pub(super) struct Site {
     standby: Option<ValidatorClient>,
     pub machines: Machines,
     pub cluster: Cluster,
+    /// From the start of each import during a fault to its end, or to that of its repetition.
+    pub imports: Vec<Range<Duration>>,
     database: Database,
+    /// The process id of the newest HAProxy.
+    balancer: Option<u32>,
     /// The chain's programs, HAProxy and the sidecars, which are killed when this is dropped.
     services: Vec<Child>,
 }
@@ -104,7 +109,9 @@ impl Site {
             standby,
             machines,
             cluster: Cluster::new(options, dir),
+            imports: Vec::new(),
             database,
+            balancer: None,
         })
     }
 
@@ -140,7 +147,8 @@ impl Site {
             .await?)
     }
 
-    async fn start_balancer(&mut self) -> Result<(), Error> {
+    /// Starts HAProxy, or reloads it.
+    pub async fn start_balancer(&mut self) -> Result<(), Error> {
         // The file of `init` names its certificates there. Only this run sees the mount.
         let mut mount = async_command("mount");
         run(mount
@@ -150,10 +158,14 @@ impl Site {
         .await?;
 
         let mut balancer = async_command(haproxy()?);
-        self.services.push(spawn(
-            balancer.args(["-f", "/etc/haproxy/haproxy.cfg"]),
-            &self.dir.join("haproxy.log"),
-        )?);
+        balancer.args(["-f", "/etc/haproxy/haproxy.cfg"]);
+        if let Some(previous) = self.balancer {
+            balancer.args(["-sf", &previous.to_string()]);
+        }
+
+        let process = spawn(&mut balancer, &self.dir.join("haproxy.log"))?;
+        self.balancer = process.id();
+        self.services.push(process);
         Ok(())
     }
 
@@ -161,7 +173,7 @@ impl Site {
         let hosts = if uses_balancer {
             vec!["localhost".to_owned()]
         } else {
-            NODES.map(network::address).into()
+            self.cluster.addresses()
         };
         let endpoints: Vec<String> = hosts
             .iter()
@@ -184,7 +196,8 @@ impl Site {
     /// Starts Prometheus, and waits until it would notice trouble.
     pub async fn monitor(&self) -> Result<Prometheus, Error> {
         let roles = Vec::from_iter(self.clients().map(|client| client.role));
-        let prometheus = Prometheus::start(&self.dir, self.calendar, &roles)?;
+        let prometheus =
+            Prometheus::start(&self.dir, self.calendar, &self.cluster.nodes(), &roles)?;
 
         let is_watching = async || prometheus.check_watching(&NAMED_ALERTS).await;
         self.retry_for(START_MAX, "Prometheus", is_watching).await?;

@@ -205,12 +205,12 @@ fn message(key: &str, body: &[u8]) -> Option<Message> {
     })
 }
 
-fn response(status: StatusCode, body: Bytes) -> Response<Full<Bytes>> {
+pub(super) fn response(status: StatusCode, body: Bytes) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     response
 }
 
-fn bad_gateway(reason: String) -> Response<Full<Bytes>> {
+pub(super) fn bad_gateway(reason: String) -> Response<Full<Bytes>> {
     response(StatusCode::BAD_GATEWAY, reason.into())
 }

@@ -180,10 +180,18 @@ impl Site {
             );
         }
 
-        self.resume(new).await?;
+        match self.resume(new).await {
+            // The listed holders were lost with the cluster.
+            Err(Error::Command(reason)) if reason.contains("a holder keeps its floors") => {}
+            outcome => drop(outcome?),
+        }
         self.voters = vec![[new].into()];
         self.floor_until = self.now() + MARGIN;
         self.step("cluster resume");
+        if self.uses_threshold {
+            // No backup has shares, so nothing signs until the others have joined.
+            self.repair().await?;
+        }
         self.until_signing(&self.members()).await?;
         self.rebuilt();
         Ok(())

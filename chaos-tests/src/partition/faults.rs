@@ -76,6 +76,7 @@ impl Site {
             }
             Kind::IdleFlood => self.idle_flood(first).await?,
             Kind::Kill => self.end(victims, Signal::KILL).await?,
+            Kind::KillKeyholder => self.kill_keyholders(victims)?,
             Kind::Stop => self.end(victims, Signal::TERM).await?,
             Kind::Freeze => self.freeze(victims),
             Kind::Lag => {

@@ -49,10 +49,14 @@ impl Site {
         let since = self.now();
         self.bring_back(&all).await?;
         if !is_on_record {
-            self.until("no node is ready", async |site| {
-                site.get(all[0], "/ready").await == Some(200)
-            })
-            .await?;
+            // With threshold keys, the command also calls each holder.
+            let called = if self.uses_threshold { &all } else { &all[..1] };
+            for number in called {
+                self.until(&format!("node {number} is not ready"), async |site| {
+                    site.get(*number, "/ready").await == Some(200)
+                })
+                .await?;
+            }
             self.command(
                 &all,
                 &format!("cluster resume --justified-epoch {justified}"),

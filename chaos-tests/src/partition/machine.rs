@@ -41,9 +41,12 @@ pub(super) struct Machine {
     pub is_impaired: bool,
     /// Its disk is lost or rolled back, so its node must be replaced.
     pub is_ruined: bool,
+    /// It got shares in the last import, and has not been erased since.
+    pub has_shares: bool,
     cluster_id: String,
     binary: PathBuf,
     uses_keyholder: bool,
+    uses_threshold: bool,
     /// The node, or the CRIU that restored it and waits for it.
     child: Option<Child>,
     pid: u32,
@@ -70,9 +73,11 @@ impl Machine {
             is_frozen: false,
             is_impaired: false,
             is_ruined: false,
+            has_shares: false,
             cluster_id: String::new(),
             binary: options.binary.clone(),
             uses_keyholder: options.uses_keyholder,
+            uses_threshold: options.uses_threshold,
             child: None,
             pid: 0,
             switches,
@@ -132,6 +137,7 @@ impl Machine {
             "LD_PRELOAD=../preload.so",
             "CHAOS_SWITCHES=switches",
         ]);
+        command.args(self.uses_threshold.then_some("CHAOS_CHILDREN=1"));
         command.arg(&self.binary).current_dir(&self.dir);
         command
     }
@@ -159,6 +165,14 @@ impl Machine {
         } else {
             ""
         };
+        let (keys, admin_ca) = if self.uses_threshold {
+            (
+                format!("threshold: {{admins: [{ADMIN}], exits: [all]}}"),
+                ", admin-ca: ../certs/admins-ca.pem",
+            )
+        } else {
+            ("source: {key-config-path: ../keys}".to_owned(), "")
+        };
 
         let config = format!(
             r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
@@ -170,12 +184,12 @@ api:
   host-allowlist: ["*"]
   connections-max: {CONNECTIONS_MAX}
   drain-delay: 1ms
-  tls: {{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem}}
+  tls: {{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem{admin_ca}}}
   clients: [{CLIENT}]
   admins: [{ADMIN}]
 peer: {{listen: "{peer}", tls: {{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}}}}
 limits: {{admin: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
-keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, source: {{key-config-path: ../keys}}{keyholder}}}
+keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, {keys}{keyholder}}}
 raft: {{snapshot-every: 200}}
 "#,
             chain = super::clients::chain_settings()
@@ -243,6 +257,22 @@ raft: {{snapshot-every: 200}}
         let _gone = process::signal(self.pid, &self.dir, signal);
     }
 
+    /// The node's only child, unless it is just being replaced.
+    pub fn keyholder(&self) -> Option<u32> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid)).ok()?;
+        let children = threads
+            .flatten()
+            .flat_map(|thread| fs::read_to_string(thread.path().join("children")));
+        String::from_iter(children).trim().parse().ok()
+    }
+
+    pub fn keyholder_obeys_switches(&self) -> bool {
+        let maps = self
+            .keyholder()
+            .and_then(|pid| fs::read_to_string(format!("/proc/{pid}/maps")).ok());
+        maps.is_some_and(|maps| maps.contains("preload.so"))
+    }
+
     /// Fills the disk until `left` bytes are free.
     pub fn fill_disk(&self, left: u64) -> io::Result<()> {
         let stats = statvfs(self.dir.join("disk"))?;
@@ -279,6 +309,7 @@ raft: {{snapshot-every: 200}}
             }?;
         }
         self.is_ruined = false;
+        self.has_shares = false;
         self.heal()
     }
 

@@ -8,6 +8,7 @@ mod clients;
 mod disasters;
 mod faults;
 mod gaps;
+mod holders;
 mod host;
 mod machine;
 mod operator;
@@ -57,6 +58,8 @@ pub struct Options {
     pub faults: Vec<Episode>,
     /// Whether each node keeps its keys in a keyholder process.
     pub uses_keyholder: bool,
+    /// Whether the keyholders have shares in place of whole keys.
+    pub uses_threshold: bool,
     /// The `consigner` under test, as an absolute path.
     pub binary: PathBuf,
 }
@@ -103,18 +106,25 @@ impl Options {
         } else {
             format!("faults {}", plan::join(faults, ","))
         };
-        let keyholder = if self.uses_keyholder {
+        let keys = if self.uses_threshold {
+            " --threshold"
+        } else if self.uses_keyholder {
             " --keyholder"
         } else {
             ""
         };
 
-        format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}{keyholder}")
+        format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}{keys}")
     }
 
     /// Checks that this cluster size and these faults can be played.
     pub fn check(&self) -> Result<(), Error> {
-        if ![3, 5].contains(&self.nodes) {
+        if self.uses_threshold && ![4, 5].contains(&self.nodes) {
+            return Err(Error::Refused(
+                "--nodes must be 4 or 5 with --threshold".to_owned(),
+            ));
+        }
+        if !self.uses_threshold && ![3, 5].contains(&self.nodes) {
             return Err(Error::Refused(
                 "--nodes must be 3 or 5; the faults `add` and `remove` make other sizes".to_owned(),
             ));
@@ -124,7 +134,7 @@ impl Options {
             .faults
             .iter()
             .flat_map(|episode| &episode.0)
-            .find_map(|kind| kind.obstacle(self.nodes));
+            .find_map(|kind| kind.obstacle(self.nodes, self.uses_threshold));
         obstacle.map_or(Ok(()), |reason| Err(Error::Refused(reason.to_owned())))
     }
 }
@@ -241,8 +251,8 @@ async fn play(
     let end = site.now() + Duration::from_secs(60 * options.minutes);
     let has_criu = host::has_criu().await;
     let (clock, is_drawn) = (*site.recorder.history().clock(), options.faults.is_empty());
-    let drawn =
-        plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
+    let drawn = plan::draw(options.seed, options.nodes, options.uses_threshold)
+        .take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
 
     site.hold().await;

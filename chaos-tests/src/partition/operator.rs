@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 const COMMAND_MAX: Duration = Duration::from_secs(20);
 
 /// The pause before a failed command is retried.
-const RETRY: Duration = Duration::from_secs(1);
+pub(super) const RETRY: Duration = Duration::from_secs(1);
 
 impl Site {
     /// Runs a command through these nodes.
@@ -48,7 +48,7 @@ impl Site {
     /// Healthy members, those in a quorum first.
     pub fn endpoints(&self) -> Vec<u64> {
         let mut healthy = self.members_that(Machine::is_healthy);
-        healthy.sort_by_key(|number| !self.serving().contains(number));
+        healthy.sort_by_key(|number| !self.connected.contains(number));
         healthy
     }
 
@@ -90,7 +90,13 @@ impl Site {
             self.install(*number, &self.cluster_id.clone()).await?;
         }
         self.start(&numbers).await?;
+        if self.uses_threshold {
+            self.list_holders(&numbers)?;
+        }
         self.init(&numbers).await?;
+        if self.uses_threshold {
+            self.import(&numbers, "keys import").await?;
+        }
 
         for number in &numbers {
             let has_keys = async |site: &Self| {
@@ -139,7 +145,7 @@ impl Site {
                 self.machine(new).peer_addr()
             )
         });
-        let line = match (leaving, joining) {
+        let mut line = match (leaving, joining) {
             (Some(old), Some(new)) => {
                 format!("cluster replace --id {old} --with {new} --catch-up 15s")
             }
@@ -147,9 +153,12 @@ impl Site {
             (Some(old), None) => format!("cluster remove --id {old}"),
             (None, None) => return Ok(()),
         };
+        if old.is_some() && self.lacks_shares_without(old) {
+            line += " --allow-too-few-holders";
+        }
 
         let now = self.now();
-        let away = &self.members() - &self.serving();
+        let away = &self.members() - &self.connected;
         self.uninformed.extend(
             away.into_iter()
                 .filter(|_| new.is_some())
@@ -167,8 +176,10 @@ impl Site {
         self.step(&line);
         if let Err(error) = self.command(&through, &line, &[]).await {
             // A refusal changes nothing.
-            self.voters
-                .pop_if(|_| error.to_string().contains("409 Conflict"));
+            let reason = error.to_string();
+            self.voters.pop_if(|_| {
+                reason.contains("409 Conflict") || reason.contains("too few holders have a share")
+            });
             return Err(error);
         }
 
@@ -246,6 +257,7 @@ impl Site {
             }
         }
 
+        self.import_if_members_changed().await?;
         self.targets.set(&self.members_that(Machine::runs));
         self.until_signing(&self.members()).await?;
         self.start_sidecar().await?;

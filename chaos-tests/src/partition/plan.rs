@@ -34,6 +34,8 @@ pub enum Kind {
     IdleFlood,
     /// SIGKILL
     Kill,
+    /// SIGKILL for keyholders, which their nodes replace (needs --threshold)
+    KillKeyholder,
     /// SIGTERM
     Stop,
     /// SIGSTOP
@@ -79,8 +81,15 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Why a cluster of this size cannot play it.
-    pub(super) fn obstacle(self, nodes: u64) -> Option<&'static str> {
+    /// Why such a cluster cannot play it.
+    pub(super) fn obstacle(self, nodes: u64, uses_threshold: bool) -> Option<&'static str> {
+        if uses_threshold && matches!(self, Self::Shrink | Self::SecondCluster) {
+            return Some("a cluster of one node cannot sign with shares; leave out --threshold");
+        }
+        if !uses_threshold && self == Self::KillKeyholder {
+            return Some("`kill-keyholder` needs --threshold");
+        }
+
         (self == Self::Ring && nodes < 4)
             .then_some("a ring of three nodes has every link; use --nodes 5")
     }
@@ -131,7 +140,7 @@ pub(super) fn join(items: &[impl ToString], separator: &str) -> String {
 }
 
 /// Endless episodes, dealt like cards: no kind repeats before every kind has come.
-pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
+pub(super) fn draw(seed: u64, nodes: u64, uses_threshold: bool) -> impl Iterator<Item = Episode> {
     let mut rng = Rng::new(seed);
     let mut deck = Vec::new();
     std::iter::repeat_with(move || {
@@ -139,7 +148,7 @@ pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
             deck.extend(
                 Kind::value_variants()
                     .iter()
-                    .filter(|kind| kind.obstacle(nodes).is_none()),
+                    .filter(|kind| kind.obstacle(nodes, uses_threshold).is_none()),
             );
             rng.shuffle(&mut deck);
         }
@@ -157,19 +166,21 @@ mod tests {
 
     #[test]
     fn a_seed_repeats_itself_and_plays_every_kind_before_any_twice() {
+        let mut all = Kind::value_variants().to_vec();
+        all.retain(|kind| *kind != Kind::KillKeyholder);
         let first = |seed| {
-            draw(seed, 5)
+            draw(seed, 5, false)
                 .flat_map(|episode| episode.0)
-                .take(Kind::value_variants().len())
+                .take(all.len())
         };
         assert!(first(7).eq(first(7)) && first(7).ne(first(8)));
 
         let mut kinds: Vec<Kind> = first(7).collect();
         kinds.sort_unstable();
-        assert_eq!(kinds, Kind::value_variants());
+        assert_eq!(kinds, all);
 
         assert!(
-            draw(7, 3)
+            draw(7, 3, false)
                 .take(100)
                 .all(|episode| !episode.0.contains(&Kind::Ring))
         );
@@ -177,7 +188,7 @@ mod tests {
 
     #[test]
     fn an_episode_is_read_as_it_is_printed() {
-        for episode in draw(1, 5).take(30) {
+        for episode in draw(1, 5, true).take(30) {
             assert_eq!(episode.to_string().parse(), Ok(episode));
         }
     }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <spawn.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -23,6 +24,13 @@ __attribute__((constructor)) static void load(void) {
     // CRIU cannot save files that were inherited from outside the namespaces.
     for (file = 3; file < 1024; file++) close(file);
     switches->loaded = 1;
+}
+
+// A node starts its keyholder with an empty environment, but a holder of shares must meet its machine's clock and disk.
+int posix_spawnp(pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions, const posix_spawnattr_t *attributes,
+                 char *const arguments[], char *const environment[]) {
+    __typeof__(posix_spawnp) *real = dlsym(RTLD_NEXT, "posix_spawnp");
+    return real(pid, file, actions, attributes, arguments, getenv("CHAOS_CHILDREN") ? environ : environment);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

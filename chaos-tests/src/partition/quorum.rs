@@ -48,10 +48,48 @@ pub(super) struct Conditions {
     pub jumped: Nodes,
     /// How long no quorum has had to sign.
     pub outage: Duration,
+    /// `None` with whole keys.
+    pub holders: Option<Holders>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Holders {
+    pub with_shares: Nodes,
+    /// How many of them must sign.
+    pub needed: usize,
+    /// Those whose keyholders have just been killed.
+    pub killed: Nodes,
 }
 
 impl Conditions {
     pub fn quorum(&self) -> Option<Quorum> {
+        let mut quorum = self.quorum_of_voters()?;
+        let Some(holders) = &self.holders else {
+            return Some(quorum);
+        };
+
+        let reaches_enough = |node: &u64, among: &Nodes| {
+            let reached = among
+                .iter()
+                .filter(|holder| self.can_reach(*node, **holder));
+            reached.count() >= holders.needed
+        };
+        let available = &holders.with_shares & &Nodes::from_iter(quorum.nodes.clone());
+        quorum.nodes.retain(|node| reaches_enough(node, &available));
+
+        let settled = &(&available - &self.starting) - &holders.killed;
+        if !quorum
+            .nodes
+            .iter()
+            .any(|node| reaches_enough(node, &settled))
+        {
+            quorum.silence_max += RESTART;
+        }
+        (!quorum.nodes.is_empty()).then_some(quorum)
+    }
+
+    /// Those that would have to sign if they had whole keys.
+    pub fn quorum_of_voters(&self) -> Option<Quorum> {
         let nodes = self.connected(&self.healthy)?;
 
         let delay = self
@@ -123,6 +161,13 @@ impl Conditions {
         Some(connected).filter(|connected| !connected.is_empty())
     }
 
+    /// Directly or through one other.
+    fn can_reach(&self, one: u64, other: u64) -> bool {
+        self.healthy
+            .iter()
+            .any(|hub| self.can_talk(one, *hub) && self.can_talk(*hub, other))
+    }
+
     fn can_talk(&self, one: u64, other: u64) -> bool {
         let directions = [(one, other), (other, one)]
             .map(|ends| self.links.get(&ends).copied().unwrap_or_default());
@@ -170,6 +215,38 @@ mod tests {
             serving(closed, &[(1, 2), (2, 3), (3, 1)]),
             Some(vec![1, 2, 3])
         );
+    }
+
+    #[test]
+    fn with_shares_a_node_must_sign_only_if_it_reaches_enough_holders() {
+        let serving = |with_shares: Nodes, cuts: &[(u64, u64)]| {
+            let cut = Link {
+                is_cut: true,
+                ..Link::default()
+            };
+            let conditions = Conditions {
+                voters: vec![[1, 2, 3, 4].into()],
+                healthy: [1, 2, 3, 4].into(),
+                links: cuts.iter().map(|ends| (*ends, cut)).collect(),
+                holders: Some(Holders {
+                    with_shares,
+                    needed: 3,
+                    ..Holders::default()
+                }),
+                ..Conditions::default()
+            };
+            conditions.quorum().map(|quorum| quorum.nodes)
+        };
+        let chain = [(1, 3), (1, 4), (2, 4)];
+        let without_first = [(1, 2), (1, 3), (1, 4)];
+
+        assert_eq!(serving([1, 2, 3].into(), &[]), Some(vec![1, 2, 3, 4]));
+        assert_eq!(serving([1, 2, 3].into(), &chain), Some(vec![1, 2, 3]));
+        assert_eq!(
+            serving([2, 3, 4].into(), &without_first),
+            Some(vec![2, 3, 4])
+        );
+        assert_eq!(serving([1, 2, 3].into(), &without_first), None);
     }
 
     #[test]

@@ -10,10 +10,10 @@ use crate::namespaces::process::run;
 use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder, Step};
-use crate::perimeter::credentials::{Credentials, lay, pair, tls};
+use crate::perimeter::credentials::{ADMIN, Credentials, lay, pair, tls};
 use crate::rng::Rng;
 use crate::storm::Targets;
-use consigner_testkit::pki::Subject;
+use consigner_testkit::pki::{Authority, Subject};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -37,6 +37,9 @@ pub(super) struct Site {
     pub binary: PathBuf,
     /// How many voters the operator wants.
     pub size: u64,
+    pub uses_threshold: bool,
+    /// Those whose keyholders are killed in the step that is being recorded.
+    pub killed_keyholders: Nodes,
     pub rng: Rng,
     pub recorder: Arc<RequestRecorder>,
     /// The nodes that clients use.
@@ -49,6 +52,8 @@ pub(super) struct Site {
     pub cluster_id: String,
     /// Two sets while the outcome of a change is unknown.
     pub voters: Vec<Nodes>,
+    /// Those that reach a quorum of voters, whether or not they reach enough holders.
+    pub connected: Nodes,
     /// The sidecar and the members that it knows.
     pub sidecar: Option<(Child, Nodes)>,
     /// Nodes that have not signed since they started, with the time.
@@ -75,7 +80,7 @@ pub(super) struct Site {
 impl Site {
     pub async fn new(options: &Options, dir: &Path) -> Result<Self, Error> {
         let numbers = 1..=options.nodes + SPARES + 1;
-        write_files(dir, numbers.clone())?;
+        write_files(dir, numbers.clone(), options.uses_threshold)?;
 
         let compile = [
             "-shared",
@@ -128,6 +133,8 @@ impl Site {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
             size: options.nodes,
+            uses_threshold: options.uses_threshold,
+            killed_keyholders: Nodes::new(),
             rng: Rng::new(options.seed),
             recorder: Arc::new(recorder.map_err(fleet::FleetError::from)?),
             targets: Targets::default(),
@@ -136,6 +143,7 @@ impl Site {
             network,
             cluster_id: fleet::new_cluster_id().map_err(fleet::FleetError::from)?,
             voters: Vec::new(),
+            connected: Nodes::new(),
             sidecar: None,
             starting: BTreeMap::new(),
             uninformed: BTreeMap::new(),
@@ -276,12 +284,18 @@ impl Site {
             links: self.links.clone(),
             healthy: healthy.into_iter().collect(),
             starting: self.starting.keys().copied().collect(),
+            holders: self.holders(),
             witnesses: self.serving(),
             has_sick_node: !self
                 .members_that(|one| one.runs() && one.is_impaired)
                 .is_empty(),
         };
 
+        self.connected = conditions
+            .quorum_of_voters()
+            .into_iter()
+            .flat_map(|quorum| quorum.nodes)
+            .collect();
         let mut quorum = conditions.quorum();
         if let Some(quorum) = &mut quorum {
             quorum.silence_max += self.floor_until.saturating_sub(self.now());
@@ -401,6 +415,12 @@ impl Site {
             };
             self.until(&format!("node {number} lacks {wanted:?}"), is_wanted)
                 .await?;
+
+            if self.uses_threshold && !self.machine(number).keyholder_obeys_switches() {
+                self.problems.push(format!(
+                    "wrong clocks would not reach the keyholder of node {number}"
+                ));
+            }
         }
         Ok(())
     }
@@ -414,9 +434,21 @@ impl Site {
     }
 }
 
-fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fleet::FleetError> {
+fn write_files(
+    dir: &Path,
+    numbers: impl Iterator<Item = u64>,
+    uses_threshold: bool,
+) -> Result<(), fleet::FleetError> {
     let credentials = Credentials::new("partition");
     let mut files = credentials.files();
+
+    if uses_threshold {
+        // Holders take orders only with such a certificate, which replaces the usual one.
+        let admins = Authority::new("admins");
+        let admin = Subject::client(ADMIN).uri("urn:consigner:threshold");
+        files.push(("certs/admins-ca.pem".to_owned(), admins.pem().to_owned()));
+        files.extend(pair("certs/admin", admins.issue(&admin)));
+    }
 
     for number in numbers {
         let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));

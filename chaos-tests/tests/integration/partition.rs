@@ -23,10 +23,14 @@ fn partition(dir: &Path, arguments: &str) -> Command {
 
 /// Plays these episodes and asserts every invariant. Returns the report.
 async fn holds(nodes: u64, faults: &str) -> Value {
+    holds_with(&format!("--nodes {nodes}"), faults).await
+}
+
+async fn holds_with(flags: &str, faults: &str) -> Value {
     let dir = tempfile::tempdir().unwrap();
     let output = partition(
         dir.path(),
-        &format!("--json --seed 1 --nodes {nodes} --faults {faults}"),
+        &format!("--json --seed 1 {flags} --faults {faults}"),
     )
     .output()
     .await
@@ -105,6 +109,19 @@ async fn disks_that_are_put_back_sign_nothing_twice() {
 }
 
 #[tokio::test]
+#[ignore = "needs root and iproute2; runs alone"]
+async fn threshold_keys_sign_while_enough_holders_can_and_never_twice() {
+    let faults = "split,star,clock,kill-keyholder,put-back,rewind,wipe";
+
+    let report = holds_with("--nodes 4 --threshold", faults).await;
+
+    assert!(
+        report.to_string().contains("keys import"),
+        "no replaced host has needed new shares"
+    );
+}
+
+#[tokio::test]
 async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     for (arguments, reason) in [
@@ -115,6 +132,9 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
         ),
         ("--faults star --minutes 1", "cannot be used with"),
         ("--nodes 4", "must be 3 or 5"),
+        ("--nodes 3 --threshold", "must be 4 or 5"),
+        ("--faults kill-keyholder", "needs --threshold"),
+        ("--threshold --faults shrink", "leave out --threshold"),
         ("--minutes 0", "1..=60"),
         ("--seed seven", "invalid digit"),
         ("--binary nowhere", "nowhere is not there"),

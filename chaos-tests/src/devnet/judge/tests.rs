@@ -29,6 +29,7 @@ fn observations(fault: Fault) -> Observations {
         chain,
         exchanges: Vec::new(),
         contest: Contest::default(),
+        imports: Vec::new(),
         alerts: Vec::new(),
         archived: Vec::new(),
         refusals: Vec::new(),
@@ -96,6 +97,53 @@ fn a_request_may_go_unsigned_only_where_the_fault_explains_it() {
             observations.is_unserved(&block_request(&observations, status)),
             is_unserved,
             "{fault}: {status}"
+        );
+    }
+}
+
+#[test]
+fn an_import_excuses_failures_while_it_runs_and_refusals_under_its_floor() {
+    let mut observations = observations(Fault::Grow);
+    observations.periods[0].epochs = EPOCH - 1..EPOCH + 2;
+    let start = observations.calendar.start_of(FIRST_SLOT);
+    observations.imports.push(start..start + CHAIN.slot);
+
+    for (slot, status, is_unserved) in [
+        (FIRST_SLOT - 2, 412, true),
+        (FIRST_SLOT, 503, false),
+        (FIRST_SLOT + 2, 503, true),
+        (FIRST_SLOT + 7, 412, false),
+        (FIRST_SLOT + 8, 412, true),
+    ] {
+        let seconds = observations.calendar.start_of(slot).as_secs();
+        let request = exchange(0, Phase::Storm, block(slot), 1, seconds, status);
+        assert_eq!(
+            observations.is_unserved(&request),
+            is_unserved,
+            "{slot}: {status}"
+        );
+    }
+}
+
+#[test]
+fn an_import_may_cost_one_epoch_and_a_late_one_two() {
+    for (fault, statuses, violations) in [
+        (Fault::Grow, [412, 200, 200], 0),
+        (Fault::Grow, [412, 412, 200], 1),
+        (Fault::Shrink, [412, 412, 200], 0),
+        (Fault::Shrink, [412, 412, 503], 1),
+    ] {
+        let mut observations = observations(fault);
+        observations.periods[0].epochs = EPOCH..EPOCH + 3;
+        observations.exchanges = (EPOCH..)
+            .zip(statuses)
+            .map(|(target, status)| exchange(0, Phase::Storm, vote(0, target), 1, 0, status))
+            .collect();
+
+        assert_eq!(
+            observations.long_pauses().len(),
+            violations,
+            "{fault}: {statuses:?}"
         );
     }
 }
