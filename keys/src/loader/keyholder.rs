@@ -178,7 +178,9 @@ impl KeyLoader {
     /// Tells the keyholder to erase the data keys that are no longer in the index, without waiting
     /// for its reply.
     pub(super) fn erase_removed_data_keys(&self, index: &DataKeyIndex) {
-        drop(self.ask_keyholder(Request::KeepDataKeys(index.ids())));
+        let mut ids = index.ids();
+        ids.extend(self.own_key_being_opened());
+        drop(self.ask_keyholder(Request::KeepDataKeys(ids)));
     }
 
     /// Sends sealed keys to the keyholder, which must already have unwrapped their data key.

@@ -366,7 +366,8 @@ impl KeyLoader {
         }
 
         for sealer in self.sealers.iter() {
-            status.sealers.entry(sealer.kind().to_owned()).or_default();
+            let error = status.sealers.entry(sealer.kind().to_owned()).or_default();
+            *error = error.take().or_else(|| self.own_key_error(sealer.kind()));
         }
 
         status

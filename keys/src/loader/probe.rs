@@ -73,6 +73,8 @@ impl KeyLoader {
             Some(Ok(())) => tracing::info!(sealer = kind, "a sealer has recovered"),
             None => {}
         }
+
+        self.probe_own_keys(sealer).await;
     }
 
     /// The last probe's error for the sealer in use, unless it is specific to a data key.
@@ -96,7 +98,7 @@ impl KeyLoader {
     }
 
     /// Probes a data key that is already unwrapped, and returns the error if the probe fails.
-    async fn probe_open_data_key(
+    pub(super) async fn probe_open_data_key(
         &self,
         sealer: &Arc<dyn Sealer>,
         record: &DataKey,

@@ -6,11 +6,13 @@ use crate::keyholder::shares::{
     Host, Order, OrderAnswer, OwnKey, Partials, Questions, ShareCounts, ShareRequest, ShareStatus,
 };
 use crate::keyholder::{Answer, Keyholder, KeyholderError, Refusal, Request};
+use crate::sealer::Sealer;
 use crate::sign_queue::SignPriority;
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use parking_lot::Mutex;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 const UNSEAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
@@ -33,6 +35,10 @@ struct ShareHealth {
     counts: Option<ShareCounts>,
     /// Why the last attempt to unseal shares failed.
     error: Option<String>,
+    /// The holder's own keys, open or not, each with the error of its last probe.
+    own_keys: Vec<(OwnKey, Option<String>)>,
+    /// The own key that is passing through the keyholder's data keys.
+    opening: Option<[u8; 16]>,
 }
 
 impl OwnHolder {
@@ -118,6 +124,49 @@ impl KeyLoader {
         std::future::pending().await
     }
 
+    /// Checks that this sealer could open the holder's own keys after a restart.
+    pub(super) async fn probe_own_keys(&self, sealer: &Arc<dyn Sealer>) {
+        let Some(holder) = self.holder.get() else {
+            return;
+        };
+
+        let mut own_keys = holder.health.lock().own_keys.clone();
+        own_keys.retain(|(key, _)| key.wrapped.sealer == sealer.kind());
+        for (key, last_error) in own_keys {
+            let error = self.probe_open_data_key(sealer, &key.wrapped).await;
+            self.discard_data_key(&key.wrapped.id);
+            if self.keyholder_unavailable_reason().is_some() {
+                return;
+            }
+
+            if let (Some(error), None) = (&error, last_error) {
+                tracing::error!(
+                    error,
+                    "this holder could not unseal its shares after a restart; fix the sealer, or \
+                     run `consigner keys rewrap`"
+                );
+            }
+            let mut health = holder.health.lock();
+            if let Some((_, result)) = health.own_keys.iter_mut().find(|(it, _)| *it == key) {
+                *result = error;
+            }
+        }
+    }
+
+    /// Why the sealer of this kind failed its last probe of an own key.
+    pub(super) fn own_key_error(&self, kind: &str) -> Option<String> {
+        let health = self.holder.get()?.health.lock();
+        let mut of_sealer = health
+            .own_keys
+            .iter()
+            .filter(|(key, _)| key.wrapped.sealer == kind);
+        of_sealer.find_map(|(_, error)| error.clone())
+    }
+
+    pub(super) fn own_key_being_opened(&self) -> Option<[u8; 16]> {
+        self.holder.get()?.health.lock().opening
+    }
+
     /// The keyholder erases its open shares when the connection ends.
     pub(super) fn record_shares_closed(&self) {
         if let Some(holder) = self.holder.get() {
@@ -135,12 +184,14 @@ impl KeyLoader {
     }
 
     async fn open_own_key(&self, key: &OwnKey) -> Result<(), KeyLoaderError> {
-        let (_, keyholder) = self.own_holder()?;
+        let (holder, keyholder) = self.own_holder()?;
+        holder.health.lock().opening = Some(key.wrapped.id);
         self.sealer(&key.wrapped.sealer)?
             .open_in(keyholder, &key.wrapped, &key.cluster_id)
             .await?;
         self.share_status(ShareRequest::Unseal(key.wrapped.id))
             .await?;
+        holder.health.lock().opening = None;
         Ok(())
     }
 
@@ -170,7 +221,13 @@ impl KeyLoader {
         let Answer::Shares(status) = self.ask_holder(request).await? else {
             return Err(KeyholderError::Unexpected);
         };
-        self.own_holder()?.0.health.lock().counts = Some(status.counts);
+        let mut health = self.own_holder()?.0.health.lock();
+        health.counts = Some(status.counts);
+
+        let keys = || status.open_keys.iter().chain(&status.closed_keys);
+        if !keys().eq(health.own_keys.iter().map(|(key, _)| key)) {
+            health.own_keys = keys().map(|key| (key.clone(), None)).collect();
+        }
         Ok(status)
     }
 
