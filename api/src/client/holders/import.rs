@@ -12,14 +12,15 @@ use consigner_keys::keyholder::Parcel;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::split;
-use consigner_rules::clock::is_dated_ahead;
+use consigner_rules::clock::{SlotClock, is_dated_ahead};
 use consigner_rules::interchange::Interchange;
-use consigner_rules::slashing::History;
+use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
 use consigner_rules::threshold::{HolderSet, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const DELETED: &str = "the key was deleted here and may have signed elsewhere since: import it with its \
     up-to-date signing history (--slashing-protection). If no other signer has the key, pass it \
@@ -30,6 +31,12 @@ const IN_FUTURE: &str = "the key's history ends over an hour in the future, and 
     the file; the holders keep their own records";
 
 const STOPPED: &str = "the key may not sign until the command is repeated";
+
+/// The time allowed for the orders of one batch.
+const BATCH_MS: u64 = 5_000;
+
+/// Slots of 12 s need 25 s. The limit is for a holder that lies about the chain's clock.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A key on its way to the holders.
 struct Candidate<'a> {
@@ -45,6 +52,8 @@ type Failures = BTreeMap<PublicKey, String>;
 
 /// What would happen to some keys, before anything is stopped.
 struct Plan {
+    /// How long to wait before stopping keys that sign.
+    pause: Option<Duration>,
     stop: Stop,
     ready: BTreeMap<PublicKey, (HistoryImport, Vec<Waivers>)>,
     failures: Failures,
@@ -91,11 +100,18 @@ impl Holders<'_> {
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, CallError> {
         let keys = Vec::from_iter(secrets.iter().map(|secret| secret.public_key()));
+        let mut plan = self.plan(&keys, terms, true).await?;
+        if let Some(pause) = plan.pause {
+            tokio::time::sleep(pause).await;
+            plan = self.plan(&keys, terms, true).await?;
+        }
+
         let Plan {
             stop,
             mut ready,
             mut failures,
-        } = self.plan(&keys, terms, true).await?;
+            ..
+        } = plan;
         let candidates = keys.iter().zip(secrets).filter_map(|(key, secret)| {
             let (history, waivers) = ready.remove(key)?;
             Some(Candidate {
@@ -160,7 +176,15 @@ impl Holders<'_> {
         stop.next = Some(HolderSet::try_from(ids).map_err(|error| refusal(error.to_string()))?);
 
         let mut ready = BTreeMap::new();
+        let mut pause = None;
         for (index, key) in keys.into_iter().enumerate() {
+            let with_share = answers
+                .reports(index)
+                .into_iter()
+                .flatten()
+                .find(|it| it.record.share.is_some());
+            pause = pause.or_else(|| rest_of_epoch(with_share?.holder.clock?, now_ms()));
+
             let history = histories
                 .remove(&key)
                 .unwrap_or_else(|| History::default().as_import(key));
@@ -170,6 +194,7 @@ impl Holders<'_> {
             }
         }
         Ok(Plan {
+            pause,
             stop,
             ready,
             failures,
@@ -311,5 +336,34 @@ impl Holders<'_> {
             }
         }
         Ok(failures)
+    }
+}
+
+/// The rest of this epoch, if an import's floor would already cover the next one. Waiting that long
+/// saves this epoch's last duties, and the keys resume no later.
+fn rest_of_epoch(clock: SlotClock, now_ms: u64) -> Option<Duration> {
+    let last_lost =
+        |at_ms: u64| Some(Floor::covering(clock, at_ms.saturating_add(BATCH_MS))?.target);
+    let next_ms = clock.epoch_start_ms(clock.epoch_at(now_ms) + 1);
+
+    let pause = Duration::from_millis(next_ms.saturating_sub(now_ms));
+    (last_lost(now_ms)? == last_lost(next_ms)? && pause <= PAUSE_MAX).then_some(pause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_waits_only_if_the_next_epoch_is_lost_anyway() {
+        let mainnet = SlotClock::new(0, 12_000, 32).unwrap();
+        let pause_at = |second: u64| rest_of_epoch(mainnet, second * 1000).map(|it| it.as_secs());
+        assert_eq!(
+            [0, 358, 359, 383, 384].map(pause_at),
+            [None, None, Some(25), Some(1), None]
+        );
+
+        let endless_slots = SlotClock::new(0, 1 << 30, 2).unwrap();
+        assert_eq!(rest_of_epoch(endless_slots, 1 << 30), None);
     }
 }

@@ -36,10 +36,8 @@ impl Observations {
 
     pub(super) fn long_pauses(&self) -> Vec<Violation> {
         let judge = |(fault, lost)| {
-            // That import comes at the end of an epoch, so its floor covers the next one too.
-            let allowed = if fault == Fault::Shrink { 2 } else { 1 };
             let what = format!("`{fault}` cost a validator its votes in {lost} epochs");
-            (lost > allowed).then(|| Violation::new(PAUSE, what, Vec::new()))
+            (lost > 1).then(|| Violation::new(PAUSE, what, Vec::new()))
         };
         self.lost_epochs().into_iter().filter_map(judge).collect()
     }

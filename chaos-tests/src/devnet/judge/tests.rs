@@ -126,12 +126,12 @@ fn an_import_excuses_failures_while_it_runs_and_refusals_under_its_floor() {
 }
 
 #[test]
-fn an_import_may_cost_one_epoch_and_a_late_one_two() {
+fn an_import_may_cost_one_epoch() {
     for (fault, statuses, violations) in [
         (Fault::Grow, [412, 200, 200], 0),
         (Fault::Grow, [412, 412, 200], 1),
-        (Fault::Shrink, [412, 412, 200], 0),
-        (Fault::Shrink, [412, 412, 503], 1),
+        (Fault::Shrink, [200, 412, 200], 0),
+        (Fault::Shrink, [412, 503, 200], 1),
     ] {
         let mut observations = observations(fault);
         observations.periods[0].epochs = EPOCH..EPOCH + 3;

@@ -206,7 +206,9 @@ async fn import(
         Some(fetcher()),
         move |key: &PublicKey| cluster_keys.contains(key),
     );
-    let (sender, batches) = mpsc::channel(1);
+    // Decryption goes on while threshold keys wait for the end of an epoch.
+    let queued_batches = if client.has_threshold_keys() { 8 } else { 1 };
+    let (sender, batches) = mpsc::channel(queued_batches);
     let abort_reason = OnceLock::new();
     let (mut outcomes, sent_outcomes) = futures::join!(
         decrypt_all(loading, &conflicting, sender, &abort_reason),
