@@ -361,8 +361,10 @@ mod tests {
                 .holder_findings()
                 .iter()
                 .map(|it| format!(", {:?}: {}", it.level, it.what));
+            let signs_nothing = health.holders.as_ref().unwrap().signs_nothing;
             format!(
-                "{} ready, {} spare{}",
+                "{}{} ready, {} spare{}",
+                if signs_nothing { "silent, " } else { "" },
                 health.ready_count(),
                 health.spare(),
                 String::from_iter(findings)
@@ -386,6 +388,13 @@ mod tests {
         );
         assert_eq!(
             judge(|status| (4..=5).for_each(|id| cut_off(status, id))),
+            "silent, 3 ready, 0 spare, Critical: too few holders can sign"
+        );
+        assert_eq!(
+            judge(|status| {
+                (4..=5).for_each(|id| cut_off(status, id));
+                report(status, 1).description.keys_open += 1;
+            }),
             "3 ready, 0 spare, Critical: too few holders can sign"
         );
         assert_eq!(

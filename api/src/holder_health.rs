@@ -14,6 +14,8 @@ pub struct HolderHealth {
     pub available: usize,
     /// The threshold.
     pub needed: usize,
+    /// Whether too few holders have any share, and no key is whole.
+    pub signs_nothing: bool,
     /// The worst comes first.
     pub findings: Vec<Finding>,
 }
@@ -54,6 +56,11 @@ impl HolderHealth {
                 && !is_wrong(node)
         };
         let available = names(reports, can_sign).len().min(holders);
+
+        let with_shares = names(reports, |_, it| it.open > 0 && !is_outdated(it));
+        let with_whole_keys = names(reports, |node, it| node.description.keys_open > it.open);
+        let signs_nothing =
+            available < needed && with_shares.len() < needed && with_whole_keys.is_empty();
 
         let mut findings = Vec::new();
         let mut report = |level, what: String, why: String, cure: &str| {
@@ -114,6 +121,7 @@ impl HolderHealth {
         Some(Self {
             available,
             needed,
+            signs_nothing,
             findings,
         })
     }

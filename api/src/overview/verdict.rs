@@ -46,7 +46,9 @@ fn finding(
 pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict, Vec<Finding>) {
     let facts = Facts { health, overview };
     let outage = facts.outage_finding();
-    let is_outage = outage.is_some();
+    // Nodes stay ready when other holders lack their shares.
+    let lacks_shares = health.holders.as_ref().is_some_and(|it| it.signs_nothing);
+    let is_outage = outage.is_some() || lacks_shares;
 
     let mut findings = match outage {
         Some(outage) => vec![outage],
