@@ -78,6 +78,24 @@ fn bao(program: &Path, vault: &Server, arguments: &[&str]) -> bool {
         .success()
 }
 
+/// OpenBao with the transit key `signer`.
+fn start_vault() -> Server {
+    let bao_program = need::bao();
+    let vault = Server::bao(reserve_nodes(1), &[]);
+
+    eventually("an open vault", || {
+        bao(&bao_program, &vault, &["status"]).then_some(())
+    });
+    assert!(bao(&bao_program, &vault, &["secrets", "enable", "transit"]));
+    assert!(bao(
+        &bao_program,
+        &vault,
+        &["write", "-f", "transit/keys/signer"]
+    ));
+
+    vault
+}
+
 /// Signs all the time through some nodes; every request must be answered with a signature.
 struct Load {
     stop: Arc<AtomicBool>,
@@ -200,21 +218,10 @@ async fn until_ready_is(node: &ClusterClient, good: impl Fn(&Result<(), String>)
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs moto and OpenBao"]
 async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away() {
-    let bao_program = need::bao();
     let work = tempfile::tempdir().unwrap();
     let home = tempfile::tempdir().unwrap();
     let kms = Server::moto();
-    let vault = Server::bao(reserve_nodes(1), &[]);
-
-    eventually("an open vault", || {
-        bao(&bao_program, &vault, &["status"]).then_some(())
-    });
-    assert!(bao(&bao_program, &vault, &["secrets", "enable", "transit"]));
-    assert!(bao(
-        &bao_program,
-        &vault,
-        &["write", "-f", "transit/keys/signer"]
-    ));
+    let vault = start_vault();
 
     let overlay = overlay(home.path(), &new_kms_key(&kms), &kms, &vault);
     let port = reserve_nodes(3).to_string();
@@ -295,6 +302,61 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
 
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
+}
+
+#[test]
+#[ignore = "needs moto and OpenBao"]
+fn holders_warn_of_a_master_key_that_would_not_open_their_shares_again() {
+    let (work, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (kms, vault) = (Server::moto(), start_vault());
+    let overlay = overlay(home.path(), &new_kms_key(&kms), &kms, &vault);
+    let settings = std::fs::read_to_string(&overlay).unwrap() + "    use: vault-transit\n";
+    std::fs::write(&overlay, settings).unwrap();
+    let port = reserve_nodes(4).to_string();
+    let arguments = [
+        "--threshold",
+        "--validators",
+        "2",
+        "--base-port",
+        &port,
+        "--config-overlay",
+        overlay.to_str().unwrap(),
+    ];
+    let mut dev = start_dev_with(work.path(), &arguments, &AWS);
+    dev.until_ready();
+
+    let dir = work.path().to_str().unwrap();
+    let is_failing = || {
+        output(&["cluster", "status", "--dir", dir])
+            .1
+            .contains("a sealer is failing")
+    };
+    assert!(!is_failing());
+
+    for change in [
+        ["write", "-f", "transit/keys/signer/rotate"],
+        [
+            "write",
+            "transit/keys/signer/config",
+            "min_decryption_version=2",
+        ],
+    ] {
+        assert!(bao(&need::bao(), &vault, &change));
+    }
+    eventually("a holder's warning", || {
+        let log = std::fs::read_to_string(work.path().join("node1/log")).unwrap();
+        (log.contains("could not unseal its shares after a restart") && is_failing()).then_some(())
+    });
+
+    let (code, stdout, stderr) = output(&["keys", "rewrap", "--dir", dir]);
+    assert_eq!(code, 0, "{stdout}{stderr}");
+    eventually("the end of the warning", || (!is_failing()).then_some(()));
+
+    dev.signal(Signal::TERM);
+    assert_eq!(dev.ended(STOP).code(), Some(0));
+    drop(dev);
+    let mut dev = start_dev_with(work.path(), &arguments, &AWS);
+    dev.until_ready();
 }
 
 fn overlay(home: &Path, kms_key: &str, kms: &Server, vault: &Server) -> PathBuf {
