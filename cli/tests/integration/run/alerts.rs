@@ -6,7 +6,8 @@ use crate::common::{self, start_dev};
 use consigner_testkit::ports::reserve_nodes;
 use std::path::Path;
 
-/// Every `name` or `name{matchers}` of ours in the rule files.
+/// Every `name` or `name{matchers}` of ours in the rule files. Left out is a series whose rule fires
+/// when it first appears: its labels are not known beforehand, and it must not start at 0.
 fn selectors() -> Vec<(String, String)> {
     let files =
         std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus"))
@@ -30,7 +31,10 @@ fn selectors() -> Vec<(String, String)> {
         (name.to_owned(), matchers.to_owned())
     };
 
-    text.match_indices("consigner_").map(selector).collect()
+    text.match_indices("consigner_")
+        .map(selector)
+        .filter(|(name, _)| !text.contains(&format!("or {name} unless last_over_time({name}[")))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
