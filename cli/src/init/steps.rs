@@ -608,7 +608,7 @@ impl Steps<'_> {
 
         if self.plan.has_threshold_keys {
             print_step(
-                "Repeat this until it says \"Ready to sign\". It also reports too few holders, until the import below:",
+                "Repeat this until it says \"The only node serves\". It also reports too few holders, until the import below:",
                 [format!("consigner cluster status {}", self.profile_flag())],
             );
         } else {

@@ -63,7 +63,9 @@ async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
     // Only this file knows of the vote that came after the backup.
     cluster.site.shell("mkdir -m 700 cluster/node2/data; cp -p lost/node2/data/keyholder-watermarks cluster/node2/data");
     follow(&mut cluster, restore);
-    cluster.until_status_says("Ready to sign").await;
+    cluster
+        .until_status_says("Not signing: too few holders can sign. The only node serves")
+        .await;
     follow(&mut cluster, join);
     cluster.until_status_says("too few holders can sign").await;
     assert_says(&cluster.site.ends(3, IMPORT), &["--old-holders-stopped"]);
