@@ -136,7 +136,8 @@ impl Cluster {
     /// Makes a member of an empty machine, optionally in place of the one with this id.
     pub async fn join(&mut self, node: u64, replaced_id: Option<u64>) -> io::Result<()> {
         self.last_id += 1;
-        let (id, address) = (self.last_id, network::address(node));
+        let id = self.last_id;
+        let address = network::address(node);
         let (init, change) = match replaced_id {
             Some(old) => (
                 format!("init node {address} --replaces {old}"),

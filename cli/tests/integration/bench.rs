@@ -372,10 +372,8 @@ fn threshold_keys_are_compared_with_whole_keys_in_keyholders() {
     assert!(result.status.success(), "{result:?}");
 
     let report: Value = serde_json::from_slice(&result.stdout).unwrap();
-    let (columns, threshold) = (
-        &report["comparison"]["columns"],
-        &report["comparison"]["threshold"],
-    );
+    let columns = &report["comparison"]["columns"];
+    let threshold = &report["comparison"]["threshold"];
     assert_eq!(
         [&report["kills"]["count"], &threshold["kills"]["count"]],
         [1, 1]

@@ -195,7 +195,8 @@ fn threshold_keys_take_the_tour_and_are_split_again_only_for_a_new_node() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(4).to_string();
     let arguments = ["--base-port", &port, "--validators", "1", "--tour"];
-    let (warning, splitting) = ("warning: with 2 of 3", "splitting 1 keys");
+    let warning = "warning: with 2 of 3";
+    let splitting = "splitting 1 keys";
 
     for (flags, promises, notes) in [
         (

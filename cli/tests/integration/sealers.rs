@@ -307,8 +307,10 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
 #[test]
 #[ignore = "needs moto and OpenBao"]
 fn holders_warn_of_a_master_key_that_would_not_open_their_shares_again() {
-    let (work, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (kms, vault) = (Server::moto(), start_vault());
+    let work = tempfile::tempdir().unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let kms = Server::moto();
+    let vault = start_vault();
     let overlay = overlay(home.path(), &new_kms_key(&kms), &kms, &vault);
     let settings = std::fs::read_to_string(&overlay).unwrap() + "    use: vault-transit\n";
     std::fs::write(&overlay, settings).unwrap();

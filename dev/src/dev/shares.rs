@@ -41,7 +41,8 @@ pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) 
     let holders = admin
         .holders()?
         .context("certs/admin.pem is not marked for threshold keys: delete it, and start again")?;
-    let (validators, raw_keys) = (options.validators, options.raw_keys.clone());
+    let validators = options.validators;
+    let raw_keys = options.raw_keys.clone();
     // On a thread of its own, so that signals are still handled.
     let secrets =
         tokio::task::spawn_blocking(move || derive_keys(validators, raw_keys.as_deref())).await??;

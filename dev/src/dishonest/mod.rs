@@ -128,7 +128,8 @@ impl DishonestMember {
         let [first, rival] = offence
             .requests(chain, epoch)
             .map(|body| Attempt::new(chain, key, &body));
-        let (mut first, mut rival) = (first?, rival?);
+        let mut first = first?;
+        let mut rival = rival?;
         self.sign(&mut first).await?;
         self.sign(&mut rival).await?;
 

@@ -46,7 +46,8 @@ const fn double_vote(epoch: u64) -> [AgreedDuty; 2] {
 /// Two votes, two blocks, and a surround in either order.
 const fn all_rivals(epoch: u64) -> [[AgreedDuty; 2]; 4] {
     let slot = (epoch + 1) * SLOTS_PER_EPOCH - 1;
-    let (inner, outer) = (vote(epoch - 1, epoch), vote(epoch - 2, epoch + 1));
+    let inner = vote(epoch - 1, epoch);
+    let outer = vote(epoch - 2, epoch + 1);
     [
         double_vote(epoch),
         [AgreedDuty::Block { slot }; 2],

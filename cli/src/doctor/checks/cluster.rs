@@ -46,7 +46,8 @@ pub fn check_size(health: &ClusterHealth<'_>) -> CheckResult {
         return check_quorum(quorum);
     }
 
-    let (voters, spare) = (quorum.voters, health.spare());
+    let voters = quorum.voters;
+    let spare = health.spare();
     let margin = format!(
         "{} of {voters} nodes are available; {spare} more may fail",
         quorum.available

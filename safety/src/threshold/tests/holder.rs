@@ -102,7 +102,8 @@ fn a_full_record_refuses_only_a_new_set_without_the_waiver() {
 
 #[test]
 fn a_share_is_accepted_once_and_only_after_its_own_stop() {
-    let (old, new) = (import(NOW_MS, 0..4), import(NOW_MS + 1, 0..5));
+    let old = import(NOW_MS, 0..4);
+    let new = import(NOW_MS + 1, 0..5);
     let mut report = after(holder(0), &old);
     follow(&mut report, &new, &FLOOR.as_import(KEY));
     assert_eq!(report.record.sets, BTreeSet::from_iter(new.next.clone()));

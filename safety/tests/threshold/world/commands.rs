@@ -264,10 +264,8 @@ impl World {
         host: usize,
     ) -> Option<()> {
         let holder = self.holder(scenario, host);
-        let (state, command) = (
-            Arc::make_mut(&mut self.hosts[host]),
-            &mut self.commands[index],
-        );
+        let state = Arc::make_mut(&mut self.hosts[host]);
+        let command = &mut self.commands[index];
         if plan.kind == Kind::Resume {
             return state
                 .correct_floor(scenario, holder, command.order.at_ms, command.justified)
@@ -317,10 +315,8 @@ impl World {
         index: usize,
         host: usize,
     ) -> Option<()> {
-        let (holder, command) = (
-            self.holder(scenario, host),
-            Arc::clone(&self.commands[index]),
-        );
+        let holder = self.holder(scenario, host);
+        let command = Arc::clone(&self.commands[index]);
         let order = (&command.order, command.history);
         self.host_mut(host)
             .accept(scenario, holder, order, command.justified)

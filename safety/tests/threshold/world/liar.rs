@@ -56,7 +56,8 @@ impl Lie {
         if about_id {
             ids.extend(members(!list).chain([INVENTED]));
         }
-        let (mut marks, mut clocks) = (vec![Marks::Hidden], vec![Clock::AtGenesis]);
+        let mut marks = vec![Marks::Hidden];
+        let mut clocks = vec![Clock::AtGenesis];
         if about_time {
             marks.extend([Marks::BarelyCredible, Marks::FarAhead, Marks::FloorFarAhead]);
             clocks.extend([Clock::FarAhead, Clock::Absent]);

@@ -27,10 +27,8 @@ impl World {
         }
 
         self.true_ms += EPOCH_MS;
-        let (slot, epoch) = (
-            clock().slot_at(self.true_ms),
-            clock().epoch_at(self.true_ms),
-        );
+        let slot = clock().slot_at(self.true_ms);
+        let epoch = clock().epoch_at(self.true_ms);
         let duties = [AgreedDuty::Block { slot }, vote(epoch - 1, epoch)];
         members(list).all(|host| {
             let holder = self.holder(scenario, host);

@@ -165,7 +165,8 @@ impl Cluster {
 
     /// Like [`Self::until_votes`], for any duty of the current epoch.
     pub async fn until_signs(&self, duty_in: impl Fn(Epoch) -> Duty) -> Epoch {
-        let (client, deadline) = (self.validator(1), Deadline::default());
+        let client = self.validator(1);
+        let deadline = Deadline::default();
         loop {
             let epoch = self.epoch();
             let duty = duty_in(epoch);
@@ -195,7 +196,8 @@ impl Cluster {
 
     /// Asks until the first host answers 503 with all of these words.
     pub async fn until_unavailable(&self, public_key: PublicKey, words: &[&str]) {
-        let (client, deadline) = (self.validator(1), Deadline::default());
+        let client = self.validator(1);
+        let deadline = Deadline::default();
         let duty = Duty {
             public_key,
             body: self.chain.randao(1),

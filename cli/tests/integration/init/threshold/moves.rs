@@ -14,7 +14,8 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
     let postgres = Postgres::start(server.path());
     let mut cluster = Cluster::init(3, "--threshold");
     cluster.form();
-    let (site, key) = (&cluster.site, cluster.keys()[0]);
+    let site = &cluster.site;
+    let key = cluster.keys()[0];
 
     let root = cluster.chain.network().genesis_validators_root().unwrap();
     create_database(&postgres, root, &cluster.keys());

@@ -72,7 +72,8 @@ pub fn a_wrong_list_of_holders_sends_nothing(cluster: &Cluster) {
 }
 
 pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
-    let (site, key) = (&cluster.site, cluster.keys()[0]);
+    let site = &cluster.site;
+    let key = cluster.keys()[0];
     let file = site.path("cluster/node1/data/keyholder-watermarks");
     let size = file.metadata().unwrap().len();
     let first = records(cluster, key).await;

@@ -78,7 +78,8 @@ impl Evidence {
         site.shell("cp -r cluster/admin relayed");
         for (place, _) in (1..).zip(cluster.nodes()) {
             let relay = Relay::to(site, place).await;
-            let (host, address) = (site.host(place), &relay.address);
+            let host = site.host(place);
+            let address = &relay.address;
             site.shell(&format!("sed -i s/{host}/{address}/ relayed/*"));
             relays.push(relay);
         }

@@ -51,7 +51,8 @@ async fn three_of_four_shares_sign_from_import_to_deletion() {
 
 async fn every_route_signs(cluster: &mut Cluster) {
     let sidecar = cluster.site.sidecar("validator", 2, "");
-    let (chain, keys) = (&cluster.chain, cluster.keys());
+    let chain = &cluster.chain;
+    let keys = cluster.keys();
     let mut target = 0;
     for key in keys {
         target = cluster.until_votes(key).await + 1;
