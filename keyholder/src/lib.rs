@@ -21,7 +21,6 @@ pub mod identity;
 pub mod image;
 mod kms;
 pub mod nsm;
-mod overtaken;
 #[cfg(target_os = "linux")]
 pub mod sandbox;
 mod secrets;

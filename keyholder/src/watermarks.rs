@@ -4,11 +4,10 @@
 //! Each validator has a slot in the file, with its public key and its [`History`]. An enclave keeps
 //! its watermarks in memory only.
 
-use crate::overtaken::{RecentSteps, Step};
 use crate::share_records::ShareRecords;
 use crate::slot_file::{SlotFile, damage_error};
 use consigner_base::error::{Context as _, Result};
-use consigner_rules::slashing::History;
+use consigner_rules::slashing::{History, RecentSteps};
 use consigner_rules::{AgreedDuty, PublicKey, Root, Violation, codec};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -28,7 +27,6 @@ struct State {
     /// For each key, the index of its slot in the file and its history.
     histories: HashMap<PublicKey, (usize, History)>,
     /// Recently signed messages, which allow a safe message that arrives out of order to be signed.
-    /// They need not be persisted: any message they allow lies below the stored watermarks.
     recent: RecentSteps,
 }
 
@@ -72,26 +70,10 @@ impl Watermarks {
         let history_before = state.history(&public_key);
 
         let mut history = history_before;
-        if let Err(violation) = history.judge(&duty, &root, None) {
-            // The message may only have arrived out of order. If it fits between the recently
-            // signed messages, check it against the history as it was at that point.
-            let mut earlier_history = state
-                .recent
-                .insert_out_of_order(public_key, duty, root)
-                .ok_or(violation)?;
-            return earlier_history.judge(&duty, &root, None).map(drop);
+        state.recent.judge(public_key, &mut history, duty, root)?;
+        if history != history_before {
+            state.store(&self.file, public_key, history);
         }
-        if history == history_before {
-            return Ok(());
-        }
-
-        state.recent.push(Step {
-            public_key,
-            history_before,
-            duty,
-            root,
-        });
-        state.store(&self.file, public_key, history);
         Ok(())
     }
 
@@ -103,14 +85,11 @@ impl Watermarks {
     pub(crate) fn update<E>(
         &self,
         public_key: PublicKey,
-        merge: impl FnOnce(&mut History) -> std::result::Result<(), E>,
+        merge: impl FnOnce(&mut History, &mut RecentSteps) -> std::result::Result<(), E>,
     ) -> std::result::Result<(), E> {
         let mut state = self.state.lock();
         let mut history = state.history(&public_key);
-        merge(&mut history)?;
-
-        // Other holders may have signed between two of these steps.
-        state.recent.forget(&public_key);
+        merge(&mut history, &mut state.recent)?;
         state.store(&self.file, public_key, history);
         Ok(())
     }

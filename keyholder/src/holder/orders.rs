@@ -123,8 +123,8 @@ impl ShareHolder {
             let key = merged.public_key;
             let mut record = self.record(&key);
             let is_repeat = record.share.is_some();
-            let result = self.watermarks.update(key, |watermarks| {
-                record.accept(holder, stop, (watermarks, &merged), justified)
+            let result = self.watermarks.update(key, |watermarks, recent| {
+                record.accept(holder, stop, watermarks, recent, &merged, justified)
             });
 
             let change = result.map(|()| (!is_repeat).then_some((record, share)));

@@ -7,6 +7,7 @@
 mod attestation;
 mod block;
 mod floor;
+mod overtaken;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ pub use attestation::{AttestationMark, NewestAttestation};
 pub use block::BlockMark;
 pub(crate) use floor::LEADERS_APART_MAX_MS;
 pub use floor::{ActiveFloor, Floor, FloorCause};
+pub use overtaken::{RecentSteps, Step};
 use serde::{Deserialize, Serialize};
 
 /// The parts of a message that the slashing rule needs, for messages that require consensus.

@@ -6,7 +6,7 @@ use super::{HolderSet, ShareId, Stop};
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use crate::primitives::{Epoch, HolderId};
 use crate::slashing::{
-    ActiveFloor, AgreedDuty, Floor, FloorCause, History, HistoryImport, Violation,
+    ActiveFloor, AgreedDuty, Floor, FloorCause, History, HistoryImport, RecentSteps, Violation,
 };
 use crate::timeline::GAP_MS;
 use crate::timeline::operator::NewKey;
@@ -91,7 +91,7 @@ impl Record {
         last.next.is_none().then_some(last.at_ms)
     }
 
-    /// Checks a message against the ceiling and the floor. [`History::judge`] comes next.
+    /// Checks a message against the ceiling and the floor. [`RecentSteps::judge`] comes next.
     pub fn check_bounds(&self, holder: &Holder, duty: &AgreedDuty) -> Result<(), Violation> {
         if let Some(clock) = holder.clock {
             Floor::ceiling(clock, holder.now_ms)
@@ -147,7 +147,9 @@ impl Record {
         &mut self,
         holder: &Holder,
         order: &Stop,
-        (watermarks, merged): (&mut History, &HistoryImport),
+        watermarks: &mut History,
+        recent: &mut RecentSteps,
+        merged: &HistoryImport,
         justified: Option<Epoch>,
     ) -> Result<(), OrderRefusal> {
         // (d) A later command has counted this holder as stopped.
@@ -159,8 +161,10 @@ impl Record {
             return Ok(());
         }
 
-        // (e)
+        // (e) Others may have signed within a recent step, even if no watermark rises.
         watermarks.merge(merged);
+        recent.forget(&merged.public_key);
+
         // The earlier floor belongs to an earlier moment, unless it came from a wrong clock.
         self.floor = holder.import_floor(order.at_ms).map(|marks| {
             let floor = ActiveFloor {

@@ -1,7 +1,7 @@
 //! Explores every order of the steps of a few commands on a threshold key, while one host lies.
 //!
-//! There is one key, because the rules share no state between keys. Honest holders are never rolled
-//! back, and a command inspects all its holders at one moment.
+//! The commands concern one key, because their rules share no state between keys. Honest holders
+//! are never rolled back, and a command inspects all its holders at one moment.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +17,7 @@ mod world;
 use consigner_safety::slashing::AgreedDuty;
 use scenario::{Justified, Kind, Lists, Plan, Rule, Scenario};
 use search::{NEVER_TWO, SIGNS_AGAIN, SKIPS_RIGHTLY};
-use world::{EPOCH_MS, FIRST_EPOCH, Group, SLOTS_PER_EPOCH, vote};
+use world::{EPOCH_MS, FIRST_EPOCH, Group, KEY, OTHER_KEY, SLOTS_PER_EPOCH, vote};
 
 const IMPORT: Plan = Plan::new(Kind::Import);
 const TAKE_IN: Plan = Plan::new(Kind::TakeIn);
@@ -60,6 +60,7 @@ const TWO_IMPORTS: Scenario = Scenario {
     plans: &[IMPORT, IMPORT],
     lists: Lists::Same(FOUR),
     rivals: &[double_vote(FIRST_EPOCH)],
+    overtaker: None,
     asks_one_by_one: false,
     has_clock: false,
     epochs: 0,
@@ -210,6 +211,33 @@ const FAST_COMMAND: Scenario = Scenario {
     ..WRONG_CLOCK
 };
 
+const LATER_VOTE: AgreedDuty = vote(FIRST_EPOCH - 1, FIRST_EPOCH);
+const LATER_BLOCK: AgreedDuty = AgreedDuty::Block {
+    slot: FIRST_EPOCH * SLOTS_PER_EPOCH,
+};
+
+const OVERTAKEN: Scenario = Scenario {
+    plans: &[IMPORT.atomic()],
+    rivals: &all_rivals(FIRST_EPOCH - 2),
+    overtaker: Some((KEY, LATER_VOTE)),
+    ..TWO_IMPORTS
+};
+
+/// A holder leaves the list, and comes back with its recent steps.
+const OVERTAKEN_AND_RELISTED: Scenario = Scenario {
+    plans: &[IMPORT.atomic(); 3],
+    lists: Lists::Each(&[FOUR, ONE_REPLACED, 0b01_1011]),
+    rivals: &[double_vote(FIRST_EPOCH - 2)],
+    ..OVERTAKEN
+};
+
+/// The export has no steps, and the history that comes back raises the watermarks.
+const OVERTAKEN_AND_EXPORTED: Scenario = Scenario {
+    plans: &[IMPORT.atomic(), DELETE, TAKE_IN.atomic().with_history()],
+    rivals: OVERTAKEN_AND_RELISTED.rivals,
+    ..OVERTAKEN
+};
+
 #[test]
 fn commands_may_overlap_and_die() {
     for scenario in [
@@ -269,6 +297,32 @@ fn floors_cover_what_lost_holders_have_signed() {
 fn a_wrong_clock_costs_at_most_its_host() {
     WRONG_CLOCK.holds();
     FAST_COMMAND.holds();
+}
+
+#[test]
+fn messages_may_arrive_out_of_order() {
+    OVERTAKEN.holds();
+    OVERTAKEN.overtaken_by(KEY, LATER_BLOCK).holds();
+    OVERTAKEN.overtaken_by(OTHER_KEY, LATER_VOTE).holds();
+    OVERTAKEN_AND_RELISTED.holds();
+    OVERTAKEN_AND_EXPORTED.holds();
+}
+
+#[test]
+fn without_any_rule_for_late_messages_the_key_signs_twice() {
+    for (rule, scenario) in [
+        (
+            Rule::StepIsOfSameKey,
+            OVERTAKEN.overtaken_by(OTHER_KEY, LATER_VOTE),
+        ),
+        (Rule::StepIsOfSameKind, OVERTAKEN),
+        (Rule::LateMessageFollowsHistory, OVERTAKEN),
+        (Rule::LateMessagePrecedesStep, OVERTAKEN),
+        (Rule::LateMessageSplitsStep, OVERTAKEN),
+        (Rule::AcceptForgetsSteps, OVERTAKEN_AND_RELISTED),
+    ] {
+        scenario.without(rule).breaks(NEVER_TWO);
+    }
 }
 
 #[test]
@@ -402,6 +456,7 @@ fn partial_signatures_may_be_collected_across_commands_with_any_lists() {
     for scenario in [TWO_IMPORTS, IMPORT_AND_DELETION, DELETION_AND_IMPORT] {
         scenario.among(ANY_OF_SIX).one_by_one().holds();
     }
+    OVERTAKEN.one_by_one().holds();
 }
 
 #[test]
@@ -449,4 +504,17 @@ fn a_key_in_use_survives_commands_with_any_lists() {
     for scenario in IN_USE {
         scenario.among(ANY_OF_SIX).holds();
     }
+
+    Scenario {
+        rivals: OVERTAKEN.rivals,
+        ..OVERTAKEN_AND_EXPORTED
+    }
+    .holds();
+
+    let plans = const { &[IMPORT.atomic(), IMPORT.atomic(), IMPORT] };
+    Scenario {
+        plans,
+        ..OVERTAKEN_AND_RELISTED
+    }
+    .holds();
 }

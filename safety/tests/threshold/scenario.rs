@@ -1,6 +1,7 @@
 //! What one search covers: the operator's commands, the rival messages, and the faults.
 
 use crate::world::{Group, HOSTS, LIAR};
+use consigner_safety::primitives::PublicKey;
 use consigner_safety::slashing::AgreedDuty;
 
 /// A rule that the model can undo around the call of the real function.
@@ -18,6 +19,8 @@ pub enum Rule {
     AcceptFollowsItsStop,
     /// (e)
     AcceptMerges,
+    /// (e)
+    AcceptForgetsSteps,
     /// (f)
     ImportStopsAll,
     /// (g)
@@ -34,6 +37,11 @@ pub enum Rule {
     Credibility,
     ExportHasFloors,
     ExportCoversLostHolders,
+    StepIsOfSameKey,
+    StepIsOfSameKind,
+    LateMessageFollowsHistory,
+    LateMessagePrecedesStep,
+    LateMessageSplitsStep,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,6 +135,9 @@ pub struct Scenario {
     pub lists: Lists,
     /// Slashable pairs. A run asks for one pair, and begins with its first message.
     pub rivals: &'static [[AgreedDuty; 2]],
+    /// A later, harmless message that any holder may sign at any time, so that a rival comes late.
+    /// Holders then also restart.
+    pub overtaker: Option<(PublicKey, AgreedDuty)>,
     /// Whether partial signatures are collected over time, or all in one step.
     pub asks_one_by_one: bool,
     /// Without a chain's clock, no floor hides a fault of the other rules.
@@ -157,6 +168,11 @@ impl Scenario {
 
     pub const fn one_by_one(mut self) -> Self {
         self.asks_one_by_one = true;
+        self
+    }
+
+    pub const fn overtaken_by(mut self, key: PublicKey, duty: AgreedDuty) -> Self {
+        self.overtaker = Some((key, duty));
         self
     }
 

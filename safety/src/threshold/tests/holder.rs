@@ -115,9 +115,13 @@ fn a_share_is_accepted_once_and_only_after_its_own_stop() {
         (holder(0), &old, Err(OrderRefusal::Superseded)),
         (holder(9), &new, Err(OrderRefusal::NotListed)),
     ] {
-        let histories = (&mut report.watermarks, &end_of(101).as_import(KEY));
+        let Report {
+            record, watermarks, ..
+        } = &mut report;
+        let recent = &mut RecentSteps::default();
+        let merged = end_of(101).as_import(KEY);
         assert_eq!(
-            report.record.accept(&holder, order, histories, Some(7)),
+            record.accept(&holder, order, watermarks, recent, &merged, Some(7)),
             expected
         );
         assert_eq!(report, before);
@@ -155,8 +159,11 @@ fn a_clock_that_falls_behind_the_order_does_not_lower_the_floor() {
     let mut record = Record::default();
     record.stop(&holder(0), &order, NO_WAIVERS).unwrap();
 
-    let histories = (&mut History::default(), &nothing());
-    record.accept(&at(0), &order, histories, Some(7)).unwrap();
+    let watermarks = &mut History::default();
+    let recent = &mut RecentSteps::default();
+    record
+        .accept(&at(0), &order, watermarks, recent, &nothing(), Some(7))
+        .unwrap();
     assert_eq!(record.floor.unwrap().marks, Floor { source: 7, ..FLOOR });
 }
 

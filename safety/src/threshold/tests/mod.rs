@@ -12,7 +12,7 @@ use super::holder::{Holder, Record, Waivers};
 use super::*;
 use crate::clock::SlotClock;
 use crate::primitives::{Epoch, PublicKey, Root};
-use crate::slashing::{AgreedDuty, Floor, History, HistoryImport};
+use crate::slashing::{AgreedDuty, Floor, History, HistoryImport, RecentSteps};
 
 const KEY: PublicKey = PublicKey([1; 48]);
 const EPOCH_MS: u64 = 384_000;
@@ -85,8 +85,9 @@ fn follow(report: &mut Report, order: &Stop, merged: &HistoryImport) {
     } = report;
     record.stop(holder, order, Waivers::default()).unwrap();
     if order.next.is_some() {
+        let recent = &mut RecentSteps::default();
         record
-            .accept(holder, order, (watermarks, merged), None)
+            .accept(holder, order, watermarks, recent, merged, None)
             .unwrap();
     }
 }

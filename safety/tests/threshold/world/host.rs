@@ -1,18 +1,21 @@
 //! An honest holder: the shipped functions, with a dropped rule undone around each call.
 
-use super::KEY;
+use super::{KEY, vote};
 use crate::scenario::{Rule, Scenario};
 use consigner_safety::primitives::{Epoch, HolderId, Root};
-use consigner_safety::slashing::{AgreedDuty, History};
+use consigner_safety::slashing::{AgreedDuty, History, RecentSteps, Step};
 use consigner_safety::threshold::command::Report;
 use consigner_safety::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
 use consigner_safety::threshold::{ShareId, Stop};
+use std::mem::discriminant;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Host {
     pub id: HolderId,
     pub record: Record,
     watermarks: History,
+    watermarks_of_other_key: History,
+    recent: RecentSteps,
 }
 
 impl Host {
@@ -21,7 +24,14 @@ impl Host {
             id,
             record: Record::default(),
             watermarks: History::default(),
+            watermarks_of_other_key: History::default(),
+            recent: RecentSteps::default(),
         }
+    }
+
+    /// Everything else is on disk before the holder answers.
+    pub fn restart(&mut self) {
+        self.recent = RecentSteps::default();
     }
 
     pub fn share(&self) -> Option<ShareId> {
@@ -50,8 +60,36 @@ impl Host {
 
         let share = self.share()?;
         self.record.check_bounds(&holder, &duty).ok()?;
-        self.watermarks.judge(&duty, &root, None).ok()?;
+
+        for step in &mut self.recent.0 {
+            widen(scenario, step, duty);
+        }
+        let watermarks_before = self.watermarks;
+        let unsplit = scenario
+            .drops(Rule::LateMessageSplitsStep)
+            .then(|| self.recent.clone());
+
+        self.recent
+            .judge(KEY, &mut self.watermarks, duty, root)
+            .ok()?;
+
+        if let Some(unsplit) = unsplit.filter(|_| self.watermarks == watermarks_before) {
+            self.recent = unsplit;
+        }
         Some(share)
+    }
+
+    pub fn sign_overtaker(&mut self, scenario: &Scenario, holder: Holder) -> Option<()> {
+        let (key, duty) = scenario.overtaker?;
+        let root = Root([8; 32]);
+        if key == KEY {
+            return self.sign(scenario, holder, duty, root).map(drop);
+        }
+
+        // Hosts that take no part would only multiply the states.
+        self.share()?;
+        let watermarks = &mut self.watermarks_of_other_key;
+        self.recent.judge(key, watermarks, duty, root).ok()
     }
 
     pub fn accept(
@@ -68,8 +106,21 @@ impl Host {
             merged = History::default();
         }
 
-        let histories = (&mut self.watermarks, &merged.as_import(KEY));
-        self.record.accept(&holder, order, histories, justified)?;
+        let recent = if scenario.drops(Rule::AcceptForgetsSteps) {
+            &mut RecentSteps::default()
+        } else {
+            &mut self.recent
+        };
+
+        let merged = merged.as_import(KEY);
+        self.record.accept(
+            &holder,
+            order,
+            &mut self.watermarks,
+            recent,
+            &merged,
+            justified,
+        )?;
 
         if scenario.drops(Rule::Floor) {
             self.record.floor = None;
@@ -98,6 +149,29 @@ impl Host {
             record.last_stop = hidden;
         }
         result
+    }
+}
+
+/// Makes a step meet the dropped condition for this late message.
+fn widen(scenario: &Scenario, step: &mut Step, late: AgreedDuty) {
+    if scenario.drops(Rule::StepIsOfSameKey) {
+        step.public_key = KEY;
+    }
+    if scenario.drops(Rule::LateMessageFollowsHistory) {
+        step.history_before = History::default();
+    }
+
+    let upper_bound = if discriminant(&step.duty) == discriminant(&late) {
+        Rule::LateMessagePrecedesStep
+    } else {
+        Rule::StepIsOfSameKind
+    };
+    if scenario.drops(upper_bound) {
+        step.duty = if matches!(late, AgreedDuty::Block { .. }) {
+            AgreedDuty::Block { slot: u64::MAX }
+        } else {
+            vote(u64::MAX, u64::MAX)
+        };
     }
 }
 

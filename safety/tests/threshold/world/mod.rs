@@ -35,7 +35,10 @@ pub const FIRST_EPOCH: Epoch = 100;
 /// A floor ends with this epoch, but with the next one by a clock that is slightly fast.
 const START_MS: u64 = FIRST_EPOCH * EPOCH_MS + 26_000;
 
-const KEY: PublicKey = PublicKey([1; 48]);
+pub const KEY: PublicKey = PublicKey([1; 48]);
+
+/// No command concerns it, but a holder keeps the recent steps of all keys together.
+pub const OTHER_KEY: PublicKey = PublicKey([2; 48]);
 
 fn clock() -> SlotClock {
     SlotClock::new(0, EPOCH_MS / SLOTS_PER_EPOCH, SLOTS_PER_EPOCH).unwrap()
@@ -87,6 +90,12 @@ pub enum Action {
     },
     SignElsewhere {
         message: usize,
+    },
+    SignOvertaker {
+        host: usize,
+    },
+    Restart {
+        host: usize,
     },
 }
 
@@ -153,6 +162,11 @@ impl World {
 
         self.command_actions(scenario, actions);
         self.signing_actions(scenario, actions);
+        if scenario.overtaker.is_some() {
+            for host in members(self.honest) {
+                actions.extend([Action::SignOvertaker { host }, Action::Restart { host }]);
+            }
+        }
     }
 
     /// Returns `None` if the step is refused. The world must then be discarded.
@@ -177,6 +191,11 @@ impl World {
             Action::Accept { command, host } => self.deliver_share(scenario, command, host)?,
             Action::Sign { message, group } => self.sign(scenario, message, group)?,
             Action::SignElsewhere { message } => self.sign_elsewhere(scenario, message)?,
+            Action::SignOvertaker { host } => {
+                let holder = self.holder(scenario, host);
+                self.host_mut(host).sign_overtaker(scenario, holder)?;
+            }
+            Action::Restart { host } => self.host_mut(host).restart(),
         }
         Some(())
     }
