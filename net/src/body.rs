@@ -3,7 +3,7 @@
 use crate::budget::{Budget, Share};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::{Body, Incoming};
+use hyper::body::Body;
 use std::fmt;
 use std::ops::Deref;
 use std::time::Duration;
@@ -139,11 +139,11 @@ impl BodyReader<'_> {
 }
 
 /// The body of a response; `None` if it is longer than `limit`. Calls `on_data` for each frame.
-pub(crate) async fn read_response(
-    mut body: Incoming,
+pub(crate) async fn read_response<B: Body<Data = Bytes> + Unpin>(
+    mut body: B,
     limit: usize,
     on_data: impl Fn(),
-) -> hyper::Result<Option<Bytes>> {
+) -> Result<Option<Bytes>, B::Error> {
     if body.size_hint().lower() > limit as u64 {
         return Ok(None);
     }

@@ -3,17 +3,14 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use consigner_base::dial::tcp_within;
-use http::Request;
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::client::conn::http2;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use consigner_base::time::Ticker;
+use h2::{Ping, PingPong};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -23,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
-use super::ChannelError;
+use super::{ChannelError, Tunnel};
 use crate::dial;
 use crate::peer::PeerCertificate;
 use crate::tls::outgoing::ServerProof;
@@ -38,8 +35,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Replaces both timeouts in [`connect_with_long_timeouts`].
 const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A dead TCP connection is noticed within interval + timeout, in use or not.
-const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// A connection is pinged after a whole interval without incoming bytes. So a dead one is noticed
+/// within two intervals and the timeout, in use or not.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// See [`PING_INTERVAL`]; long enough for a machine that is busy, not dead.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -47,10 +45,14 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW: u32 = 2 << 20;
 /// Enough for several such responses at once.
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Bytes of one request body that may wait in the connection's buffer.
+/// Bytes of one tunnel that may wait in the connection's buffer.
 const SEND_BUFFER: usize = 2 << 20;
 /// Fewer, larger frames for large bodies; small requests still pass between two of them.
 const FRAME_SIZE: u32 = 64 << 10;
+/// The limit on the headers of a response.
+const HEADER_BYTES_MAX: u32 = 16 << 10;
+/// Calls at once until the server has named its own limit.
+const INITIAL_STREAMS: usize = 100;
 /// How many cancelled calls are remembered, so that their late responses are recognised and
 /// discarded.
 const RESET_STREAMS: usize = 1024;
@@ -59,23 +61,11 @@ const RESET_STREAMS: usize = 1024;
 /// parallel.
 const DIRECT_HEAD_START: Duration = Duration::from_millis(200);
 
-/// A bidirectional byte stream inside the connection to another node.
-pub type Tunnel = TokioIo<Upgraded>;
-
-/// The server side of [`super::PeerChannel::tunnel`]: the stream that follows a CONNECT request
-/// once it is answered with 200. Fails if the connection ends first.
-pub async fn upgrade_to_tunnel(request: Request<Incoming>) -> io::Result<Tunnel> {
-    hyper::upgrade::on(request)
-        .await
-        .map(TokioIo::new)
-        .map_err(io::Error::other)
-}
-
 /// Opens a tunnel to a node through another node that can reach it.
 pub type Detour =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = io::Result<Tunnel>> + Send>> + Send + Sync>;
 
-pub(super) type Sender = http2::SendRequest<Full<Bytes>>;
+pub(super) type Sender = h2::client::SendRequest<Bytes>;
 
 /// A connection, and the verified certificate that the server showed on it.
 pub(super) struct Connected {
@@ -214,26 +204,36 @@ async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     proof: Option<ServerProof>,
 ) -> io::Result<(Sender, CancellationToken)> {
     let (first_read_sender, first_read_result) = oneshot::channel();
-    let io = TokioIo::new(FirstRead {
+    let has_read = Arc::new(AtomicBool::new(false));
+    let io = WatchedReads {
         io,
         result_sender: Some(first_read_sender),
-    });
+        has_read: Arc::clone(&has_read),
+    };
 
-    let (sender, connection) = http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(STREAM_WINDOW)
+    let (sender, mut connection) = h2::client::Builder::new()
+        .enable_push(false)
+        .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_send_buf_size(SEND_BUFFER)
+        .max_send_buffer_size(SEND_BUFFER)
         .max_frame_size(FRAME_SIZE)
         .max_concurrent_reset_streams(RESET_STREAMS)
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .initial_max_send_streams(INITIAL_STREAMS)
         .handshake(io)
         .await
         .map_err(io::Error::other)?;
 
-    // The task ends when the connection does, or when the last `Sender` is dropped.
+    let pings = connection.ping_pong().ok_or(io::ErrorKind::Unsupported)?;
+    let connection = async move {
+        tokio::select! {
+            biased;
+            result = connection => result.map_err(io::Error::other),
+            () = until_ping_fails(pings, &has_read) => Err(timeout_error("a ping")),
+        }
+    };
+
+    // The task ends when the connection does, or when it has no `Sender` and no stream left.
     let addr = addr.clone();
     let ended = CancellationToken::new();
     let cancel_on_exit = ended.clone().drop_guard();
@@ -246,6 +246,22 @@ async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()))?;
     Ok((sender, ended))
+}
+
+async fn until_ping_fails(mut pings: PingPong, has_read: &AtomicBool) {
+    let mut ticker = Ticker::new(PING_INTERVAL);
+    ticker.tick().await;
+    loop {
+        ticker.tick().await;
+        if has_read.swap(false, Ordering::Relaxed) {
+            continue;
+        }
+
+        let pong = timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await;
+        if !matches!(pong, Ok(Ok(_))) {
+            return;
+        }
+    }
 }
 
 fn timeout_error(step: &str) -> io::Error {
@@ -267,13 +283,15 @@ fn connect_error(target: &Target, error: io::Error) -> ChannelError {
     }
 }
 
-/// Reports the result of the first read, with the full error (which hyper would flatten into text).
-struct FirstRead<I> {
+/// Reports the result of the first read, with the full error (which h2 would flatten into text),
+/// and sets `has_read` at every read.
+struct WatchedReads<I> {
     io: I,
+    has_read: Arc<AtomicBool>,
     result_sender: Option<oneshot::Sender<io::Result<()>>>,
 }
 
-impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
+impl<I: AsyncRead + Unpin> AsyncRead for WatchedReads<I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -281,6 +299,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
     ) -> Poll<io::Result<()>> {
         let filled_before = buf.filled().len();
         let result = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
+        self.has_read.store(true, Ordering::Relaxed);
         let Some(result_sender) = self.result_sender.take() else {
             return Poll::Ready(result);
         };
@@ -302,7 +321,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
     }
 }
 
-impl<I: AsyncWrite + Unpin> AsyncWrite for FirstRead<I> {
+impl<I: AsyncWrite + Unpin> AsyncWrite for WatchedReads<I> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

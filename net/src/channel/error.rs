@@ -58,7 +58,7 @@ pub enum ChannelError {
         /// The node's address.
         addr: Arc<str>,
         /// The HTTP/2 error.
-        source: Arc<hyper::Error>,
+        source: Arc<h2::Error>,
     },
     /// The answer is longer than the caller accepts. The request was processed.
     #[error("{addr}: the response exceeds the limit of {limit} bytes")]

@@ -55,7 +55,7 @@ struct Latency {
 
 impl Connection {
     fn is_open(&self) -> bool {
-        !self.ended.is_cancelled() && !self.sender.is_closed()
+        !self.ended.is_cancelled()
     }
 
     pub(super) fn record_request_sent(&self, now: Instant) {

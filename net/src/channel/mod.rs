@@ -3,13 +3,18 @@
 //! The channel connects at the first call and again after a failure. A [`ChannelError`] says
 //! whether the request may have been processed. Such a request is never retried here, because only
 //! the caller knows whether that is safe.
+//!
+//! It uses h2 directly. hyper's client passes each call through three more tasks, and sends its
+//! head and its body in two packets.
 
 mod connect;
 mod error;
 mod link;
+mod stream;
 
-pub use connect::{Detour, Tunnel, upgrade_to_tunnel};
+pub use connect::Detour;
 pub use error::ChannelError;
+pub use stream::{Tunnel, upgrade_to_tunnel};
 
 use std::error::Error;
 use std::io;
@@ -17,17 +22,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
+use http::header::CONTENT_LENGTH;
 use http::uri::{Authority, Scheme};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
-use http_body_util::Full;
-use hyper_util::rt::TokioIo;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::time::{Instant, timeout_at};
 
 use crate::dial;
 use crate::peer::PeerCertificate;
-use connect::Target;
+use connect::{Sender, Target};
 use link::{Connection, Link, RetireReason};
 
 /// A client for one other node. Clones share the connection.
@@ -98,9 +105,9 @@ impl PeerChannel {
         deadline: Duration,
     ) -> Result<Tunnel, ChannelError> {
         let expires_at = Instant::now() + deadline;
-        let conn = self.link.get_or_connect(expires_at, deadline).await?;
+        let (_, mut sender) = self.ready_sender(expires_at, deadline).await?;
 
-        let mut request = Request::new(Full::default());
+        let mut request = Request::new(());
         let uri = Uri::builder()
             .authority(self.authority.clone())
             .build()
@@ -110,12 +117,10 @@ impl PeerChannel {
         request.headers_mut().extend(headers.iter().cloned());
 
         let open_tunnel = async {
-            let response = conn
-                .sender
-                .clone()
-                .send_request(request)
-                .await
+            let (response, outgoing) = sender
+                .send_request(request, false)
                 .map_err(|error| self.http_error(error))?;
+            let response = response.await.map_err(|error| self.http_error(error))?;
             if response.status() != StatusCode::OK {
                 return Err(self.http_error(io::Error::other(format!(
                     "the node refused to open a tunnel, with status {}",
@@ -123,22 +128,12 @@ impl PeerChannel {
                 ))));
             }
 
-            hyper::upgrade::on(response)
-                .await
-                .map(TokioIo::new)
-                .map_err(|error| self.http_error(error))
+            Ok(stream::client_tunnel(response.into_body(), outgoing))
         };
 
-        let deadline_error = |_| {
-            Err(ChannelError::Deadline {
-                addr: self.link.addr().clone(),
-                deadline,
-                sent: true,
-            })
-        };
         timeout_at(expires_at, open_tunnel)
             .await
-            .unwrap_or_else(deadline_error)
+            .unwrap_or_else(|_| Err(self.deadline_error(deadline, true)))
     }
 
     /// The node's `host:port`.
@@ -164,9 +159,8 @@ impl PeerChannel {
 
     /// Sends `POST path` and returns the status and body of the response, whatever the status.
     ///
-    /// Dropping the future resets only this request. The request is retried only if the connection
-    /// never accepted it. After an error, [`ChannelError::is_unreachable`] says whether the request
-    /// was certainly not processed.
+    /// Dropping the future resets only this request. After an error,
+    /// [`ChannelError::is_unreachable`] says whether the request was certainly not processed.
     pub async fn call(
         &self,
         path: &str,
@@ -213,38 +207,36 @@ impl PeerChannel {
         max_response_bytes: usize,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
         let expires_at = Instant::now() + deadline;
-        let deadline_error = |sent| ChannelError::Deadline {
-            addr: self.link.addr().clone(),
-            deadline,
-            sent,
-        };
-        let mut request = self.build_request(method, path, headers, body)?;
+        let request = self.build_request(method, path, headers, body)?;
+        let (conn, sender) = self.ready_sender(expires_at, deadline).await?;
 
+        conn.record_request_sent(Instant::now());
+        let exchange = self.exchange(&conn, sender, request, max_response_bytes);
+        let Ok(response) = timeout_at(expires_at, exchange).await else {
+            if conn.is_silent(Instant::now()) {
+                self.link.retire(&conn, RetireReason::Silent);
+            }
+            return Err(self.deadline_error(deadline, true));
+        };
+        Ok((response?, conn.server.clone()))
+    }
+
+    /// Finds a connection that takes a request. One that the server is closing takes none.
+    async fn ready_sender(
+        &self,
+        expires_at: Instant,
+        deadline: Duration,
+    ) -> Result<(Arc<Connection>, Sender), ChannelError> {
         loop {
             let conn = self.link.get_or_connect(expires_at, deadline).await?;
-            conn.record_request_sent(Instant::now());
-            match timeout_at(
-                expires_at,
-                self.exchange(&conn, request, max_response_bytes),
-            )
-            .await
-            {
-                Ok(Ok(response)) => return Ok((response, conn.server.clone())),
-                Ok(Err(Failure::NotTaken(unsent_request))) => {
-                    self.link.retire(&conn, RetireReason::Closed);
-                    request = *unsent_request;
-                }
-                Ok(Err(Failure::Final(error))) => return Err(error),
-                Err(_elapsed) => {
-                    if conn.is_silent(Instant::now()) {
-                        self.link.retire(&conn, RetireReason::Silent);
-                    }
-                    return Err(deadline_error(true));
-                }
+            // This never waits: a new clone has no earlier request to wait for.
+            if let Ok(sender) = conn.sender.clone().ready().await {
+                return Ok((conn, sender));
             }
 
+            self.link.retire(&conn, RetireReason::Closed);
             if Instant::now() >= expires_at {
-                return Err(deadline_error(false));
+                return Err(self.deadline_error(deadline, false));
             }
         }
     }
@@ -255,7 +247,7 @@ impl PeerChannel {
         path: &str,
         headers: &[(HeaderName, HeaderValue)],
         body: Bytes,
-    ) -> Result<Request<Full<Bytes>>, ChannelError> {
+    ) -> Result<Request<Bytes>, ChannelError> {
         let uri = Uri::builder()
             .scheme(Scheme::HTTPS)
             .authority(self.authority.clone())
@@ -263,47 +255,56 @@ impl PeerChannel {
             .build();
         let uri = uri.map_err(|error| self.http_error(error))?;
 
-        let mut request = Request::new(Full::new(body));
+        let length = HeaderValue::from(body.len());
+        let mut request = Request::new(body);
         *request.method_mut() = method;
         *request.uri_mut() = uri;
         request.headers_mut().extend(headers.iter().cloned());
+        request.headers_mut().insert(CONTENT_LENGTH, length);
         Ok(request)
     }
 
     async fn exchange(
         &self,
         conn: &Connection,
-        request: Request<Full<Bytes>>,
+        mut sender: Sender,
+        request: Request<Bytes>,
         max_response_bytes: usize,
-    ) -> Result<Response<Bytes>, Failure> {
+    ) -> Result<Response<Bytes>, ChannelError> {
+        let failed = |error| self.handle_exchange_error(conn, error);
         let started = Instant::now();
-        let result = conn.sender.clone().try_send_request(request).await;
-        let response = result.map_err(|mut error| match error.take_message() {
-            Some(request) => Failure::NotTaken(Box::new(request)),
-            None => Failure::Final(self.handle_exchange_error(conn, error.into_error())),
-        })?;
+
+        let (head, body) = request.into_parts();
+        let (response, mut outgoing) = sender
+            .send_request(Request::from_parts(head, ()), body.is_empty())
+            .map_err(failed)?;
+        if !body.is_empty() {
+            // This fails only if the stream has ended already, and the response then says why.
+            drop(outgoing.send_data(body, true));
+        }
+        let response = response.await.map_err(failed)?;
 
         conn.record_response();
         conn.record_round_trip(started.elapsed());
 
         let (head, body) = response.into_parts();
+        let body = StreamBody::new(stream::chunks(body).map_ok(Frame::data));
         let body =
             crate::body::read_response(body, max_response_bytes, || conn.record_response()).await;
-        let body = body.map_err(|error| Failure::Final(self.handle_exchange_error(conn, error)))?;
-        let body = body.ok_or_else(|| {
-            Failure::Final(ChannelError::TooLarge {
+        let body = body
+            .map_err(failed)?
+            .ok_or_else(|| ChannelError::TooLarge {
                 addr: self.link.addr().clone(),
                 limit: max_response_bytes,
-            })
-        })?;
+            })?;
 
         Ok(Response::from_parts(head, body))
     }
 
     /// Classifies the error, and retires the connection if the error ended it.
-    fn handle_exchange_error(&self, conn: &Connection, error: hyper::Error) -> ChannelError {
+    fn handle_exchange_error(&self, conn: &Connection, error: h2::Error) -> ChannelError {
         // A stream that was reset leaves the connection usable; anything else ended it.
-        if !conn.sender.is_closed() && !is_connection_error(&error) {
+        if !error.is_io() && !error.is_go_away() {
             return self.http_error(error);
         }
 
@@ -311,6 +312,14 @@ impl PeerChannel {
         ChannelError::Closed {
             addr: self.link.addr().clone(),
             source: Arc::new(error),
+        }
+    }
+
+    fn deadline_error(&self, deadline: Duration, sent: bool) -> ChannelError {
+        ChannelError::Deadline {
+            addr: self.link.addr().clone(),
+            deadline,
+            sent,
         }
     }
 
@@ -329,18 +338,4 @@ impl std::fmt::Debug for PeerChannel {
             .field("connected", &self.is_connected())
             .finish()
     }
-}
-
-enum Failure {
-    /// The connection ended before accepting the request, so the request can safely be sent again.
-    NotTaken(Box<Request<Full<Bytes>>>),
-    Final(ChannelError),
-}
-
-fn is_connection_error(error: &hyper::Error) -> bool {
-    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    causes.any(|cause| cause.is::<io::Error>())
-        || error.is_closed()
-        || error.is_canceled()
-        || error.is_incomplete_message()
 }

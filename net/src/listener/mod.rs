@@ -91,7 +91,6 @@ pub struct HttpListener {
 #[derive(Clone, Debug)]
 pub struct TunnelAcceptor(mpsc::Sender<Tunnelled>);
 
-#[derive(Debug)]
 struct Tunnelled {
     tunnel: Tunnel,
     addr: SocketAddr,

@@ -14,10 +14,12 @@ use consigner_base::error::one_line;
 use consigner_net::tls::ALPN_PEER;
 use consigner_net::{
     ChannelError, Detour, ListenerLimits, ListenerOptions, Peer, PeerChannel, ReloadableTls,
+    upgrade_to_tunnel,
 };
 use futures::FutureExt as _;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 
 const LIMIT: usize = 4 << 20;
@@ -515,6 +517,79 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
             );
         }
     }
+}
+
+#[tokio::test]
+async fn a_refusal_arrives_although_the_request_was_not_read() {
+    let pki = Pki::new();
+    let server = open_with(peer_listener("early", &pki), |_: Request<Incoming>| async {
+        support::status(StatusCode::FORBIDDEN).map(|_| "go away".into())
+    })
+    .await;
+    let channel = pki.channel("node2", &server.host_port());
+
+    for bytes in [0, 1, 20 << 20, 1] {
+        let answer = channel.call("/", &[], vec![0; bytes].into(), LONG, LIMIT);
+        assert_eq!(
+            answer.await.unwrap(),
+            (StatusCode::FORBIDDEN, "go away".into())
+        );
+    }
+    assert_eq!(server.counters.accepted.get(), 1);
+}
+
+#[tokio::test]
+async fn a_tunnel_carries_more_than_its_windows_hold_and_then_its_end() {
+    let pki = Pki::new();
+    let server = open_with(peer_listener("tunnel", &pki), |request| async {
+        tokio::spawn(async {
+            let tunnel = upgrade_to_tunnel(request).await.unwrap();
+            let (mut reader, mut writer) = tokio::io::split(tunnel);
+            tokio::io::copy(&mut reader, &mut writer).await.unwrap();
+            writer.shutdown().await.unwrap();
+        });
+        support::status(StatusCode::OK)
+    })
+    .await;
+    let channel = pki.channel("node2", &server.host_port());
+    let (mut reader, mut writer) = tokio::io::split(channel.tunnel(&[], LONG).await.unwrap());
+
+    let sent = b"0123456789abcdefg".repeat(1 << 20);
+    let mut received = Vec::new();
+    let write = async {
+        writer.write_all(&sent).await?;
+        writer.shutdown().await
+    };
+    let both = async { tokio::try_join!(write, reader.read_to_end(&mut received)) };
+    tokio::time::timeout(LONG, both).await.unwrap().unwrap();
+    assert!(received == sent);
+}
+
+#[tokio::test]
+async fn an_idle_connection_ends_once_its_pings_get_no_answer() {
+    let pki = Pki::new();
+    let server = open(peer_listener("pings", &pki)).await;
+    let relay = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel = pki.channel("node1", &relay.local_addr().unwrap().to_string());
+
+    let mut relaying = std::pin::pin!(async {
+        let (mut caller, _) = relay.accept().await?;
+        let mut server = tokio::net::TcpStream::connect(server.addr).await?;
+        tokio::io::copy_bidirectional(&mut caller, &mut server).await
+    });
+    let outlast_pings = async {
+        call(&channel, b"up").await.unwrap();
+        tokio::time::timeout(Duration::from_secs(6), channel.closed()).await
+    };
+    tokio::select! {
+        end = &mut relaying => panic!("the connection has ended: {end:?}"),
+        closed = outlast_pings => assert!(closed.is_err()),
+    }
+
+    // The relay is no longer polled, but its sockets stay open.
+    tokio::time::timeout(PATIENCE, channel.closed())
+        .await
+        .unwrap();
 }
 
 /// A channel whose connections take `delay` to make.
