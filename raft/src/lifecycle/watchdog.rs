@@ -17,6 +17,7 @@ const STUCK_MAX: Duration = Duration::from_secs(10);
 pub async fn publish_metrics(cluster: Cluster) {
     let mut stall_detector = StallDetector::default();
     let mut tick = Ticker::new(PUBLISH_EVERY);
+    let mut server_metrics = cluster.consensus.raft.server_metrics();
 
     loop {
         let status = cluster.status();
@@ -40,12 +41,8 @@ pub async fn publish_metrics(cluster: Cluster) {
 
         // Publish at once when the term or the leader changes. Otherwise the metrics would show the
         // election later than it happened.
-        let mut metrics = cluster.consensus.raft.metrics();
-        let elected = metrics.wait_for(|current| {
-            (current.current_term, current.current_leader) != (status.term, status.leader)
-        });
         tokio::select! {
-            Ok(_) = elected => {}
+            Ok(()) = server_metrics.changed() => {}
             () = tick.tick() => {}
         }
     }
@@ -81,22 +78,23 @@ impl StallDetector {
 
 /// openraft stops itself on a storage error; the node must not live on without it.
 pub async fn watch_raft(cluster: Cluster) {
-    let mut metrics = cluster.consensus.raft.metrics();
-    loop {
-        let running_state = metrics.borrow_and_update().running_state.clone();
-        if let Err(fatal) = running_state {
-            if !cluster.liveness.is_stopping() {
-                cluster.tasks.stop_for(&fatal);
-            }
-            return;
-        }
+    // This channel closes when openraft's core ends. Its other metrics change with every call.
+    let mut server_metrics = cluster.consensus.raft.server_metrics();
+    while server_metrics.changed().await.is_ok() {}
+    if cluster.liveness.is_stopping() {
+        return;
+    }
 
-        if metrics.changed().await.is_err() {
-            // The core ended without an error: it panicked.
-            if !cluster.liveness.is_stopping() {
-                (cluster.tasks.on_fatal)("the Raft core task ended unexpectedly");
-            }
-            return;
-        }
+    let running_state = cluster
+        .consensus
+        .raft
+        .metrics()
+        .borrow()
+        .running_state
+        .clone();
+    match running_state {
+        Err(fatal) => cluster.tasks.stop_for(&fatal),
+        // The core ended without an error: it panicked.
+        Ok(()) => (cluster.tasks.on_fatal)("the Raft core task ended unexpectedly"),
     }
 }

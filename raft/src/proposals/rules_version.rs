@@ -6,6 +6,7 @@ use crate::status::StatusReporter;
 use crate::types::{Leadership, NodeStatus};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
+use consigner_base::time::until_next_multiple;
 use consigner_rules::command::RULES_WITH_TIMELINE;
 use consigner_rules::primitives::InstanceId;
 use consigner_rules::{Command, Outcome, supported_rules};
@@ -50,7 +51,7 @@ pub async fn raise_rules(proposer: Proposer) {
         }
 
         // A member's upgrade raises no event here, so the leader must ask again.
-        tokio::time::sleep(backoff.next_pause()).await;
+        tokio::time::sleep(until_next_multiple(backoff.next_pause())).await;
     }
 }
 

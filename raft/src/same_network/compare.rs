@@ -6,6 +6,7 @@ use crate::same_network::{SameNetwork, WrongNetwork};
 use crate::status::StatusReporter;
 use crate::tasks::Tasks;
 use consigner_base::time::now_ms;
+use consigner_base::time::until_next_multiple;
 use consigner_storage::network as note;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +67,7 @@ impl NetworkWatch {
     /// any time.
     async fn until_unconfirmed(&self) {
         loop {
-            tokio::time::sleep(INITIAL_POLL_INTERVAL).await;
+            tokio::time::sleep(until_next_multiple(INITIAL_POLL_INTERVAL)).await;
             if !self.network.is_recorded()
                 || self.network.check_slot_clock(&self.consensus).is_err()
             {
