@@ -28,8 +28,9 @@ pub(crate) const EXTENSION: &str = "wal";
 const HEADER_MAGIC: [u8; 8] = *b"CNSGNseg";
 const SEAL_MAGIC: [u8; 8] = *b"CNSGNend";
 const CRC_AT: usize = SECTOR - 4;
-/// Zeros are written in pieces of this size.
-const FILL_BYTES: usize = 1024 * 1024;
+/// Zeros are written in pieces of this size. Linux may cache each piece as one unit, and then walks
+/// all of it for every small write and sync.
+const FILL_BYTES: usize = 64 * 1024;
 
 /// The decoded header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
