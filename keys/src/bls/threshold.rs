@@ -163,7 +163,8 @@ impl Combined {
 
         let mut terms = Vec::with_capacity(partials.len());
         for (index, (own, partial)) in partials.iter().enumerate() {
-            let (mut numerator, mut denominator) = (scale, 1);
+            let mut numerator = scale;
+            let mut denominator = 1;
             for (other, _) in partials[..index].iter().chain(&partials[index + 1..]) {
                 numerator *= i64::from(*other);
                 denominator *= i64::from(*other) - i64::from(*own);
