@@ -48,6 +48,9 @@ pub struct State {
     /// How many keys are sealed under each data key. Derived from the records and kept up to date,
     /// so that health probes need not iterate over all validators.
     key_counts: BTreeMap<[u8; 16], u64>,
+    /// No key's own floor has a later target. It spares the status a search of all validators, and
+    /// may differ between nodes, because only a start lowers it.
+    key_floor_target_max: u64,
     policy: Option<StoredPolicy>,
     tokens: BTreeMap<[u8; 8], Arc<TokenRecord>>,
     audit_anchors: BTreeMap<[u8; 32], AuditAnchor>,

@@ -15,16 +15,23 @@ pub struct FloorInForce {
 }
 
 impl State {
-    /// Which floor is in force, why, and what ends it. Reads every validator.
+    /// Which floor is in force, why, and what ends it. Reads every validator, unless all floors
+    /// have passed.
     #[must_use]
     pub fn floor_in_force(&self, clock: SlotClock, now_ms: u64) -> Option<FloorInForce> {
+        let current_epoch = clock.epoch_at(now_ms);
+        let cluster_target = self.timeline.floor().map_or(0, |floor| floor.marks.target);
+        let have_passed = current_epoch > cluster_target.max(self.key_floor_target_max);
+        if have_passed && self.timeline.blocked_vote().is_none() {
+            return None;
+        }
+
         let floors = self
             .validators
             .values()
             .filter(|validator| validator.key.is_some())
             .filter_map(|validator| self.floor_of(validator));
 
-        let current_epoch = clock.epoch_at(now_ms);
         let mut highest = None;
         let mut waiting_keys = 0;
         for floor in floors {

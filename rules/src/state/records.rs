@@ -301,8 +301,10 @@ impl State {
             digest.add(&record);
         }
 
+        let key_floors = self.validators.values().filter_map(|it| it.floor);
         Self {
             digest,
+            key_floor_target_max: key_floors.map(|it| it.marks.target).max().unwrap_or(0),
             key_counts: self.count_keys(),
             ..self
         }

@@ -161,6 +161,7 @@ impl BatchApplier<'_> {
         self.state
             .digest
             .replace(before, records::key_floor_record(&public_key, &floor));
+        self.state.key_floor_target_max = self.state.key_floor_target_max.max(floor.marks.target);
 
         self.changes.push(Change::FloorSet {
             public_key: Some(public_key),

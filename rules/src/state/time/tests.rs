@@ -146,6 +146,33 @@ fn the_floor_of_a_gap_holds_for_a_key_that_is_imported_later() {
 }
 
 #[test]
+fn the_floor_of_one_key_is_in_force_until_its_epoch_ends_also_after_a_restart() {
+    let mut log = Log::new(ready());
+    let import = Command::ImportKeyWithFloor {
+        sealed: sealed(OTHER, 1),
+        history: None,
+        deletions_seen: 0,
+        floor: Floor {
+            slot: 3_263,
+            source: 100,
+            target: 101,
+        },
+    };
+    log.apply(100, import);
+
+    let records = log.state.records().map(|record| (record.key, record.value));
+    let restarted = State::from_records(records).unwrap();
+    for state in [&log.state, &restarted] {
+        let clock = state.timeline().rules().unwrap().clock;
+        let waiting_keys = [101, 102].map(|epoch| {
+            let floor = state.floor_in_force(clock, epoch * EPOCH_MS);
+            floor.map(|floor| floor.waiting_keys)
+        });
+        assert_eq!(waiting_keys, [Some(1), None]);
+    }
+}
+
+#[test]
 fn the_floor_of_an_import_binds_one_key_and_outlives_it() {
     let mut log = Log::new(ready());
     for key in [KEY, OTHER] {
