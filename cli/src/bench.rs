@@ -16,12 +16,12 @@ use tokio::runtime::Builder;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BenchArgs {
-    /// Directory of a running `consigner dev`. A comparison (--compare-*, --against, --real-slots)
-    /// starts its own cluster if none is running there
-    #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
-    dir: PathBuf,
-    /// Validators that take part [default: all that the cluster holds; 10000 if a comparison starts
-    /// the cluster]
+    /// Directory of a running `consigner dev` [default: ./consigner-dev]. If none runs in the
+    /// default directory, or in that of a comparison, a temporary cluster from `consigner init` is
+    /// measured
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Validators that take part [default: all that the cluster holds; 10000 in a temporary cluster]
     #[arg(long, value_name = "N")]
     validators: Option<usize>,
     /// Slots to simulate, back to back; in a comparison the default is 48
@@ -39,7 +39,8 @@ pub struct BenchArgs {
     /// only one column [default in a comparison: 128]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=SignBatch::KEYS_MAX as i64))]
     batch: Option<u16>,
-    /// Concurrent requests per node
+    /// Concurrent requests per node. In a temporary cluster from `consigner init`, the leader gets
+    /// those of all nodes
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
     /// Afterwards, kill the leader N times and measure the gap until the next signature [default:
@@ -74,6 +75,7 @@ pub struct BenchArgs {
 const COMPARED_SLOTS: &str = "48";
 
 const EXAMPLES: &str = "Examples:
+  consigner bench   (three nodes as `consigner init` writes them, with keyholders and policy)
   consigner bench --compare-postgres --against ./consigner-old   (starts all it needs; prints a Markdown table)
   consigner bench --compare-keyholder --kills 0   (what a keyholder costs)
   consigner bench --threshold   (what threshold keys cost)
@@ -132,13 +134,13 @@ async fn measure(args: BenchArgs) -> CommandResult {
         return Ok(exit_code(comparison.report.signatures, comparison.errors()));
     }
 
-    let report = bench::run(&options).await?;
+    let report = bench::run(&options, output::stderr_line).await?;
     if args.json {
         output::json(&report);
     } else {
         output::line(&report.text());
     }
-    Ok(exit_code(report.signatures, report.errors))
+    Ok(exit_code(report.signatures, report.all_errors()))
 }
 
 const fn exit_code(signatures: u64, errors: u64) -> Exit {

@@ -1,4 +1,4 @@
-//! Sends concurrent requests to all nodes over keep-alive connections, and times each.
+//! Sends concurrent requests to nodes over keep-alive connections, and times each.
 //!
 //! The load generator shares its cores with the nodes, so requests are built before a burst and
 //! responses are decoded after it.
@@ -7,6 +7,7 @@ use crate::deployment::Deployment;
 use crate::signing::{Chain, Duty, SIGN_DEADLINE, Signed, json_headers};
 use bytes::Bytes;
 use consigner_api::client::Answer;
+use consigner_base::bail;
 use consigner_base::error::{self, one_line};
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
@@ -124,6 +125,24 @@ impl Load {
             endpoints: [endpoint.clone()].into(),
             ..self.clone()
         })
+    }
+
+    /// The same number of requests in flight, all at the node that leads now.
+    pub async fn at_leader(&self) -> error::Result<Self> {
+        for endpoint in &*self.endpoints {
+            let url = format!("{endpoint}/leader");
+            let probe = self
+                .http
+                .request(Method::GET, &url, &[], Bytes::new(), SIGN_DEADLINE);
+            if probe.await.is_ok_and(|answer| answer.status.is_success()) {
+                return Ok(Self {
+                    http: self.http.clone(),
+                    endpoints: [endpoint.clone()].into(),
+                    per_node: self.in_flight(),
+                });
+            }
+        }
+        bail!("no node leads: run the benchmark on a less busy machine");
     }
 
     /// Concurrent requests on all nodes together.

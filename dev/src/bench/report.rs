@@ -3,10 +3,11 @@
 use super::BenchOptions;
 use super::load::Tally;
 use super::scrape::Counters;
-use super::slot::{DUTIES, Measurements};
+use super::slot::{Conditions, DUTIES, Measurements};
 use crate::output::table;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 /// The results; field names carry the units.
@@ -21,8 +22,10 @@ pub struct Report {
     /// Keys in a request, where many signed the same message; absent without batches.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch: Option<usize>,
-    /// Concurrent requests per node.
+    /// Concurrent requests, divided by the number of nodes.
     pub connections_per_node: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) conditions: Option<Conditions>,
     /// Signatures of all duties.
     pub signatures: u64,
     /// Requests without a signature.
@@ -57,6 +60,39 @@ pub struct Report {
     /// Failover times, if the leader was killed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kills: Option<Kills>,
+    /// Not counted in any other field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lone_vote: Option<LoneVote>,
+}
+
+/// Attestations that were sent to the leader one at a time.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct LoneVote {
+    #[serde(flatten)]
+    pub duty: Duty,
+    /// The CPU time that one adds to that of all idle nodes and keyholders.
+    pub cpu_us: f64,
+    /// The idle CPU time that was subtracted from each.
+    pub idle_cpu_us: f64,
+    /// `cpu_us` in plain signatures.
+    pub ratio: f64,
+}
+
+impl fmt::Display for Conditions {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let keyholder = if self.keyholder {
+            "keyholder"
+        } else {
+            "no keyholder"
+        };
+        let policy = if self.policy { "policy" } else { "no policy" };
+        let load = if self.at_leader {
+            "the leader"
+        } else {
+            "all nodes"
+        };
+        write!(formatter, "{keyholder}, {policy}, load at {load}")
+    }
 }
 
 /// The results of one duty.
@@ -194,6 +230,8 @@ pub(super) fn build_report(
             .map(|counters| counters.append_rpcs / counters.leader_entries),
         duties,
         kills,
+        conditions: None,
+        lone_vote: None,
     }
 }
 
@@ -207,7 +245,7 @@ fn rate_per_second(count: u64, elapsed: Duration) -> f64 {
 }
 
 impl Duty {
-    fn new(tally: &Tally) -> Self {
+    pub(super) fn new(tally: &Tally) -> Self {
         Self {
             count: tally.signed,
             errors: tally.errors,
@@ -221,6 +259,19 @@ impl Duty {
 }
 
 impl Report {
+    /// Failed requests, lone votes included.
+    #[must_use]
+    pub fn all_errors(&self) -> u64 {
+        self.all_duties().map(|(_, duty)| duty.errors).sum()
+    }
+
+    pub(super) fn all_duties(&self) -> impl Iterator<Item = (&'static str, &Duty)> {
+        let in_slots = DUTIES
+            .into_iter()
+            .filter_map(|name| Some((name, self.duties.get(name)?)));
+        in_slots.chain(self.lone_vote.iter().map(|vote| ("lone_vote", &vote.duty)))
+    }
+
     /// The report as human-readable text.
     #[must_use]
     pub fn text(&self) -> String {
@@ -257,7 +308,8 @@ impl Report {
             ),
         ];
 
-        for (name, duty) in &self.duties {
+        lines.extend(self.conditions.map(|it| format!("measured with: {it}")));
+        for (name, duty) in self.all_duties() {
             if let Some(error) = &duty.first_error {
                 lines.push(format!("first error of {name}: {error}"));
             }
@@ -286,6 +338,11 @@ impl Report {
                 "of those in keyholders: {signature:.0} per signature, {attestation:.0} per attestation"
             ));
         }
+        if let Some(LoneVote { cpu_us, ratio, .. }) = self.lone_vote {
+            lines.push(format!(
+                "CPU us per lone vote, all nodes, above idle: {cpu_us:.0}; ratio {ratio:.1}"
+            ));
+        }
         if let Some(fsyncs) = self.leader_fsyncs_per_slashable_signature {
             lines.push(format!(
                 "leader fsyncs per slashable signature: {fsyncs:.3}"
@@ -311,13 +368,10 @@ impl Report {
 
     fn rows(&self) -> Vec<Vec<String>> {
         let milliseconds = |us: u64| format!("{:.2}", us as f64 / 1e3);
-        let known = DUTIES
-            .iter()
-            .filter_map(|name| Some((name, self.duties.get(name)?)));
-        known
+        self.all_duties()
             .map(|(name, duty)| {
                 vec![
-                    (*name).to_owned(),
+                    name.to_owned(),
                     duty.count.to_string(),
                     duty.errors.to_string(),
                     format!("{:.0}", duty.per_second),

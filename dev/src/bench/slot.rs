@@ -3,15 +3,19 @@
 use super::cpu::{Meter, cpu_times_once_idle, lap_all, total_cpu_time};
 use super::load::{Burst, Load, Tally};
 use crate::deployment::Deployment;
-use crate::dev::Layout;
+use crate::dev::{Layout, Plan};
 use crate::faults;
 use crate::history::first_free_epoch;
 use crate::processes::keyholder_of;
 use crate::signing::{Chain, Duty, Vote, public_keys};
 use bytes::Bytes;
+use consigner_api::client::{CallError, retry};
+use consigner_api::wire::{CurrentPolicy, path};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::{Epoch, PublicKey, Signature, Slot};
+use http::StatusCode;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -46,6 +50,16 @@ pub struct Shape {
     /// The number of keys per batch request when many sign the same message. `None` disables
     /// batching.
     pub batch: Option<usize>,
+    /// Whether all requests go to the leader, as through a balancer or a sidecar, or to all nodes.
+    pub at_leader: bool,
+}
+
+/// What a cluster was found to run with, and where its load went.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Conditions {
+    pub keyholder: bool,
+    pub policy: bool,
+    pub at_leader: bool,
 }
 
 /// The raw measurements.
@@ -104,10 +118,12 @@ pub fn positions_on_duty(
         .filter(move |position| *position as u64 % period_slots == slot_number % period_slots)
 }
 
-/// A running development cluster under load.
+/// A running cluster under load.
 pub struct Cluster {
     dir: PathBuf,
     chain: Chain,
+    all_nodes: Load,
+    /// Where the next requests go.
     load: Load,
     keys: Vec<PublicKey>,
     first_epoch: Epoch,
@@ -115,6 +131,7 @@ pub struct Cluster {
     slots_run: u64,
     nodes: usize,
     has_threshold_keys: bool,
+    has_policy: bool,
     /// The node ID for each entry of `meters`.
     node_ids: Vec<u64>,
     /// The CPU meters: first those of the nodes, then those of their keyholders.
@@ -122,15 +139,31 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Prepares the load without signing anything. `validators`: `None` for all that the cluster
-    /// holds.
-    pub async fn open(dir: &Path, validators: Option<usize>, connections: usize) -> Result<Self> {
+    /// [`Self::open`] for a cluster of `consigner dev`.
+    pub async fn open_dev(
+        dir: &Path,
+        validators: Option<usize>,
+        connections: usize,
+    ) -> Result<Self> {
         let deployment = Deployment::read(dir)?;
         let plan = Layout::open(dir)?.read_plan()?;
         let plan =
             plan.with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?;
-        let chain = plan.chain()?;
 
+        let first_epoch = first_free_epoch(&deployment.admin()?, &plan.chain()?).await?;
+        Self::open(dir, &plan, first_epoch, validators, connections).await
+    }
+
+    /// Prepares the load without signing anything. `validators`: `None` for all that the cluster
+    /// holds.
+    pub async fn open(
+        dir: &Path,
+        plan: &Plan,
+        first_epoch: Epoch,
+        validators: Option<usize>,
+        connections: usize,
+    ) -> Result<Self> {
+        let deployment = Deployment::read(dir)?;
         let mut keys = public_keys(&deployment.signer(1)?).await?;
         let requested = validators.unwrap_or(keys.len()).max(1);
         if keys.len() < requested {
@@ -152,15 +185,18 @@ impl Cluster {
             .chain(keyholders)
             .collect();
 
+        let load = Load::new(&deployment, connections)?;
         Ok(Self {
             dir: dir.to_owned(),
-            first_epoch: first_free_epoch(&deployment.admin()?, &chain).await?,
-            chain,
-            load: Load::new(&deployment, connections)?,
+            first_epoch,
+            chain: plan.chain()?,
+            all_nodes: load.clone(),
+            load,
             keys,
             slots_run: 0,
             nodes: deployment.nodes.len(),
             has_threshold_keys: plan.threshold,
+            has_policy: has_policy(&deployment).await?,
             node_ids: servers.iter().map(|(id, _)| *id).collect(),
             meters: servers
                 .iter()
@@ -183,22 +219,67 @@ impl Cluster {
         self.has_threshold_keys
     }
 
+    pub const fn conditions(&self, shape: Shape) -> Conditions {
+        Conditions {
+            keyholder: self.has_keyholders(),
+            policy: self.has_policy,
+            at_leader: shape.at_leader,
+        }
+    }
+
+    pub fn deployment(&self) -> Result<Deployment> {
+        Deployment::read(&self.dir)
+    }
+
     /// Opens all connections, and signs once with each attester of the first `slots` slots on every
     /// node. That keeps the public key check, which precedes a key's first signature, out of the
     /// measurement.
-    pub async fn warm_up(&self, slots: u64) {
+    pub async fn warm_up(&self, slots: u64, at_leader: bool) -> Result<()> {
         let randao = self.chain.randao(self.slot(0));
-        for node in self.load.each_node() {
+        for node in self.all_nodes.each_node() {
             for number in 0..slots.min(SLOTS_PER_ROUND) {
                 let attesters = self.keys_on_duty(number, SLOTS_PER_ROUND);
                 let randao_duties = duties(&attesters, |_| randao.clone());
                 node.burst(&self.chain, &randao_duties).await;
             }
         }
+
+        if at_leader {
+            let randao_duties = duties(&self.keys_on_duty(0, SLOTS_PER_ROUND), |_| randao.clone());
+            self.leader()
+                .await?
+                .burst(&self.chain, &randao_duties)
+                .await;
+        }
+        Ok(())
+    }
+
+    pub async fn aim_at_leader(&mut self) -> Result<()> {
+        self.load = self.leader().await?;
+        Ok(())
+    }
+
+    async fn leader(&self) -> Result<Load> {
+        retry(faults::TIMEOUT, |_| true, || self.all_nodes.at_leader()).await
+    }
+
+    /// Skips to the first validator's next turn, in which only it attests.
+    pub async fn vote_alone(&mut self) -> Tally {
+        let number = self.slots_run.next_multiple_of(SLOTS_PER_ROUND);
+        self.slots_run = number + SLOTS_PER_ROUND;
+
+        let vote = |_| self.chain.attestation(&self.vote(self.slot(number), 0));
+        self.sign_individually(&self.keys[..1], vote).await.tally
     }
 
     /// Runs the next slot.
     pub async fn run_slot(&mut self, shape: Shape, measured: &mut Measurements) -> Result<()> {
+        if shape.at_leader {
+            self.aim_at_leader().await?;
+        } else {
+            self.load = self.all_nodes.clone();
+        }
+
         let slot_number = self.slots_run;
         self.slots_run += 1;
         let slot = self.slot(slot_number);
@@ -362,6 +443,20 @@ impl Cluster {
     fn slot(&self, number: u64) -> Slot {
         let per_epoch = self.chain.network().slots_per_epoch().min(SLOTS_PER_ROUND);
         self.chain.first_slot(self.first_epoch + number / per_epoch) + number % per_epoch
+    }
+}
+
+async fn has_policy(deployment: &Deployment) -> Result<bool> {
+    let admin = deployment.admin()?;
+    let ask = || admin.get::<CurrentPolicy>(path::POLICY);
+    match retry(faults::TIMEOUT, CallError::is_transient, ask).await {
+        Ok(current) => Ok(current.policy.is_some()),
+        // Only a policy can refuse an administrator.
+        Err(CallError::Status {
+            status: StatusCode::FORBIDDEN,
+            ..
+        }) => Ok(true),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -5,11 +5,11 @@
 
 use super::layout::Layout;
 use crate::faults::signal_pid;
-use crate::processes::own_binary;
 use consigner_node::config::keys::{KEYS, Key};
 use rustix::process::Signal;
 use std::fs::OpenOptions;
 use std::io;
+use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use tokio::process::{Child, ChildStdin, Command};
 
@@ -27,13 +27,13 @@ pub struct NodeProcess {
 
 impl NodeProcess {
     /// Starts the node's process; its output goes to its log only.
-    pub fn start(layout: &Layout, id: u64) -> io::Result<Self> {
+    pub fn start(program: &Path, layout: &Layout, id: u64) -> io::Result<Self> {
         let log = OpenOptions::new()
             .create(true)
             .append(true)
             .open(layout.log(id))?;
 
-        let mut command = Command::new(own_binary());
+        let mut command = Command::new(program);
         command
             .arg("run")
             .arg("--config")

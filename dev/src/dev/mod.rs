@@ -14,7 +14,9 @@ mod supervisor;
 mod tests;
 
 pub use crate::faults::signal_pid;
-pub(crate) use layout::Layout;
+pub(crate) use layout::{Layout, Plan};
+pub(crate) use shares::check_imported;
+pub(crate) use supervisor::{Program, Supervisor};
 
 use crate::output::say;
 use consigner_base::bail;
@@ -28,12 +30,11 @@ use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use consigner_rules::primitives::Root;
 use consigner_rules::threshold::HOLDERS;
-use layout::{Plan, SEALING_KEY_FILE, node_name};
+use layout::{SEALING_KEY_FILE, node_name};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use supervisor::Supervisor;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The cluster sizes for whole keys. They are odd, because an even number of voters tolerates no
@@ -118,7 +119,8 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
         );
     }
 
-    let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan))?;
+    let supervisor =
+        Supervisor::start(Program::Own, layout.clone(), layout.deployment(&plan), say)?;
     let result_on_signal = || {
         if options.tour {
             Err(Error::new("the tour was interrupted"))

@@ -49,13 +49,7 @@ pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) 
 
     let import = || deal_missing(admin, &holders, &secrets);
     let statuses = retry(TIMEOUT, CallError::is_transient, import).await?;
-    if let Some(failed) = statuses.iter().find(|it| it.status == "error") {
-        bail!(
-            "key {} cannot be imported: {}",
-            failed.pubkey.as_deref().unwrap_or_default(),
-            failed.message.as_deref().unwrap_or_default()
-        );
-    }
+    check_imported(&statuses)?;
 
     let imported: BTreeSet<PublicKey> = statuses
         .iter()
@@ -69,6 +63,17 @@ pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) 
         {
             tokio::time::sleep(POLL).await;
         }
+    }
+    Ok(())
+}
+
+pub fn check_imported(statuses: &[KeyStatus]) -> Result<()> {
+    if let Some(failed) = statuses.iter().find(|it| it.status == "error") {
+        bail!(
+            "key {} cannot be imported: {}",
+            failed.pubkey.as_deref().unwrap_or_default(),
+            failed.message.as_deref().unwrap_or_default()
+        );
     }
     Ok(())
 }

@@ -3,11 +3,12 @@
 use super::child::{NodeProcess, last_log_line};
 use super::layout::Layout;
 use crate::deployment::{Deployment, NodeEntry};
-use crate::output::say;
+use crate::processes::own_binary;
 use consigner_base::error::{Context as _, Result};
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,25 @@ pub struct Supervisor {
     tasks: JoinSet<()>,
 }
 
+/// The `consigner` that the nodes run.
+#[derive(Clone)]
+pub enum Program {
+    Own,
+    Other(PathBuf),
+}
+
+impl Program {
+    pub fn path(&self) -> PathBuf {
+        match self {
+            Self::Own => own_binary(),
+            Self::Other(path) => path.clone(),
+        }
+    }
+}
+
 struct Shared {
+    program: Program,
+    say: fn(&str),
     layout: Layout,
     deployment: Mutex<Deployment>,
     restarts: tokio::sync::Mutex<()>,
@@ -38,10 +57,15 @@ struct Shared {
 impl Supervisor {
     /// Starts every node of the deployment and writes `cluster.json`. Leaves nothing running on
     /// error.
-    pub fn start(layout: Layout, mut deployment: Deployment) -> Result<Self> {
+    pub fn start(
+        program: Program,
+        layout: Layout,
+        mut deployment: Deployment,
+        say: fn(&str),
+    ) -> Result<Self> {
         let mut started = Vec::new();
         for node in &mut deployment.nodes {
-            let process = NodeProcess::start(&layout, node.id)
+            let process = NodeProcess::start(&program.path(), &layout, node.id)
                 .with_context(|| format!("node {} cannot be started", node.id))?;
             node.pid = process.pid;
             started.push((node.id, process));
@@ -49,6 +73,8 @@ impl Supervisor {
         deployment.write(&layout.dir)?;
 
         let shared = Arc::new(Shared {
+            program,
+            say,
             layout,
             deployment: Mutex::new(deployment),
             restarts: tokio::sync::Mutex::default(),
@@ -105,10 +131,11 @@ async fn supervise(
     mut process: NodeProcess,
     stop_token: CancellationToken,
 ) {
+    let say = shared.say;
     loop {
         let exit = tokio::select! {
             exit = process.wait() => exit,
-            () = stop_token.cancelled() => return stop_node(id, process).await,
+            () = stop_token.cancelled() => return stop_node(id, process, say).await,
         };
         say(&format!(
             "node {id} (pid {}) ended: {}",
@@ -121,7 +148,7 @@ async fn supervise(
                 () = shared.until_restart_is_due() => {}
                 () = stop_token.cancelled() => return,
             }
-            match NodeProcess::start(&shared.layout, id) {
+            match NodeProcess::start(&shared.program.path(), &shared.layout, id) {
                 Ok(process) => break process,
                 Err(error) => say(&format!("node {id} cannot be started: {error}")),
             }
@@ -151,7 +178,7 @@ fn describe_exit(layout: &Layout, id: u64, exit: std::io::Result<ExitStatus>) ->
     }
 }
 
-async fn stop_node(id: u64, mut process: NodeProcess) {
+async fn stop_node(id: u64, mut process: NodeProcess, say: fn(&str)) {
     process.signal(Signal::TERM);
     if tokio::time::timeout(STOP_TIMEOUT, process.wait())
         .await
@@ -178,7 +205,7 @@ impl Shared {
         change(&mut deployment.nodes);
         // Under the lock, so that the file never goes back to an older list.
         if let Err(error) = deployment.write(&self.layout.dir) {
-            say(&error.to_string());
+            (self.say)(&error.to_string());
         }
     }
 }

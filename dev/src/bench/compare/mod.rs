@@ -6,48 +6,35 @@
 #[cfg(feature = "postgres")]
 mod postgres;
 mod real_time;
-mod scratch;
 #[cfg(feature = "postgres")]
 mod server;
 mod table;
 
 pub use table::Comparison;
 
-use super::report::{self, Kills};
-use super::slot::{Cluster, Measurements, Shape};
-use super::{BenchOptions, cpu};
-use crate::deployment::Deployment;
-use crate::dev::THRESHOLD_NODES;
+use super::report::{self, Kills, LoneVote, Report};
+use super::scratch::Scratch;
+use super::slot::{Cluster, Conditions, Measurements, Shape};
+use super::temporary::{Keys, Origin, Temporary};
+use super::{BenchOptions, cpu, lone_vote, running_deployment};
+use crate::dev::{Program, THRESHOLD_NODES};
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::error::Result;
 use consigner_node::serve::preflight::is_in_memory;
 use real_time::SlotCost;
-use rustix::process::Signal;
-use scratch::{Scratch, free_ports};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::PathBuf;
 use table::{Column, PostgresSetup, Sides};
-use tokio::process::Command;
-use tokio::signal::unix::{SignalKind, signal};
-
-/// Validators and nodes of a cluster that the comparison starts.
-const VALIDATORS: usize = 10_000;
-const NODES: usize = 3;
 
 /// How often to kill the leader of a cluster that the comparison started. An existing cluster's
 /// leader is killed only on request.
 const DEFAULT_KILLS: usize = 10;
 
-/// Keys per batch request. With [`VALIDATORS`] validators, a slot then needs one request to each
-/// node.
+/// Keys per batch request. With 10,000 validators, a slot then needs three requests.
 const DEFAULT_BATCH_SIZE: usize = 128;
 
 /// Unmeasured slots of each side. Postgres plans a statement anew for its first five uses on a
 /// connection.
 const WARM_UP_SLOTS: u64 = 2;
-
-/// A cluster on loopback that takes longer than this to answer is considered down.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The index of the cluster that the others are compared with.
 const OUR_CLUSTER: usize = 0;
@@ -64,12 +51,20 @@ pub enum Twin {
     Threshold,
 }
 
-/// Where a cluster has its keys.
-#[derive(Clone, Copy)]
-enum Keys {
-    InNodes,
-    InKeyholders,
-    Shared,
+impl Twin {
+    fn of(self, ours: &Temporary) -> Temporary {
+        let (keys, nodes) = match self {
+            Self::Keyholder if ours.keys == Keys::InNodes => (Keys::InKeyholders, ours.nodes),
+            Self::Keyholder => (Keys::InNodes, ours.nodes),
+            Self::Threshold => (Keys::Shared, THRESHOLD_NODES),
+        };
+        Temporary {
+            name: "twin",
+            keys,
+            nodes,
+            ..ours.clone()
+        }
+    }
 }
 
 /// What the cluster is compared with.
@@ -91,6 +86,7 @@ struct Side {
     target: Target,
     measured: Measurements,
     slot_cost: Option<SlotCost>,
+    lone_vote: Option<LoneVote>,
 }
 
 enum Target {
@@ -108,6 +104,7 @@ impl Side {
             target,
             measured: Measurements::default(),
             slot_cost: None,
+            lone_vote: None,
         }
     }
 }
@@ -117,6 +114,14 @@ impl Target {
     const fn cluster(&self) -> Option<usize> {
         match self {
             Self::Cluster(number, _) => Some(*number),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(_) => None,
+        }
+    }
+
+    fn conditions(&self, clusters: &[Cluster]) -> Option<Conditions> {
+        match self {
+            Self::Cluster(number, shape) => Some(clusters[*number].conditions(*shape)),
             #[cfg(feature = "postgres")]
             Self::Postgres(_) => None,
         }
@@ -142,23 +147,10 @@ pub async fn run(
     others: &Others,
     report_progress: fn(&str),
 ) -> Result<Comparison> {
-    let install_handler = |kind| signal(kind).context("cannot install signal handlers");
-    let mut interrupt = install_handler(SignalKind::interrupt())?;
-    let mut terminate = install_handler(SignalKind::terminate())?;
-    let mut hangup = install_handler(SignalKind::hangup())?;
-
-    let mut scratch = Scratch::create()?;
-    let result = tokio::select! {
-        result = compare(options, others, &mut scratch, report_progress) => Some(result),
-        _ = interrupt.recv() => None,
-        _ = terminate.recv() => None,
-        _ = hangup.recv() => None,
-    };
-
-    if let Err(error) = scratch.close().await {
-        report_progress(&error.to_string());
-    }
-    result.unwrap_or_else(|| Err(Error::new("the comparison was interrupted")))
+    Scratch::with(report_progress, async |scratch| {
+        compare(options, others, scratch, report_progress).await
+    })
+    .await
 }
 
 async fn compare(
@@ -168,17 +160,12 @@ async fn compare(
     say: fn(&str),
 ) -> Result<Comparison> {
     let compares_threshold = others.twin == Some(Twin::Threshold);
-    let (running, our_keys) = if compares_threshold {
-        (None, Keys::InKeyholders)
+    let running = if compares_threshold {
+        None
     } else {
-        (running_deployment(&options.dir).await, Keys::InNodes)
+        running_deployment(options.dir()).await
     };
-    let mut setup = Setup {
-        options,
-        scratch,
-        say,
-        nodes: running.as_ref().map_or(NODES, |found| found.nodes.len()),
-    };
+    let at_leader = running.is_none();
 
     #[cfg(feature = "postgres")]
     let installation = others
@@ -189,61 +176,72 @@ async fn compare(
         bail!("--compare-postgres: this program was built without Postgres (feature `postgres`)");
     }
 
-    let program = std::env::current_exe()?;
-    let our_cluster = if running.is_some() {
+    // The other clusters differ from ours only in what is compared.
+    let mut ours = Temporary::new(options.validators, options.connections);
+    let our_cluster = if let Some(deployment) = &running {
         say(&format!(
             "using the cluster that runs in {}",
-            options.dir.display()
+            options.dir().display()
         ));
-        Cluster::open(&options.dir, options.validators, options.connections).await?
+        let cluster =
+            Cluster::open_dev(options.dir(), options.validators, options.connections).await?;
+        ours.origin = Origin::Dev;
+        ours.nodes = deployment.nodes.len() as u64;
+        ours.validators = cluster.keys().len();
+        if !cluster.has_keyholders() {
+            ours.keys = Keys::InNodes;
+        }
+        cluster
     } else {
-        let validators = options.validators.unwrap_or(VALIDATORS).max(1);
-        setup
-            .cluster(&program, "cluster", validators, our_keys)
-            .await?
+        // Scripts know the twin's columns as those with keyholders.
+        if others.twin == Some(Twin::Keyholder) {
+            ours.keys = Keys::InNodes;
+        }
+        ours.start(scratch, say).await?
     };
 
     if our_cluster.has_threshold_keys() && (others.twin.is_some() || others.against.is_some()) {
         bail!(
             "the cluster in {} has threshold keys: compare those with --threshold, or use another --dir",
-            options.dir.display()
+            options.dir().display()
         );
     }
 
-    let validators = our_cluster.keys().len();
+    let validators = ours.validators;
+    let nodes = usize::try_from(ours.nodes)?;
     let mut clusters = vec![our_cluster];
     if let Some(twin) = others.twin {
-        let keys = match twin {
-            Twin::Keyholder if clusters[OUR_CLUSTER].has_keyholders() => Keys::InNodes,
-            Twin::Keyholder => Keys::InKeyholders,
-            Twin::Threshold => Keys::Shared,
-        };
-        clusters.push(setup.cluster(&program, "twin", validators, keys).await?);
+        clusters.push(twin.of(&ours).start(scratch, say).await?);
     }
 
-    let loads = request_patterns(options);
-    let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
-    for cluster in &clusters {
-        cluster
-            .warm_up(slots.saturating_mul(loads.len() as u64))
-            .await;
-    }
-
+    let loads = request_patterns(options, at_leader);
     let mut sides: Vec<Side> = loads
         .iter()
         .flat_map(|load| load.sides(&clusters))
         .collect();
     let paired_columns = sides.len();
 
-    if let Some(program) = &others.against {
-        let cluster = setup
-            .cluster(program, "against", validators, Keys::InNodes)
-            .await?;
-        cluster.warm_up(slots).await;
-        let shape = Shape {
-            distinct_roots: options.distinct_roots,
-            batch: None,
+    let shape = loads[0].shape;
+    if at_leader {
+        let spread = Shape {
+            at_leader: false,
+            ..shape
         };
+        let title = format!("{}, spread", loads[0].title);
+        sides.push(Side::new(
+            "spread",
+            title,
+            Target::Cluster(OUR_CLUSTER, spread),
+        ));
+    }
+
+    if let Some(program) = &others.against {
+        let other = Temporary {
+            name: "against",
+            program: Program::Other(program.clone()),
+            ..ours
+        };
+        let cluster = other.start(scratch, say).await?;
         sides.push(Side::new(
             "against",
             table::title_of(program),
@@ -254,15 +252,31 @@ async fn compare(
 
     #[cfg(feature = "postgres")]
     let postgres = match &installation {
-        Some(installation) => Some(
-            setup
-                .start_databases(installation, validators, &mut sides)
+        Some(installation) => {
+            let in_flight = nodes * options.connections;
+            Some(
+                start_databases(
+                    installation,
+                    scratch,
+                    validators,
+                    in_flight,
+                    &mut sides,
+                    say,
+                )
                 .await?,
-        ),
+            )
+        }
         None => None,
     };
     #[cfg(not(feature = "postgres"))]
     let postgres: Option<PostgresSetup> = None;
+
+    let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
+    for cluster in &clusters {
+        cluster
+            .warm_up(slots.saturating_mul(sides.len() as u64), at_leader)
+            .await?;
+    }
 
     say(&format!(
         "measuring {} slots on each of {} targets",
@@ -277,6 +291,17 @@ async fn compare(
     let core_time_before = cpu::CoreTime::now();
     let plain_us = run_slots_in_turn(&mut clusters, &mut sides, options.slots).await?;
     let steal_percent = cpu::CoreTime::now().steal_percent(core_time_before);
+
+    say("measuring lone votes");
+    let lone_votes = lone_vote::measure(&mut clusters, options.slots, &plain_us).await?;
+    for (number, vote) in lone_votes.into_iter().enumerate() {
+        if let Some(first) = sides
+            .iter_mut()
+            .find(|side| side.target.cluster() == Some(number))
+        {
+            first.lone_vote = Some(vote);
+        }
+    }
 
     if let Some(slots) = others.real_slots {
         say(&format!(
@@ -302,8 +327,10 @@ async fn compare(
         batch: None,
         ..options.clone()
     };
-    let report_of = |side: &Side, kills| {
-        report::build_report(
+    let report_of = |side: &Side, kills| Report {
+        conditions: side.target.conditions(&clusters),
+        lone_vote: side.lone_vote.clone(),
+        ..report::build_report(
             &unbatched_options,
             validators,
             &side.measured,
@@ -314,21 +341,18 @@ async fn compare(
     };
 
     let in_memory =
-        is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
+        is_in_memory(scratch.path()) || (running.is_some() && is_in_memory(options.dir()));
     let mut columns = Vec::new();
     for side in &sides {
-        let mut column = Column::new(
+        let column = Column::new(
             &side.name,
             &side.title,
             &report_of(side, None),
             &side.measured,
         );
-        if compares_threshold {
-            column = column.with_burst(&side.measured);
-        }
         columns.push(column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us)));
     }
-    let comparison = Sides::new(setup.nodes, columns, postgres, in_memory, steal_percent);
+    let comparison = Sides::new(nodes, columns, postgres, in_memory, steal_percent);
     let comparison = match others.twin {
         None => comparison,
         Some(Twin::Keyholder) => comparison.with_keyholder_cost(paired_columns),
@@ -377,13 +401,14 @@ impl RequestPattern {
 }
 
 /// The request patterns for our cluster. The program of `--against` gets only the first.
-fn request_patterns(options: &BenchOptions) -> Vec<RequestPattern> {
+fn request_patterns(options: &BenchOptions, at_leader: bool) -> Vec<RequestPattern> {
     let load = |name, title: &str, distinct_roots, batch| RequestPattern {
         name,
         title: title.to_owned(),
         shape: Shape {
             distinct_roots,
             batch,
+            at_leader,
         },
     };
 
@@ -438,107 +463,39 @@ async fn run_slots_in_turn(
     Ok(plain_us)
 }
 
-/// The cluster in `dir`, if a node of it answers.
-async fn running_deployment(dir: &Path) -> Option<Deployment> {
-    let deployment = Deployment::read(dir).ok()?;
-    deployment
-        .admin()
-        .ok()?
-        .probe("/upcheck", PROBE_TIMEOUT)
-        .await?;
-    Some(deployment)
-}
-
-/// Starts the servers.
-struct Setup<'s> {
-    options: &'s BenchOptions,
-    scratch: &'s mut Scratch,
+/// Adds the sides of Postgres, with as many requests in flight as the cluster gets.
+#[cfg(feature = "postgres")]
+async fn start_databases(
+    installation: &server::Installation,
+    scratch: &mut Scratch,
+    validators: usize,
+    in_flight: usize,
+    sides: &mut Vec<Side>,
     say: fn(&str),
-    nodes: usize,
-}
+) -> Result<PostgresSetup> {
+    let version = installation.version().await?;
+    say(&format!(
+        "starting Postgres {version} in {}",
+        scratch.path().display()
+    ));
 
-impl Setup<'_> {
-    /// Runs `PROGRAM dev` until it is ready.
-    async fn cluster(
-        &mut self,
-        program: &Path,
-        name: &str,
-        validators: usize,
-        keys: Keys,
-    ) -> Result<Cluster> {
-        let dir = self.scratch.path().join(name);
-        let (nodes, flag) = match keys {
-            Keys::InNodes => (self.nodes as u64, None),
-            Keys::InKeyholders => (self.nodes as u64, Some("--keyholder")),
-            Keys::Shared => (THRESHOLD_NODES, Some("--threshold")),
-        };
-        (self.say)(&format!(
-            "starting {} with {validators} validators in {}",
-            program.display(),
-            dir.display()
-        ));
+    let mut start = async |synchronous| {
+        postgres::Database::start(installation, scratch, synchronous, validators, in_flight).await
+    };
+    let alone = start(false).await?;
+    let replicated = start(true).await?;
 
-        let port = free_ports(u16::try_from(nodes)? * 10)?;
-        let mut dev = Command::new(program);
-        dev.args([
-            "dev",
-            "--nodes",
-            &nodes.to_string(),
-            "--validators",
-            &validators.to_string(),
-        ]);
-        dev.args(["--base-port", &port.to_string(), "--dir"])
-            .arg(&dir);
-        dev.args(flag);
+    let connections = alone.connections();
+    sides.push(Side::new("postgres", "Postgres", Target::Postgres(alone)));
+    sides.push(Side::new(
+        "postgres_standby",
+        "Postgres, synchronous standby",
+        Target::Postgres(replicated),
+    ));
 
-        let dev = self.scratch.spawn(dev, Signal::TERM)?;
-        dev.wait_until_ready(async |dev| {
-            dev.output().lines().any(|line| line.starts_with("ready"))
-        })
-        .await?;
-        Cluster::open(&dir, Some(validators), self.options.connections).await
-    }
-
-    /// Adds the sides of Postgres, with as many requests in flight as the cluster gets.
-    #[cfg(feature = "postgres")]
-    async fn start_databases(
-        &mut self,
-        installation: &server::Installation,
-        validators: usize,
-        sides: &mut Vec<Side>,
-    ) -> Result<PostgresSetup> {
-        let version = installation.version().await?;
-        (self.say)(&format!(
-            "starting Postgres {version} in {}",
-            self.scratch.path().display()
-        ));
-
-        let in_flight = self.nodes * self.options.connections;
-        let mut start = async |synchronous| {
-            postgres::Database::start(
-                installation,
-                self.scratch,
-                synchronous,
-                validators,
-                in_flight,
-            )
-            .await
-        };
-        let alone = start(false).await?;
-        let replicated = start(true).await?;
-
-        let connections = alone.connections();
-        sides.push(Side::new("postgres", "Postgres", Target::Postgres(alone)));
-        sides.push(Side::new(
-            "postgres_standby",
-            "Postgres, synchronous standby",
-            Target::Postgres(replicated),
-        ));
-
-        Ok(PostgresSetup {
-            version,
-            connections,
-            history_epochs: postgres::HISTORY.count(),
-        })
-    }
+    Ok(PostgresSetup {
+        version,
+        connections,
+        history_epochs: postgres::HISTORY.count(),
+    })
 }

@@ -1,9 +1,9 @@
 //! Sends the slots' attestations to the slashing check of a conventional signer.
 
-use super::scratch::Scratch;
 use super::server::Installation;
 use crate::bench::cpu::{Meter, cpu_times_once_idle, lap_all, total_cpu_time};
 use crate::bench::load::{Tally, Timed, run_concurrently};
+use crate::bench::scratch::Scratch;
 use crate::bench::slot::{Measurements, SLOTS_PER_ROUND, positions_on_duty};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};

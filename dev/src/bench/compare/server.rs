@@ -1,6 +1,6 @@
 //! Starts Postgres servers with default settings, so with fsync, on loopback.
 
-use super::scratch::{Process, Scratch, free_ports};
+use crate::bench::scratch::{Process, Scratch, free_ports};
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_node::user::User;
@@ -114,7 +114,7 @@ impl Installation {
             "--pwfile",
         ]);
         initdb.arg(&password_file);
-        run_tool(scratch, initdb).await?;
+        scratch.run_tool(initdb).await?;
 
         let port = free_ports(1)?;
         let server = self.spawn_server(scratch, &data, port, if synchronous { "*" } else { "" })?;
@@ -158,7 +158,7 @@ impl Installation {
             ])
             .env("PGPASSWORD", &primary.password);
         basebackup.args(["--write-recovery-conf", "--checkpoint=fast"]);
-        run_tool(scratch, basebackup).await?;
+        scratch.run_tool(basebackup).await?;
 
         let standby = self.spawn_server(scratch, &data, free_ports(1)?, "")?;
         standby
@@ -204,17 +204,6 @@ impl Installation {
             command.uid(user).gid(group);
         }
         command
-    }
-}
-
-/// Runs a tool to its end.
-async fn run_tool(scratch: &mut Scratch, tool: Command) -> Result<()> {
-    let tool = scratch.spawn(tool, Signal::TERM)?;
-    let status = tool.wait().await?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(tool.error_with_output(&format!("ended with {status}")))
     }
 }
 

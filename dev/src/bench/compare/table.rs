@@ -5,8 +5,8 @@
 //! time of one BLS signature on this machine, so that results from different machines compare.
 
 use super::real_time::SlotCost;
-use crate::bench::report::{Duty, Kills, Report, median};
-use crate::bench::slot::Measurements;
+use crate::bench::report::{Duty, Kills, LoneVote, Report, median};
+use crate::bench::slot::{Conditions, Measurements};
 use crate::dev::THRESHOLD_NODES;
 use serde::Serialize;
 use std::path::Path;
@@ -49,13 +49,15 @@ pub(super) struct Column {
     name: String,
     /// The heading in the table.
     title: String,
+    /// Absent for Postgres.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conditions: Option<Conditions>,
     attestation: Option<Duty>,
     /// The median of each slot's p99. The p99 of all attestations is that of the worst slot or two,
     /// and varies more.
     median_slot_p99_us: f64,
-    /// How long all attestations of a slot take; only in a comparison with threshold keys.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    median_slot_burst_us: Option<f64>,
+    /// How long all attestations of a slot take.
+    median_slot_burst_us: f64,
     cpu_us_per_attestation: f64,
     /// The part of `cpu_us_per_attestation` that keyholders used.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,6 +74,9 @@ pub(super) struct Column {
     block: Option<Duty>,
     #[serde(skip_serializing_if = "Option::is_none")]
     real_slot: Option<RealSlot>,
+    /// In the first column of each cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lone_vote: Option<LoneVote>,
     /// Failed requests, of any duty.
     errors: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -135,7 +140,10 @@ pub(super) struct PostgresSetup {
 /// A row's label, and the function that formats its cell. A row without any cell is left out.
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
-const ROWS: [Row; 12] = [
+const ROWS: [Row; 15] = [
+    ("measured with", |column| {
+        Some(column.conditions?.to_string())
+    }),
     ("CPU per attestation, all servers, µs", |column| {
         Some(format!("{:.0}", column.cpu_us_per_attestation))
     }),
@@ -167,7 +175,13 @@ const ROWS: [Row; 12] = [
         Some(milliseconds(column.median_slot_p99_us))
     }),
     ("all attestations of the median slot, ms", |column| {
-        column.median_slot_burst_us.map(milliseconds)
+        Some(milliseconds(column.median_slot_burst_us))
+    }),
+    ("a lone vote p50/p99, ms", |column| {
+        Some(latencies(&column.lone_vote.as_ref()?.duty))
+    }),
+    ("its CPU above idle, in plain BLS signatures", |column| {
+        Some(format!("{:.1}", column.lone_vote.as_ref()?.ratio))
     }),
     ("block p50/p99, ms", |column| {
         column.block.as_ref().map(latencies)
@@ -181,7 +195,7 @@ impl Column {
             title: title.to_owned(),
             attestation: report.duties.get("attestation").cloned(),
             median_slot_p99_us: median(&measured.slot_p99_us),
-            median_slot_burst_us: None,
+            median_slot_burst_us: median(&measured.slot_burst_us),
             cpu_us_per_attestation: report.cpu_us_per_attestation,
             keyholder_cpu_us_per_attestation: report.keyholder_cpu_us_per_attestation,
             cpu_us_per_signature: (!measured.cpu.is_empty()).then_some(report.cpu_us_per_signature),
@@ -189,17 +203,13 @@ impl Column {
             attestation_ratio: report.attestation_ratio,
             block: report.duties.get("block").cloned(),
             real_slot: None,
-            errors: report.errors,
+            conditions: report.conditions,
+            lone_vote: report.lone_vote.clone(),
+            errors: report.all_errors(),
             first_error: report
-                .duties
-                .values()
-                .find_map(|duty| duty.first_error.clone()),
+                .all_duties()
+                .find_map(|(_, duty)| duty.first_error.clone()),
         }
-    }
-
-    pub(super) fn with_burst(mut self, measured: &Measurements) -> Self {
-        self.median_slot_burst_us = Some(median(&measured.slot_burst_us));
-        self
     }
 
     /// Adds the results of the slots that were run in real time, if there were any.
@@ -256,7 +266,7 @@ impl ThresholdLoad {
         Some(Self {
             name: whole.name.clone(),
             title: whole.title.clone(),
-            burst_ratio: shared.median_slot_burst_us? / whole.median_slot_burst_us?,
+            burst_ratio: shared.median_slot_burst_us / whole.median_slot_burst_us,
             ratios: shared.ratios_to(whole)?,
         })
     }
@@ -368,7 +378,7 @@ impl Comparison {
         let mut lines = vec![
             format!(
                 "{validators} validators, {slots} slots, {nodes} nodes with {connections_per_node} requests in flight \
-                 each; servers and load share {cores} cores. A plain BLS signature takes {plain_bls_us:.0} µs.\n"
+                 per node; servers and load share {cores} cores. A plain BLS signature takes {plain_bls_us:.0} µs.\n"
             ),
             table_row("", columns.iter().map(|column| column.title.as_str())),
             format!("|{}", "---|".repeat(columns.len() + 1)),

@@ -1,5 +1,6 @@
-//! The temporary directory of a comparison and the processes that run in it.
+//! The temporary directory of a benchmark and the processes that run in it.
 
+use crate::dev::Supervisor;
 use crate::faults::{POLL, signal_pid};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
@@ -13,6 +14,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Enough for 100,000 validators on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(900);
@@ -26,12 +28,12 @@ const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// How many lines of a process's output are quoted when it fails.
 const LAST_LINES: usize = 3;
 
-/// Owns the directory and processes of a comparison, so that [`Scratch::close`] can clean up even
+/// Owns the directory and processes of a benchmark, so that [`Scratch::close`] can clean up even
 /// if a measurement is cancelled.
-#[derive(Debug)]
 pub struct Scratch {
     dir: TempDir,
     processes: Vec<Process>,
+    supervisors: Vec<Supervisor>,
 }
 
 /// A child in a process group of its own, which Ctrl-C does not reach.
@@ -47,8 +49,32 @@ pub struct Process {
 }
 
 impl Scratch {
+    /// Runs `measure` with a new directory, and cleans up even after an error or a signal.
+    pub async fn with<T>(
+        say: fn(&str),
+        measure: impl AsyncFnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let install_handler = |kind| signal(kind).context("cannot install signal handlers");
+        let mut interrupt = install_handler(SignalKind::interrupt())?;
+        let mut terminate = install_handler(SignalKind::terminate())?;
+        let mut hangup = install_handler(SignalKind::hangup())?;
+
+        let mut scratch = Self::create()?;
+        let result = tokio::select! {
+            result = measure(&mut scratch) => Some(result),
+            _ = interrupt.recv() => None,
+            _ = terminate.recv() => None,
+            _ = hangup.recv() => None,
+        };
+
+        if let Err(error) = scratch.close().await {
+            say(&error.to_string());
+        }
+        result.unwrap_or_else(|| Err(Error::new("the benchmark was interrupted")))
+    }
+
     /// Creates the directory in `TMPDIR`, or in `/var/tmp` if that suits a database better.
-    pub fn create() -> Result<Self> {
+    fn create() -> Result<Self> {
         let parent = std::path::absolute(std::env::temp_dir())?;
         let parent = match Path::new("/var/tmp") {
             other if parent.is_dir() && !suits_database(&parent) && suits_database(other) => {
@@ -73,6 +99,7 @@ impl Scratch {
         Ok(Self {
             dir,
             processes: Vec::new(),
+            supervisors: Vec::new(),
         })
     }
 
@@ -111,11 +138,30 @@ impl Scratch {
         Ok(&mut self.processes[number])
     }
 
+    /// Runs a tool to its end.
+    pub async fn run_tool(&mut self, tool: Command) -> Result<()> {
+        let tool = self.spawn(tool, Signal::TERM)?;
+        let status = tool.wait().await?;
+        if status.success() {
+            Ok(())
+        } else {
+            Err(tool.error_with_output(&format!("ended with {status}")))
+        }
+    }
+
+    /// Keeps these nodes running until the end.
+    pub fn adopt(&mut self, supervisor: Supervisor) {
+        self.supervisors.push(supervisor);
+    }
+
     /// Stops all processes and removes the directory.
-    pub async fn close(mut self) -> Result<()> {
+    async fn close(mut self) -> Result<()> {
         self.processes
             .iter()
             .for_each(|process| process.signal(process.stop));
+        for supervisor in self.supervisors.drain(..) {
+            supervisor.stop().await;
+        }
         for process in &mut self.processes {
             if tokio::time::timeout(STOP_TIMEOUT, process.wait())
                 .await
