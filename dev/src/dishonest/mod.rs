@@ -213,12 +213,7 @@ fn cluster_options(config: &Config) -> Result<ClusterOptions> {
         cluster_id: config.cluster_id,
         network: Some(network::spec(&config.network, &chain)),
         version: env!("CARGO_PKG_VERSION"),
-        member: Member {
-            name: config.node.name.clone(),
-            peer_addr: config.peer.advertise.clone(),
-            api_url: config.api.advertise_url.clone().unwrap_or_default(),
-            incarnation: String::new(),
-        },
+        member: config.member(),
         data_dir: config.node.data_dir.clone(),
         peer_tls: ReloadableClientTls::load(config.peer.outgoing.clone(), ALPN_PEER)?.config(),
         timing: config.raft.clone(),

@@ -131,6 +131,19 @@ fn outbox_options(archive: &ArchiveConfig) -> OutboxOptions {
     }
 }
 
+impl Config {
+    /// How this node describes itself to the cluster.
+    #[must_use]
+    pub fn member(&self) -> Member {
+        Member {
+            name: self.node.name.clone(),
+            peer_addr: self.peer.advertise.clone(),
+            api_url: self.api.advertise_url.clone().unwrap_or_default(),
+            incarnation: String::new(),
+        }
+    }
+}
+
 pub(super) fn cluster_options(
     config: &Config,
     parts: &Parts,
@@ -146,12 +159,7 @@ pub(super) fn cluster_options(
         cluster_id: config.cluster_id,
         network: Some(network::spec(&config.network, chain)),
         version,
-        member: Member {
-            name: config.node.name.clone(),
-            peer_addr: config.peer.advertise.clone(),
-            api_url: config.api.advertise_url.clone().unwrap_or_default(),
-            incarnation: String::new(),
-        },
+        member: config.member(),
         data_dir: config.node.data_dir.clone(),
         peer_tls: parts.peer_tls.config(),
         timing: config.raft.clone(),
