@@ -37,7 +37,7 @@ jobs:
       - name: Make room, as nodes stop signing on a disk that is 95 % full
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - run: kind version && kubectl version --client && helm version && python3 -c 'import yaml'
-      - name: Build the image as a release does, and load it into kind
+      - name: Build the image from the Dockerfile, and load it into kind
         run: |
           image=consigner:$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
           docker build --file deploy/container/Dockerfile --tag "$image" .

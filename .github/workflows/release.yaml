@@ -24,7 +24,7 @@ jobs:
           - {architecture: amd64, runner: ubuntu-24.04}
           - {architecture: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 90
     env:
       ARCHITECTURE: ${{ matrix.architecture }}
     steps:
@@ -35,26 +35,21 @@ jobs:
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml ||
             { echo "::error::Cargo.toml has another version than $GITHUB_REF_NAME"; exit 1; }
-      - name: Build files and image from one binary
+      - name: Build twice, as two users, and compare
         run: |
-          build=(docker build --file deploy/container/Dockerfile --build-arg "SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)")
-          build+=(--build-arg "CONSIGNER_COMMIT=$GITHUB_SHA")
-          "${build[@]}" --target dist --output dist .
-          "${build[@]}" --tag "consigner:$ARCHITECTURE" \
-            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
-            --label "org.opencontainers.image.version=${GITHUB_REF_NAME#v}" \
-            --label "org.opencontainers.image.revision=$GITHUB_SHA" .
+          docker build --file deploy/container/Dockerfile --target tools --tag consigner-tools .
+          docker run --rm --volume "$PWD:/source" consigner-tools deploy/reproduce
+          cp -r target/dist dist
       - name: Try package and image
         run: |
           sudo apt-get install -y ./dist/consigner_*.deb
           glibc=$(objdump -T /usr/bin/consigner | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
           dpkg --compare-versions "$glibc" le 2.34 || { echo "::error::the binary needs glibc $glibc"; exit 1; }
           consigner dev --tour --dir "$RUNNER_TEMP/tour"
-          docker run --rm --read-only --cap-drop ALL "consigner:$ARCHITECTURE" dev --tour
+          docker load --input dist/consigner-*.image.tar
+          docker run --rm --read-only --cap-drop ALL "consigner:${GITHUB_REF_NAME#v}" dev --tour
       - name: Hand over
-        run: |
-          mv dist/SHA256SUMS "dist/$ARCHITECTURE.sums"
-          docker save --output "dist/$ARCHITECTURE.image" "consigner:$ARCHITECTURE"
+        run: mv dist/SHA256SUMS "dist/$ARCHITECTURE.sums"
       - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.architecture }}
@@ -93,8 +88,8 @@ jobs:
           image=$name:${GITHUB_REF_NAME#v}
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           for architecture in amd64 arm64; do
-            docker load --input "dist/$architecture.image"
-            docker tag "consigner:$architecture" "$image-$architecture"
+            docker load --input dist/consigner-*-"$architecture.image.tar"
+            docker tag "consigner:${GITHUB_REF_NAME#v}" "$image-$architecture"
             docker push "$image-$architecture"
           done
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"

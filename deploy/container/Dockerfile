@@ -1,12 +1,17 @@
 # From the root of a checkout, with nothing but Docker:
 #   docker build -f deploy/container/Dockerfile -t consigner:VERSION .
-#   docker build -f deploy/container/Dockerfile --target dist --output target/dist .     tarball, package and SBOM
-# `deploy/package --image TAG` builds the last stage from a binary, and pulls nothing.
+#   docker build -f deploy/container/Dockerfile --target dist --output target/dist .     the files of a release
+# deploy/package writes the last stage as an archive, without Docker: make-image reads it from here.
 
 # A binary built on Debian 12 needs glibc 2.34, which Ubuntu 22.04 and RHEL 9 have, too.
-FROM rust:1.95.0-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates dpkg-dev python3 xz-utils
+FROM rust:1.95.0-bookworm AS tools
+# An upgrade would make the files depend on the day of the build.
+RUN apt-get update && apt-get install -y --no-install-recommends --no-upgrade ca-certificates dpkg-dev git python3 xz-utils
+# For deploy/reproduce, in a checkout that is mounted here and belongs to a user of the host.
+RUN git config --system safe.directory '*'
 WORKDIR /source
+
+FROM tools AS build
 COPY . .
 ARG SOURCE_DATE_EPOCH
 # For the version; the build does not see .git.
