@@ -131,8 +131,13 @@ async fn merge_history(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
     let history = if sides.client.has_threshold_keys() {
         // Only the log says that these keys have left, and it stops no holder.
         let deletion = keys::delete(&sides.client, keys).await?;
-        if let Some(failed) = deletion.data.into_iter().find(|it| it.status == "error") {
-            bail!("{}", failed.message.unwrap_or_default());
+        for (key, result) in keys.iter().zip(deletion.data) {
+            if result.status == "error" {
+                bail!("{}", result.message.unwrap_or_default());
+            }
+            if let Some(remark) = result.message {
+                output::stderr_line(&format!("warning: {key}: {remark}"));
+            }
         }
         Interchange::parse(deletion.slashing_protection)?
     } else {
@@ -164,9 +169,14 @@ async fn move_batch(
 
     // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
-        let history = fetch_cluster_history(client, &held, None)
+        let mut history = fetch_cluster_history(client, &held, None)
             .await
             .map_err(|error| not_moved_error(&error.to_string()))?;
+        // This is one node's word, and the database keeps the first root that it gets: a forged one
+        // would let Web3Signer sign a rival as a repeat. The deletion below brings the history.
+        if client.has_threshold_keys() {
+            history = Interchange::new(*history.genesis_validators_root());
+        }
         moves::prepare_move_back(database, cluster, &held, &history)
             .await
             .map_err(|error| not_moved_error(&one_line(&error)))?;

@@ -1,11 +1,13 @@
 //! `keys take-over` and `keys hand-back` between Web3Signer's database and holders of shares.
 
 use super::cluster::Cluster;
+use super::relay::Relay;
 use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
 use crate::init::site::assert_says;
 use consigner_rules::threshold::command::is_dealt;
 use consigner_testkit::postgres::{Postgres, ROLE};
+use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
@@ -46,7 +48,34 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
     }
     let ours = cluster.until_votes(key).await;
 
-    site.ends(0, &format!("keys hand-back {key} {flags}"));
+    // One host claims that the vote was the rival which Web3Signer will be asked for, and adds a
+    // block in the far future.
+    let forged = json!({
+        "metadata": {"interchange_format_version": "5", "genesis_validators_root": root},
+        "data": [{
+            "pubkey": key,
+            "signed_blocks": [{"slot": "1000000000000"}],
+            "signed_attestations": [{
+                "source_epoch": (ours - 1).to_string(),
+                "target_epoch": ours.to_string(),
+                "signing_root": sql("SELECT '0x' || encode(sha256('back'), 'hex')"),
+            }],
+        }],
+    });
+    let liar = Relay::to(site, 1).await;
+    liar.forged_export.set(forged.to_string().into()).unwrap();
+    let profile = site.read("cluster/admin/profile.yaml");
+    site.write(
+        "cluster/admin/lied-to.yaml",
+        &profile.replace(&site.host(1), &liar.address),
+    );
+    let lied_to = flags.replace("--dir cluster", "--profile cluster/admin/lied-to.yaml");
+
+    site.ends(0, &format!("keys hand-back {key} {lied_to}"));
+    assert_says(
+        &String::from_utf8_lossy(&liar.bodies.lock().unwrap()),
+        &["1000000000000"],
+    );
     for report in reports().await {
         assert_eq!(report.unwrap().record.share, None);
     }
@@ -59,6 +88,7 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
     let signed =
         sql("SELECT target_epoch FROM signed_attestations WHERE signing_root = sha256('back')");
     assert_eq!(signed, (ours + 1).to_string());
+    assert_eq!(sql("SELECT max(slot) < 1e12 FROM low_watermarks"), "t");
 
     assert_says(&site.ends(0, &take_over), &["1 moved"]);
     assert!(is_dealt(&reports().await));

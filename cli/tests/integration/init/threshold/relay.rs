@@ -5,6 +5,7 @@ use crate::common::START;
 use crate::init::site::Site;
 use bytes::Bytes;
 use consigner_api::client::ClusterClient;
+use consigner_api::wire::path::HISTORY_EXPORT;
 use consigner_keys::keyholder::shares::Order;
 use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};
 use consigner_net::tls::{ALPN_API, ListenerTls};
@@ -25,6 +26,8 @@ pub struct Relay {
     pub bodies: Mutex<Vec<u8>>,
     /// The secret of each parcel, in hexadecimal.
     pub opened: Mutex<Vec<String>>,
+    /// The answer to every export of histories, if the host is to lie.
+    pub forged_export: OnceLock<Bytes>,
     node: ClusterClient,
     key: ParcelKey,
     keyholder: OnceLock<Recipient>,
@@ -50,6 +53,7 @@ impl Relay {
             address: listener.local_addr().to_string(),
             bodies: Mutex::default(),
             opened: Mutex::default(),
+            forged_export: OnceLock::new(),
             node: site.client("admin", &site.host(place)),
             key: ParcelKey::generate().unwrap(),
             keyholder: OnceLock::new(),
@@ -70,12 +74,17 @@ impl Relay {
             Self::readdress_request,
         );
         let path = head.uri.path_and_query().unwrap().as_str();
-        let answer = self
+        let mut answer = self
             .node
             .call(head.method, path, &[], body, START)
             .await
             .unwrap()
             .response;
+        if let Some(forged) = self.forged_export.get()
+            && head.uri.path() == HISTORY_EXPORT
+        {
+            answer.body = forged.clone();
+        }
 
         let mut response = Response::new(self.record(answer.body, Self::name_own_key).into());
         *response.status_mut() = answer.status;
