@@ -12,7 +12,7 @@ use crate::reload::BulkLoad;
 use axum::extract::{RawQuery, State};
 use axum::response::IntoResponse;
 use consigner_raft::Leadership;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, HeaderName};
 use metrics::gauge;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -23,6 +23,9 @@ pub(crate) const LEADER: &str = "/leader";
 pub(crate) const READINESS: &str = "/ready";
 pub(crate) const PATHS: [&str; 4] = [UPCHECK, HEALTHCHECK, LEADER, READINESS];
 
+/// The leader's id, or `none`. With it, a balancer finds the leader without a second check.
+const LEADER_HEADER: HeaderName = HeaderName::from_static("x-consigner-leader");
+
 /// Liveness: answers as long as the process does.
 pub(crate) async fn upcheck() -> impl IntoResponse {
     ([(CONTENT_TYPE, TEXT)], "OK")
@@ -32,13 +35,16 @@ pub(crate) async fn upcheck() -> impl IntoResponse {
 pub(crate) async fn ready(
     State(shared): State<Arc<ListenerState>>,
     RawQuery(query): RawQuery,
-) -> Result<Json<Value>, ApiError> {
-    match readiness(&shared, query.as_deref()) {
-        Ok(()) => Ok(Json(json!({"ready": true}))),
-        Err(reason) => Err(ApiError::NotServing(
-            json!({"ready": false, "error": reason}),
-        )),
-    }
+) -> Result<impl IntoResponse, ApiError> {
+    readiness(&shared, query.as_deref())
+        .map_err(|reason| ApiError::NotServing(json!({"ready": false, "error": reason})))?;
+
+    let leader = match shared.app.cluster.leadership() {
+        Leadership::This => shared.app.cluster.node_id().to_string(),
+        Leadership::Other { id, .. } => id.to_string(),
+        Leadership::Unknown => "none".to_owned(),
+    };
+    Ok(([(LEADER_HEADER, leader)], Json(json!({"ready": true}))))
 }
 
 /// 200 on the serving leader only. Never a redirect, which load balancers count as up.

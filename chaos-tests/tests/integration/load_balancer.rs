@@ -12,6 +12,7 @@ use consigner_chaos::oracle::recorder::Address;
 use consigner_chaos::oracle::{Exchange, RequestRecorder};
 use consigner_chaos::storm::Steady;
 use consigner_rules::PublicKey;
+use consigner_testkit::wait::Deadline;
 use rustix::process::Signal;
 use std::ops::Range;
 use std::sync::Arc;
@@ -73,6 +74,45 @@ async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
     println!("redirected: {redirected}");
 
     finish(lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy"]
+async fn new_connections_follow_the_leader() {
+    let program = HAPROXY_LEADER.need();
+    let harness = cluster("forward", 1).await;
+    let nodes = NODES.map(|node| harness.api(node));
+    let health = harness.fleet.health_checker();
+    let balancer = Balancer::start(nodes, &health, HAPROXY_LEADER, &program);
+    until_only_the_leader_answers(&harness, &balancer).await;
+
+    let frozen = harness.leader(&NODES).await;
+    harness.signal(frozen, Signal::STOP);
+    until_only_the_leader_answers(&harness, &balancer).await;
+
+    harness.signal(frozen, Signal::CONT);
+    harness.until_ready(&[frozen]).await;
+    until_only_the_leader_answers(&harness, &balancer).await;
+}
+
+/// Waits until more connections in a row reach the leader than would if the nodes took turns.
+async fn until_only_the_leader_answers(harness: &Harness, balancer: &Balancer) {
+    let url = format!("https://{}", balancer.address());
+    let signer = harness.fleet.signer();
+    let deadline = Deadline::default();
+
+    // Each client keeps its connection, so that the leader is never the node with the fewest.
+    let mut at_leader = Vec::new();
+    while at_leader.len() < 2 * NODES.len() {
+        let client = harness.fleet.recorder_for(&signer, Vec::new()).unwrap();
+        let answer = client.look(&url, "/leader").await;
+        if answer.is_ok_and(|answer| answer.status == 200) {
+            at_leader.push(client);
+        } else {
+            at_leader.clear();
+            deadline.pause("connections miss the leader").await;
+        }
+    }
 }
 
 /// A balancer under load.

@@ -13,7 +13,12 @@ use std::path::Path;
 
 /// The contents that 0.2.0 generated from a plan, keyed by their paths in the directory.
 pub(super) fn texts(plan: &Plan, dir: &Path) -> Result<BTreeMap<String, String>> {
-    let haproxy = texts::haproxy_config(plan, dir).replace(texts::HAPROXY_HOLD, "");
+    let haproxy = texts::adapted_haproxy_example(&texts::TO_ANY_NODE, plan, dir)
+        .replace(
+            &format!("{} verifyhost", texts::HAPROXY_ACK_TIMEOUT),
+            "verifyhost",
+        )
+        .replace(texts::HAPROXY_HOLD, "");
     let mut released = BTreeMap::from([(texts::HAPROXY_FILE.to_owned(), haproxy)]);
 
     let mut shared = Tree::parse(&plan.shared_settings)?;

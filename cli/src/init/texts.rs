@@ -11,11 +11,27 @@ use std::path::Path;
 pub(super) const POLICY_FILE: &str = "admin/policy.yaml";
 pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 
-/// The example is the only source of the balancer's timeouts and checks.
-const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
+/// An example in `deploy/haproxy`. Those are the only source of the balancer's timeouts and checks.
+pub(super) struct HaproxyExample {
+    routes_to: &'static str,
+    text: &'static str,
+}
+
+pub(super) const TO_ANY_NODE: HaproxyExample = HaproxyExample {
+    routes_to: "any ready node",
+    text: include_str!("../../../deploy/haproxy/haproxy.cfg"),
+};
+
+const TO_THE_LEADER: HaproxyExample = HaproxyExample {
+    routes_to: "the leader or else any ready node",
+    text: include_str!("../../../deploy/haproxy/leader-only.cfg"),
+};
 
 /// Where the example expects the balancer's certificates.
 const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
+
+/// Repeated on each `server` line, because HAProxy 2.6 ignores it in `default-server`.
+pub(super) const HAPROXY_ACK_TIMEOUT: &str = "tcp-ut 2s";
 
 /// Appended after the `server` lines if any node is addressed by a DNS name.
 const HAPROXY_RESOLVERS: &str = "    # HAProxy's resolver follows DNS, but reads neither /etc/hosts nor search domains.
@@ -284,8 +300,19 @@ pub(super) fn policy(plan: &Plan) -> String {
     roles + &String::from_iter(entries)
 }
 
-/// The example HAProxy configuration, adapted to this cluster's addresses.
 pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
+    // Threshold keys trust no single host, so none may draw the clients to itself by claiming to
+    // lead.
+    let example = if plan.has_threshold_keys {
+        TO_ANY_NODE
+    } else {
+        TO_THE_LEADER
+    };
+    adapted_haproxy_example(&example, plan, dir)
+}
+
+/// An example HAProxy configuration, adapted to this cluster's addresses.
+pub(super) fn adapted_haproxy_example(example: &HaproxyExample, plan: &Plan, dir: &Path) -> String {
     let balancer = &plan.balancer;
     let bind = match balancer.listen_ip() {
         Some(address) => SocketAddr::new(address, balancer.port()).to_string(),
@@ -304,6 +331,7 @@ pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
         HAPROXY_CERTIFICATES.to_owned()
     };
 
+    let has_names = plan.nodes.iter().any(|node| node.host.address().is_none());
     let adapt_line = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         // systemd starts HAProxy as root, so make it drop privileges.
         ["global"] if !runs_in_folder => {
@@ -321,22 +349,26 @@ pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
         ["default-server", "send-proxy-v2", ..] if plan.proxy_from.is_none() => {
             Some(line.replace(" send-proxy-v2 check-send-proxy", ""))
         }
+        ["use-server", server, ..] if has_names => {
+            let to_backup = line.replace(server, &format!("{server}-fixed"));
+            Some(format!("{line}\n{to_backup}"))
+        }
         ["server", ..] => None,
         _ => Some(line.replace(HAPROXY_CERTIFICATES, &certificates)),
     };
 
-    let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
-    let body = HAPROXY_EXAMPLE
+    let head = format!(
+        "# Layer-4 HAProxy for a Consigner cluster: routes to {}, and passes TLS through untouched.",
+        example.routes_to
+    );
+    let body = example
+        .text
         .lines()
         .skip_while(|line| line.starts_with('#'))
         .filter_map(adapt_line);
-    let resolvers = plan
-        .nodes
-        .iter()
-        .any(|node| node.host.address().is_none())
-        .then(|| [HAPROXY_RESOLVERS, HAPROXY_HOLD].concat());
+    let resolvers = has_names.then(|| [HAPROXY_RESOLVERS, HAPROXY_HOLD].concat());
 
-    let lines = [head.to_owned()]
+    let lines = [head]
         .into_iter()
         .chain(body)
         .chain(plan.nodes.iter().map(haproxy_server_lines))
@@ -350,7 +382,7 @@ fn haproxy_server_lines(node: &Node) -> String {
         // HAProxy cannot match an IP address in a certificate, so verify the common name instead.
         Some(address) => {
             format!(
-                "    server {} {} verifyhost {}",
+                "    server {} {} {HAPROXY_ACK_TIMEOUT} verifyhost {}",
                 node.name(),
                 SocketAddr::new(address, host.port()),
                 api_name(node)
@@ -359,7 +391,7 @@ fn haproxy_server_lines(node: &Node) -> String {
         None => {
             let name = node.name();
             let target = format!(
-                "{} verifyhost {host} check-sni {host}",
+                "{} {HAPROXY_ACK_TIMEOUT} verifyhost {host} check-sni {host}",
                 host.authority(),
                 host = host.name
             );

@@ -200,7 +200,13 @@ fn files_as_0_2_0_wrote_them_count_as_generated_and_keep_their_form() {
         hold,
         &["hold timeout", "hold refused", "hold nx", "hold other"],
     );
-    site.write("cluster/haproxy/haproxy.cfg", without_hold);
+    let start = without_hold.find("    # Each ready node tells").unwrap();
+    let end = without_hold.find("    # Out after two").unwrap();
+    let to_any_node = without_hold
+        .replace(&without_hold[start..end], "")
+        .replace("tcp-ut 2s verifyhost", "verifyhost")
+        .replace("the leader or else ", "");
+    site.write("cluster/haproxy/haproxy.cfg", &to_any_node);
 
     site.ends(0, UPDATE);
 
