@@ -155,6 +155,20 @@ fn commands_answer(dir: &Path) {
     assert_eq!(code, 2);
 }
 
+/// Checks that all promises hold, and returns what the tour printed.
+fn take_tour(dir: &Path, arguments: &[&str], promises: usize) -> String {
+    let mut dev = start_dev(dir, arguments);
+    let status = dev.ended(START);
+
+    let printed = dev.printed.join("\n");
+    assert_eq!(status.code(), Some(0), "{printed}");
+    assert!(
+        printed.contains(&format!("all {promises} promises held")),
+        "{printed}"
+    );
+    printed
+}
+
 #[test]
 fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
     let dir = tempfile::tempdir().unwrap();
@@ -172,15 +186,7 @@ fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
     ];
 
     for (flags, promises) in [(&["--keyholder"][..], 12), (&[], 11)] {
-        let mut dev = start_dev(dir.path(), &[&arguments, flags].concat());
-        let status = dev.ended(START);
-
-        let printed = dev.printed.join("\n");
-        assert_eq!(status.code(), Some(0), "{printed}");
-        assert!(
-            printed.contains(&format!("all {promises} promises held")),
-            "{printed}"
-        );
+        let printed = take_tour(dir.path(), &[&arguments, flags].concat(), promises);
         // The public key of the secret 1 is the generator of G1.
         assert!(
             printed.contains("0x97f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac58"),
@@ -207,15 +213,7 @@ fn threshold_keys_take_the_tour_and_are_split_again_only_for_a_new_node() {
         (&["--nodes", "4"], 19, &[splitting]),
         (&[], 19, &[]),
     ] {
-        let mut dev = start_dev(dir.path(), &[&arguments, flags].concat());
-        let status = dev.ended(START);
-
-        let printed = dev.printed.join("\n");
-        assert_eq!(status.code(), Some(0), "{printed}");
-        assert!(
-            printed.contains(&format!("all {promises} promises held")),
-            "{printed}"
-        );
+        let printed = take_tour(dir.path(), &[&arguments, flags].concat(), promises);
         for note in [warning, splitting] {
             assert_eq!(printed.contains(note), notes.contains(&note), "{printed}");
         }
