@@ -61,6 +61,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
         .concat(),
     };
     findings.extend(facts.maintenance_findings());
+    findings.extend(facts.whole_keys_finding());
     findings.sort_by_key(|finding| Reverse(finding.level));
 
     let validators = &overview.validators;
@@ -287,10 +288,13 @@ impl Facts<'_> {
 
         Some(match member.readiness {
             Readiness::Unreachable(error) => {
-                let advice = format!(
+                let mut advice = format!(
                     "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
                      `consigner cluster replace --id {id} --with NEW_ID`."
                 );
+                if self.health.holders.is_some() {
+                    advice.push_str(" Then run `consigner keys import` with all keystores.");
+                }
                 finding(
                     Level::Warning,
                     format!("{name} does not answer"),
@@ -317,6 +321,22 @@ impl Facts<'_> {
                 finding(Level::Warning, format!("{name} lags behind"), cause, advice)
             }
         })
+    }
+
+    /// The keys from before `consigner init update --threshold`.
+    fn whole_keys_finding(&self) -> Option<Finding> {
+        let whole_on = |node: &NodeStatus| {
+            let holder = node.description.holder.as_ref()?;
+            Some(node.keys.saturating_sub(holder.keys))
+        };
+        let whole = self.health.reports().filter_map(whole_on).min()?;
+
+        let verb = singular_or_plural(whole, "is", "are");
+        let problem = format!("{} {verb} still whole", count(whole, "key"));
+        let cause = "Root on any one host can steal a key that is not split";
+        let advice = "Make sure that you have the keystores. Then run `consigner keys delete`, and \
+                      `consigner keys import` with the history that the deletion writes.";
+        (whole > 0).then(|| finding(Level::Warning, problem, cause, advice))
     }
 
     fn member_findings(&self) -> Vec<Finding> {
