@@ -71,6 +71,9 @@ struct RewrapReport {
     /// Describes the master key that wraps the data key.
     master: String,
     moved: u64,
+    /// The threshold keys whose shares every holder has moved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shared: Option<u64>,
     /// Keys under other data keys; `None` if no member answered.
     remaining: Option<u64>,
     removed: Vec<RemovedDataKey>,
@@ -121,7 +124,7 @@ async fn rewrap(
 
     // First, because `init update --drop-old-master-keys` takes a new data key as the sign that no
     // share needs the old master key.
-    rewrap_shares(client, &views, &report.sealer, timeout).await?;
+    report.shared = rewrap_shares(client, &views, &report.sealer, timeout).await?;
 
     let existing_ids: Vec<String> = views[0]
         .1
@@ -181,13 +184,13 @@ async fn rewrap(
 type MemberView = (u64, DataKeys);
 
 /// Has each holder of threshold keys move its shares. They are not in the log, and a holder takes
-/// its master key only from its own configuration.
+/// its master key only from its own configuration. Returns how many each has moved at least.
 async fn rewrap_shares(
     client: &ClusterClient,
     views: &[MemberView],
     sealer: &str,
     timeout: Duration,
-) -> Result<()> {
+) -> Result<Option<u64>> {
     let Some(holders) = client.holders()? else {
         let status = retry(timeout, CallError::is_transient, || {
             consigner_api::client::admin::status(client)
@@ -198,7 +201,7 @@ async fn rewrap_shares(
                 "the holders' shares would stay under the old master key; use an administrator's certificate for threshold keys"
             );
         }
-        return Ok(());
+        return Ok(None);
     };
     if views.iter().any(|(_, view)| view.in_use != sealer) {
         bail!(
@@ -207,7 +210,18 @@ async fn rewrap_shares(
     }
 
     let answers = holders.inspect(&[], true).await;
-    for (name, answer) in holders.names().zip(answers.all()?) {
+    let answers = answers.all()?;
+    for (member, _) in views {
+        if answers.iter().all(|answer| answer.node != *member) {
+            bail!(
+                "node {member} is not a listed holder, so its shares would stay under the old master \
+                 key. Correct the list of holders, or first remove that member with `consigner \
+                 cluster remove`"
+            );
+        }
+    }
+
+    for (name, answer) in holders.names().zip(&answers) {
         let sealed = answer.counts.sealed;
         if sealed > 0 {
             bail!(
@@ -215,8 +229,7 @@ async fn rewrap_shares(
             );
         }
     }
-    output::stderr_line("all holders have sealed their shares under the current master key");
-    Ok(())
+    Ok(answers.iter().map(|answer| answer.counts.open).min())
 }
 
 /// Counts the keys that are sealed under data keys other than `id`.
@@ -560,6 +573,7 @@ fn print_report(report: &RewrapReport) {
         sealer,
         master,
         moved,
+        shared,
         remaining,
         removed,
         erased_on,
@@ -568,8 +582,18 @@ fn print_report(report: &RewrapReport) {
     let left = remaining
         .map(|remaining| format!(", {remaining} left"))
         .unwrap_or_default();
+    if let Some(shared) = shared {
+        output::line(&format!(
+            "{shared} threshold keys rewrapped on every holder"
+        ));
+    }
+    let keys = if shared.is_some() {
+        "whole keys"
+    } else {
+        "keys"
+    };
     output::line(&format!(
-        "{moved} keys rewrapped with data key {data_key} of sealer {sealer}{left}"
+        "{moved} {keys} rewrapped with data key {data_key} of sealer {sealer}{left}"
     ));
     output::line(&format!("master key: {master}"));
 

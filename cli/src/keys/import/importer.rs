@@ -3,6 +3,7 @@
 //! Trust is checked again before every call, because a different process may answer after a
 //! failover, behind a load balancer, or after a keyholder restarts.
 
+use super::shares::objection_to_list;
 use crate::beacon::{Chain, JustifiedArgs};
 use crate::enclave::{Accepted, Encryption, Trust, TrustError};
 use crate::output;
@@ -120,6 +121,12 @@ impl Importer {
                 let reason = "threshold keys are never in an enclave; leave out its measurements";
                 return Err(SendError::refused(reason));
             }
+            if let Some(holders) = client.holders().map_err(SendError::Call)?
+                && let Some(reason) = objection_to_list(client, &holders).await
+            {
+                return Err(SendError::refused(&reason));
+            }
+
             let reach_holders = || async {
                 match client.holders()? {
                     Some(holders) => holders.inspect(&[], false).await.all().map(drop),

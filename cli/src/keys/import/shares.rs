@@ -3,7 +3,6 @@
 use consigner_api::client::holders::Holders;
 use consigner_api::client::{ClusterClient, admin};
 use consigner_api::wire::KeyEntry;
-use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::command::{Report, is_dealt};
@@ -68,11 +67,6 @@ impl Survey {
         let mismatch =
             compare_with_voters(client, answers.iter().map(|it| it.node).collect()).await;
         if had_more_than_three && holders.names().len() == 3 {
-            if let Some(mismatch) = mismatch {
-                bail!(
-                    "{TWO_OF_THREE}, and {mismatch}. Correct the list of holders, or first remove that member with `consigner cluster remove`"
-                );
-            }
             survey.warnings.push(TWO_OF_THREE.to_owned());
         }
         survey.warnings.extend(mismatch);
@@ -112,9 +106,31 @@ fn can_sign(reports: &[Option<Report>]) -> bool {
 }
 
 /// The voters come from the log, so they never decide who gets a share.
-async fn compare_with_voters(client: &ClusterClient, listed: BTreeSet<u64>) -> Option<String> {
+async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
     let status = admin::status(client).await.ok()?;
-    let voters = BTreeSet::from_iter(status.reports().next()?.voters.iter().copied());
+    Some(status.reports().next()?.voters.iter().copied().collect())
+}
+
+/// Why an outdated or damaged list must not be used: it would split keys 2 of 3 in a larger cluster.
+pub(super) async fn objection_to_list(
+    client: &ClusterClient,
+    holders: &Holders<'_>,
+) -> Option<String> {
+    if holders.names().len() > 3 {
+        return None;
+    }
+
+    let voters = voters(client).await?.len();
+    (voters > 3).then(|| {
+        format!(
+            "{TWO_OF_THREE}, and the cluster has {voters} voters. Correct the list of holders, or \
+             first remove the other members with `consigner cluster remove`"
+        )
+    })
+}
+
+async fn compare_with_voters(client: &ClusterClient, listed: BTreeSet<u64>) -> Option<String> {
+    let voters = voters(client).await?;
     (voters != listed).then(|| {
         format!(
             "the voters are nodes {voters:?}, but the listed holders are nodes {listed:?}; only \

@@ -37,6 +37,8 @@ async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
         .site
         .ends(2, "init update --dir cluster --drop-old-master-keys");
     assert_says(&early, &["run `consigner keys rewrap` first"]);
+    let rewrapped = cluster.site.ends(0, "keys rewrap --dir cluster");
+    assert_says(&rewrapped, &["3 threshold keys rewrapped"]);
     follow(&mut cluster, &steps);
     cluster.restart();
     cluster.assert_all_sign(1, &randao).await;
@@ -78,6 +80,23 @@ async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
         assert_eq!(vote.unwrap().max_target_epoch, target);
     }
     cluster.until_votes(key).await;
+
+    remove_a_needed_holder(&mut cluster).await;
+}
+
+async fn remove_a_needed_holder(cluster: &mut Cluster) {
+    let remove = "cluster remove --dir cluster --id";
+    cluster.site.ends(0, &format!("{remove} 5"));
+    cluster.kill("node5");
+    let refused = cluster.site.ends(1, &format!("{remove} 3"));
+    assert_says(&refused, &["--allow-too-few-holders"]);
+
+    cluster
+        .site
+        .ends(0, &format!("{remove} 3 --allow-too-few-holders"));
+    cluster
+        .until_status_says("Not signing: too few holders can sign")
+        .await;
 }
 
 async fn replace_a_wiped_host(cluster: &mut Cluster) {

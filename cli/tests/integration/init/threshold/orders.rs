@@ -87,6 +87,7 @@ pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
         &dealt,
         &["3 keys that sign now get new shares", "3 imported"],
     );
+    assert!(!dealt.contains("without a history"), "{dealt}");
     for (old, new) in first.iter().zip(records(cluster, key).await) {
         assert_ne!(old.share.unwrap().dealing, new.share.unwrap().dealing);
     }
@@ -122,7 +123,12 @@ fn harmful_imports_are_refused(cluster: &Cluster) {
     let mut shorter: HolderList = serde_json::from_str(&list).unwrap();
     shorter.holders.pop();
     site.write(LIST, &json!(shorter).to_string());
-    assert_says(&site.ends(1, IMPORT), &["Correct the list of holders"]);
+    site.write("password", "a password for new keystores");
+    let generate = "keys generate --dir cluster --import --count 1 --network network.yaml --out new \
+                    --password-file password --mnemonic-out mnemonic";
+    for command in [IMPORT, generate, "keys rewrap --dir cluster"] {
+        assert_says(&site.ends(1, command), &["Correct the list of holders"]);
+    }
     site.write(LIST, &list);
 
     let network = cluster.chain.network();
@@ -265,6 +271,9 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
 pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
     let [key, other, _] = cluster.keys();
     cluster.kill("node4");
+    cluster
+        .until_status_says("NEW_ID`. Then run `consigner keys import`")
+        .await;
     let target = cluster.until_votes(key).await;
 
     let site = &cluster.site;
