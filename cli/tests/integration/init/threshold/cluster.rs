@@ -14,6 +14,7 @@ use consigner_testkit::process::alive;
 use consigner_testkit::wait::{Deadline, eventually};
 use http::StatusCode;
 use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Imports all of [`Cluster::secrets`].
@@ -40,6 +41,8 @@ pub struct Cluster {
     pub chain: Chain,
     /// The keys in the folder `keys`.
     pub secrets: [SecretKey; 3],
+    /// Where a node listens for its peers, if not at the address that they call.
+    pub peer_listeners: BTreeMap<String, String>,
     hosts: u16,
 }
 
@@ -75,6 +78,7 @@ impl Cluster {
             site,
             chain: Chain::new(network, GENESIS_VALIDATORS_ROOT),
             secrets,
+            peer_listeners: BTreeMap::new(),
             hosts,
         }
     }
@@ -84,11 +88,21 @@ impl Cluster {
         (1..=self.hosts).map(|id| format!("node{id}")).collect()
     }
 
+    fn start(&mut self) {
+        for node in self.nodes() {
+            let mut run = self
+                .site
+                .command(&format!("run --config cluster/{node}/consigner.yaml"));
+            if let Some(address) = self.peer_listeners.get(&node) {
+                run.env("CONSIGNER_PEER_LISTEN", address);
+            }
+            self.site.spawn(&node, &mut run);
+        }
+    }
+
     pub fn form(&mut self) {
         wait_for_room();
-        for node in self.nodes() {
-            self.site.start(&node);
-        }
+        self.start();
         self.site.ends(0, "cluster init --dir cluster --wait 2min");
         self.until_ready();
     }
@@ -110,9 +124,7 @@ impl Cluster {
         for node in self.nodes() {
             self.kill(&node);
         }
-        for node in self.nodes() {
-            self.site.start(&node);
-        }
+        self.start();
         self.until_ready();
     }
 

@@ -11,3 +11,4 @@ mod orders;
 mod relay;
 mod secrets;
 mod signing;
+mod tap;

@@ -4,6 +4,7 @@ use super::cluster::{Cluster, Frozen, IMPORT};
 use super::image;
 use super::life::follow;
 use super::relay::Relay;
+use super::tap::{PeerTraffic, tap_peers};
 use crate::common::START;
 use bytes::Bytes;
 use consigner_api::wire::path;
@@ -26,8 +27,9 @@ const RECORD_BYTES_MAX: usize = 256;
 async fn no_host_has_a_whole_key() {
     need::root();
     let mut cluster = Cluster::init(4, "--threshold");
+    let peers = tap_peers(&mut cluster).await;
     cluster.form();
-    let (evidence, sent) = Evidence::of_an_import(&cluster).await;
+    let (evidence, sent) = Evidence::of_an_import(&cluster, &peers).await;
 
     for secret in &cluster.secrets {
         assert_eq!(evidence.places_of(&secret.expose_hex()), [""; 0]);
@@ -43,9 +45,14 @@ async fn no_host_has_a_whole_key() {
 async fn the_same_search_finds_whole_keys_until_they_are_split() {
     need::root();
     let mut cluster = Cluster::init(3, "");
+    let peers = tap_peers(&mut cluster).await;
     cluster.form();
-    let (evidence, _) = Evidence::of_an_import(&cluster).await;
-    let everywhere = [&["traffic", "backup"][..], &["keyholder", "disk"].repeat(3)].concat();
+    let (evidence, _) = Evidence::of_an_import(&cluster, &peers).await;
+    let everywhere = [
+        &["traffic", "peers", "backup"][..],
+        &["keyholder", "disk"].repeat(3),
+    ]
+    .concat();
     for secret in &cluster.secrets {
         assert_eq!(evidence.places_of(&secret.expose_hex()), everywhere);
     }
@@ -57,11 +64,13 @@ async fn the_same_search_finds_whole_keys_until_they_are_split() {
     for key in cluster.keys() {
         cluster.until_votes(key).await;
     }
+    cluster.until_status_says("3 keys are still whole").await;
     let keys = cluster.keys().map(|key| key.to_string());
     cluster.site.write("keys.txt", &keys.join("\n"));
     follow(&mut cluster, &steps);
 
-    let evidence = Evidence::gather(&cluster, Vec::new()).await;
+    peers.lock().unwrap().clear();
+    let evidence = Evidence::gather(&cluster, &peers, Vec::new()).await;
     for secret in &cluster.secrets {
         assert_eq!(evidence.places_of(&secret.expose_hex()), [""; 0]);
     }
@@ -72,7 +81,7 @@ struct Evidence(Vec<(&'static str, Vec<u8>)>);
 
 impl Evidence {
     /// Imports the keys through relays. Also returns the secrets that were sent.
-    async fn of_an_import(cluster: &Cluster) -> (Self, BTreeSet<String>) {
+    async fn of_an_import(cluster: &Cluster, peers: &PeerTraffic) -> (Self, BTreeSet<String>) {
         let site = &cluster.site;
         let mut relays = Vec::new();
         site.shell("cp -r cluster/admin relayed");
@@ -98,10 +107,10 @@ impl Evidence {
         let traffic = bodies
             .chain(sent.iter().flat_map(|it| it.bytes()))
             .collect();
-        (Self::gather(cluster, traffic).await, sent)
+        (Self::gather(cluster, peers, traffic).await, sent)
     }
 
-    async fn gather(cluster: &Cluster, traffic: Vec<u8>) -> Self {
+    async fn gather(cluster: &Cluster, peers: &PeerTraffic, traffic: Vec<u8>) -> Self {
         // Signing must not put a key together either.
         for (place, _) in (1..).zip(cluster.nodes()) {
             cluster
@@ -113,8 +122,10 @@ impl Evidence {
         let admin = cluster.admin();
         let backup = admin.call(http::Method::GET, path::BACKUP, &[], Bytes::new(), START);
         let backup = backup.await.unwrap().ok().unwrap().response.body.to_vec();
+        let between_peers = peers.lock().unwrap().clone();
         let mut places = vec![
             ("traffic", traffic),
+            ("peers", with_unsealed(cluster, between_peers)),
             ("backup", with_unsealed(cluster, backup)),
         ];
 
