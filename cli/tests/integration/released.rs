@@ -1,9 +1,9 @@
 //! Compatibility with earlier releases: their directories open intact, their commands and
 //! configurations are accepted, and their metrics still exist.
 //!
-//! The fixtures are in `cli/tests/released`. For each release: `COMMIT.tar.xz`, a cluster of
-//! `consigner dev` with an `expected.json` of its answers, and `COMMIT.commands`,
-//! `COMMIT.example.yaml` and `COMMIT.metrics`.
+//! The fixtures are in `cli/tests/released`. For each release: `RELEASE.tar.xz`, a cluster of
+//! `consigner dev` with an `expected.json` of its answers, and `RELEASE.commands`,
+//! `RELEASE.example.yaml` and `RELEASE.metrics`. Up to 0.2.0, a release is named by its commit.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -12,7 +12,9 @@
     reason = "tests"
 )]
 
+mod directory;
 mod init_directory;
+mod shares;
 
 use crate::common;
 use crate::common::{START, STOP, deployment, output, patiently, start_dev};
@@ -24,26 +26,31 @@ use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
+use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
 use consigner_testkit::ports::Reservation;
-use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::wait::until;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 3] = ["3fdeff2", "babbffb0", "fe570577"];
+const RELEASES: [&str; 4] = ["3fdeff2", "babbffb0", "fe570577", "0.3.0"];
 
-fn fixture(commit: &str, suffix: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{commit}{suffix}"))
+/// The members' addresses are part of the stored data, so they lie outside the ports that other
+/// tests reserve.
+const FIRST_PORT: u16 = 19300;
+
+fn fixture(release: &str, suffix: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}{suffix}"))
 }
 
-fn unpack(commit: &str, suffix: &str) -> tempfile::TempDir {
+fn unpack(release: &str, suffix: &str) -> tempfile::TempDir {
+    need::program("xz");
     let home = tempfile::tempdir().unwrap();
     let unpacked = need::command("tar")
         .arg("-xJf")
-        .arg(fixture(commit, suffix))
+        .arg(fixture(release, suffix))
         .arg("-C")
         .arg(home.path())
         .status();
@@ -53,30 +60,33 @@ fn unpack(commit: &str, suffix: &str) -> tempfile::TempDir {
 
 /// The files of all releases with this suffix.
 fn released(suffix: &str) -> [PathBuf; RELEASES.len()] {
-    RELEASES.map(|commit| fixture(commit, suffix))
+    RELEASES.map(|release| fixture(release, suffix))
 }
 
-/// For a release, `CONSIGNER_RELEASE_TO` names a file in which to archive the directory.
+/// Archives files of `home`, if `CONSIGNER_RELEASE_TO` has the archive's path without the suffix.
+fn archive_for_release(home: &Path, suffix: &str, tar_arguments: &[&str]) {
+    let Ok(path) = std::env::var("CONSIGNER_RELEASE_TO") else {
+        return;
+    };
+    let packed = need::command("tar")
+        .args(["-cJf", &format!("{path}{suffix}"), "-C"])
+        .arg(home)
+        .args(tar_arguments)
+        .status();
+    assert!(packed.unwrap().success());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_directory_of_this_version_opens_whole() {
+    wait_for_room();
+    let _ports = Reservation::wait_for(FIRST_PORT, 3);
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("consigner");
     write(&dir).await;
 
-    if let Some(archive) = std::env::var_os("CONSIGNER_RELEASE_TO") {
-        let mut tar = need::command("tar");
-        tar.args(["--exclude=node?/log", "--exclude=certs", "-C"])
-            .arg(home.path())
-            .arg("-cJf");
-        assert!(
-            tar.arg(archive)
-                .arg("consigner")
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
+    let arguments = ["--exclude=node?/log", "--exclude=certs", "consigner"];
+    archive_for_release(home.path(), ".tar.xz", &arguments);
 
     opens_whole(&dir, "").await;
 }
@@ -84,22 +94,21 @@ async fn the_directory_of_this_version_opens_whole() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tar and xz"]
 async fn the_directories_of_all_releases_open_whole() {
-    need::program("xz");
-    for commit in RELEASES {
-        let metrics = std::fs::read_to_string(fixture(commit, ".metrics")).unwrap();
-        archive_opens_whole(commit, &metrics).await;
+    for release in RELEASES {
+        let metrics = std::fs::read_to_string(fixture(release, ".metrics")).unwrap();
+        archive_opens_whole(release, &metrics).await;
     }
 
     // Not a release, but the first commit that wrote rules 4.
     archive_opens_whole("808980e", "").await;
 }
 
-async fn archive_opens_whole(commit: &str, metrics: &str) {
-    println!("the directory of {commit}");
-    let home = unpack(commit, ".tar.xz");
+async fn archive_opens_whole(release: &str, metrics: &str) {
+    println!("the directory of {release}");
+    let home = unpack(release, ".tar.xz");
     let dir = home.path().join("consigner");
 
-    // The members' addresses are part of the stored data.
+    wait_for_room();
     let first_node: http::Uri = deployment(&dir).nodes[0].api_url.parse().unwrap();
     let _ports = Reservation::wait_for(first_node.port_u16().unwrap(), 3);
     opens_whole(&dir, metrics).await;
@@ -350,7 +359,7 @@ fn the_configuration_of_an_earlier_release_is_still_read() {
 /// A cluster that has signed, deleted a key and taken a policy; and what it answered.
 async fn write(dir: &Path) {
     let text = |name: &str| dir.join(name).display().to_string();
-    let base_port = reserve_nodes(3).to_string();
+    let base_port = FIRST_PORT.to_string();
     let mut dev = start_dev(
         dir,
         &[
