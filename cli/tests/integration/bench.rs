@@ -1,13 +1,14 @@
-//! `consigner bench` beside a real Postgres and beside another program.
+//! `consigner bench` alone, beside a real Postgres and beside another program.
 
 use crate::common::{STOP, binary, consigner, deployment, output, start_dev};
+use consigner_node::config::tree::Tree;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::settings::with_test_defaults;
 use consigner_testkit::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -51,6 +52,97 @@ fn processes_in(dir: &str) -> Vec<String> {
 fn assert_nothing_is_left(dir: &str) {
     assert_eq!(processes_in(dir), Vec::<String>::new());
     assert!(!Path::new(dir).exists(), "{dir}");
+}
+
+/// Three nodes on a busy machine may lose their leader for a moment, and the benchmark repeats
+/// nothing.
+fn is_late(error: &str) -> bool {
+    ["503 ", "no answer within"]
+        .iter()
+        .any(|words| error.contains(words))
+}
+
+fn assert_signed_or_late(duty: &Value, requests: u64) {
+    let count = |field: &str| duty[field].as_u64().unwrap();
+    assert_eq!(count("count") + count("errors"), requests, "{duty}");
+    assert!(duty["first_error"].as_str().is_none_or(is_late), "{duty}");
+}
+
+fn assert_measured_as_users_run_it(results: &Value) {
+    assert_eq!(
+        results["conditions"],
+        json!({"keyholder": true, "policy": true, "at_leader": true})
+    );
+    assert_signed_or_late(&results["lone_vote"], 5);
+}
+
+#[test]
+fn a_named_directory_without_a_cluster_is_an_error() {
+    let empty = tempfile::tempdir().unwrap();
+    let ended = bench(empty.path(), &["--dir", "./consigner-dev"])
+        .output()
+        .unwrap();
+
+    assert_eq!(ended.status.code(), Some(1));
+    let complaint = String::from_utf8(ended.stderr).unwrap();
+    assert!(complaint.contains("running there?"), "{complaint}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn without_a_running_cluster_one_from_init_is_measured() {
+    let empty = tempfile::tempdir().unwrap();
+    // Settings for the user's own cluster must not reach this one.
+    let ended = bench(
+        empty.path(),
+        &["--validators", "4", "--slots", "1", "--json"],
+    )
+    .env("CONSIGNER_CA", empty.path().join("missing.pem"))
+    .output()
+    .unwrap();
+
+    let progress = String::from_utf8(ended.stderr).unwrap();
+    let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
+    assert_measured_as_users_run_it(&report);
+    assert_signed_or_late(&report["duties"]["attestation"], 1);
+    assert_nothing_is_left(&scratch(&progress));
+}
+
+#[test]
+#[ignore = "slow"]
+fn another_program_runs_with_every_setting_that_its_init_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let keep_configs =
+        r#"case $3 in */node1/*) cp "$3" used; cp "${3%/*}/consigner.yaml" written; esac"#;
+    let other = script(
+        dir.path(),
+        &format!("{keep_configs}\nexec '{}' \"$@\"", binary()),
+    );
+    let flags = "--validators 4 --slots 1 --real-slots 1 --kills 0 --json";
+    let ended = bench(dir.path(), &["--against", &other])
+        .args(flags.split(' '))
+        .output()
+        .unwrap();
+
+    let progress = String::from_utf8(ended.stderr).unwrap();
+    let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
+    let columns = report["comparison"]["columns"].as_array().unwrap();
+    for name in ["one_head", "against"] {
+        let column = columns.iter().find(|it| it["name"] == name).unwrap();
+        assert_measured_as_users_run_it(column);
+        assert!(
+            column["real_slot"]["idle_ratio"].as_f64() > Some(0.0),
+            "{column}"
+        );
+    }
+
+    let config = |name| {
+        let text = std::fs::read_to_string(dir.path().join(name)).unwrap();
+        json!(Tree::parse(&text).unwrap())
+    };
+    let mut expected = config("written");
+    expected["limits"]["identity"]["per-second"] = json!("1000000");
+    assert_eq!(config("used"), expected);
 }
 
 /// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.
@@ -97,32 +189,26 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
             "one_head",
             "distinct_roots",
             "batches",
+            "spread",
             "postgres",
             "postgres_standby"
         ]
     );
 
     for column in columns {
-        // Three nodes on a busy machine may lose their leader for a moment, and the benchmark
-        // repeats nothing.
-        let count = |field: &str| column["attestation"][field].as_u64().unwrap();
-        assert_eq!(count("count") + count("errors"), 8, "{column}");
-        let is_late = |error: &str| {
-            ["503 ", "no answer within"]
-                .iter()
-                .any(|words| error.contains(words))
-        };
+        assert_signed_or_late(&column["attestation"], 8);
         assert!(
             column["first_error"].as_str().is_none_or(is_late),
             "{column}"
         );
         assert!(
-            count("count") == 0 || column["attestation_ratio"].as_f64().unwrap() > 0.0,
+            column["attestation"]["count"] == 0
+                || column["attestation_ratio"].as_f64().unwrap() > 0.0,
             "{column}"
         );
     }
 
-    assert_eq!(columns[4]["attestation"]["count"], 8);
+    assert_eq!(columns[5]["attestation"]["count"], 8);
     let failed = columns.iter().any(|column| column["errors"] != 0);
     assert_eq!(
         ended.status.code(),
@@ -205,6 +291,10 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let report: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(report["duties"]["attestation"]["count"], 6);
     assert_eq!(report["batch"], 2);
+    assert_eq!(
+        report["conditions"],
+        json!({"keyholder": false, "policy": false, "at_leader": false})
+    );
 
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, with_test_defaults("")).unwrap();
