@@ -6,7 +6,7 @@ use crate::deployment::Deployment;
 use crate::dev::{Layout, Plan, Program, Supervisor, check_imported};
 use crate::faults::TIMEOUT;
 use consigner_api::client::keys::{self, ImportTerms};
-use consigner_api::client::{CallError, ClusterClient, retry};
+use consigner_api::client::{ClusterClient, retry};
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::{now_ms, now_secs};
@@ -214,8 +214,11 @@ impl Temporary {
             let secrets = Vec::from_iter(numbers.map(|number| interop_secret(number as u64)));
             let secrets = Vec::from_iter(&secrets);
 
-            let import = || keys::import(admin, &secrets, None, ImportTerms::default());
-            check_imported(&retry(TIMEOUT, CallError::is_transient, import).await?)?;
+            // An election fails single keys too, and not only the whole call.
+            let import = || async {
+                check_imported(&keys::import(admin, &secrets, None, ImportTerms::default()).await?)
+            };
+            retry(TIMEOUT, |_| true, import).await?;
         }
         Ok(())
     }
