@@ -35,6 +35,10 @@ pub struct Member {
 /// renewal can be lost without interrupting redirects.
 pub(crate) const RENEWALS_PER_LEASE: u32 = 5;
 
+/// The fewest renewals that keep the last one within half a lease. None can be lost, so this rate
+/// is only for a stable cluster that has nothing to sign.
+pub(crate) const IDLE_RENEWALS_PER_LEASE: u32 = 3;
+
 /// Raft timers and what follows from them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
@@ -55,6 +59,12 @@ impl Timing {
     #[must_use]
     pub fn renewal_interval(&self) -> Duration {
         self.lease / RENEWALS_PER_LEASE
+    }
+
+    /// How often the lease is renewed in a stable cluster that has nothing to sign.
+    #[must_use]
+    pub fn idle_renewal_interval(&self) -> Duration {
+        self.lease / IDLE_RENEWALS_PER_LEASE
     }
 
     /// How long after a leader's last append a voter refuses other candidates: openraft's lease,

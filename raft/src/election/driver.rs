@@ -16,7 +16,7 @@ mod campaign;
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
-use crate::types::RENEWALS_PER_LEASE;
+use crate::types::{IDLE_RENEWALS_PER_LEASE, RENEWALS_PER_LEASE};
 use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -201,10 +201,10 @@ impl Driver {
     }
 
     /// The longest pause between two polls. In a stable cluster, polls coincide with the lease
-    /// renewals.
+    /// renewals of an idle node.
     pub fn poll_interval(&self) -> Duration {
         if self.view.is_stable {
-            self.renewal_interval().clamp(POLL_IDLE, POLL_STABLE_MAX)
+            (self.settings.silence / IDLE_RENEWALS_PER_LEASE).clamp(POLL_IDLE, POLL_STABLE_MAX)
         } else {
             POLL_IDLE
         }
@@ -415,20 +415,17 @@ impl Driver {
         }
     }
 
-    /// The longest pause between two appends of a live leader. A nearby leader may be in stable
+    /// The longest pause between two appends of a busy leader. A nearby leader may be in stable
     /// mode, in which it sends only lease renewals. Waiting for those does not delay a failover: if
-    /// its process has died, a refused connection shows that sooner.
+    /// its process has died, a refused connection shows that sooner. An idle leader pauses a little
+    /// longer, but an early election then delays no signature.
     fn append_gap_max(&self) -> Duration {
         let is_near = self.view.pace <= self.settings.lease;
         if is_near {
-            self.renewal_interval() + self.settings.lease
+            self.settings.silence / RENEWALS_PER_LEASE + self.settings.lease
         } else {
             self.settings.lease
         }
-    }
-
-    fn renewal_interval(&self) -> Duration {
-        self.settings.silence / RENEWALS_PER_LEASE
     }
 
     /// Whether a leader that this node had given up on came back, and fell silent again. Queued

@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -24,10 +25,10 @@ const RENEWALS_PER_FAR_LEASE: u32 = 10;
 /// after an election.
 const RENEWALS_PER_DEAD_LEASE: u32 = 50;
 
-/// The lease age, in tenths of its length, at which a leader also confirms its quorum by reading
-/// the voters' votes. Appends normally renew the lease at two tenths, unless a slow disk delays
-/// them; at five tenths, clients are no longer redirected to the leader.
-const VOTES_FROM_TENTHS: u32 = 3;
+/// Appends normally renew a leader's lease, unless a slow disk delays them. Once the renewal is
+/// overdue by the lease's length divided by this, the leader also reads the voters' votes. That is
+/// before half of the lease has passed, after which clients are no longer redirected to it.
+const OVERDUE_DIVISOR: u32 = 10;
 
 /// Renewals in flight at once.
 const RENEWALS_MAX: usize = 8;
@@ -52,6 +53,12 @@ pub async fn keep_lease(keeper: LeaseKeeper) {
     let lease_length = keeper.liveness.lease.length();
     let mut leader_changes = keeper.liveness.elections.watch_leader();
     let mut next_renewal = Instant::now();
+    let Liveness {
+        timing, stability, ..
+    } = &*keeper.liveness;
+    let mut interval = timing.renewal_interval();
+    let mut is_idle = false;
+    let mut last_index = 0;
     // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
 
@@ -62,11 +69,22 @@ pub async fn keep_lease(keeper: LeaseKeeper) {
             Some(()) = renewals.next() => continue,
             () = tokio::time::sleep_until(next_renewal) => {}
             Ok(()) = leader_changes.changed() => {}
+            () = stability.until_unstable(), if is_idle => {}
         }
 
         if renewals.len() < RENEWALS_MAX {
-            renewals.push(renew_lease(&keeper));
+            renewals.push(renew_lease(&keeper, interval));
         }
+
+        // One entry is no sign of work: the leader records the members' positions now and then.
+        let index = keeper.consensus.applied_index();
+        is_idle = stability.is_stable() && index <= last_index + 1;
+        last_index = index;
+        interval = if is_idle {
+            timing.idle_renewal_interval()
+        } else {
+            timing.renewal_interval()
+        };
 
         // A leader without a quorum need not retry as often as a node that waits for a leader.
         let is_urgent =
@@ -81,7 +99,7 @@ pub async fn keep_lease(keeper: LeaseKeeper) {
         } else if is_far {
             lease_length / RENEWALS_PER_FAR_LEASE
         } else {
-            until_next_multiple(keeper.liveness.timing.renewal_interval())
+            until_next_multiple(interval)
         };
         next_renewal = Instant::now() + pause;
     }
@@ -107,7 +125,8 @@ async fn renew_once_applied(
     }
 }
 
-async fn renew_lease(keeper: &LeaseKeeper) {
+/// `interval` is the time from the previous renewal to when this one was due.
+async fn renew_lease(keeper: &LeaseKeeper, interval: Duration) {
     let lease_length = keeper.liveness.lease.length();
     let deadline = Instant::now() + lease_length;
     let sent_at = clock::Instant::now();
@@ -140,7 +159,7 @@ async fn renew_lease(keeper: &LeaseKeeper) {
                 let lease_age = keeper.liveness.lease.since_renewal();
                 if keeper.liveness.lease.is_alive() {
                     let head_start =
-                        (lease_length * VOTES_FROM_TENTHS / 10).saturating_sub(lease_age);
+                        (interval + lease_length / OVERDUE_DIVISOR).saturating_sub(lease_age);
                     let _timed_out =
                         tokio::time::timeout(head_start, renewed_by_appends.notified()).await;
                 }

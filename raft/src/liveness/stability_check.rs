@@ -7,10 +7,6 @@ use crate::status::readiness::Readiness;
 use crate::types::Leadership;
 use std::sync::Arc;
 
-/// A voter calls every other voter at least once in two renewal intervals. The third interval is a
-/// margin.
-const SILENT_INTERVALS_MAX: u32 = 3;
-
 /// The cluster is stable only if this many round trips fit into the voters' lease, which leaves
 /// time for disk writes. More distant followers need heartbeats to notice a dead leader early.
 const ROUND_TRIPS_PER_VOTER_LEASE: u32 = 4;
@@ -49,14 +45,19 @@ impl StabilityCheck {
             && !self.readiness.has_clock_drifted(leader)
             && membership
                 .voter_ids()
-                .all(|node| node == self.consensus.node_id || self.is_link_in_order(node))
+                .all(|node| node == self.consensus.node_id || self.is_link_in_order(node, leader))
     }
 
-    fn is_link_in_order(&self, node: u64) -> bool {
+    fn is_link_in_order(&self, node: u64, leader: u64) -> bool {
         let links = &self.peers.links;
         let timing = &self.liveness.timing;
         let round_trip_max = timing.voter_lease() / ROUND_TRIPS_PER_VOTER_LEASE;
-        let silence_max = timing.renewal_interval() * SILENT_INTERVALS_MAX;
+
+        // Leader and follower call each other at every renewal, two followers at every second one.
+        let has_leader = leader == node || leader == self.consensus.node_id;
+        let interval = timing.idle_renewal_interval();
+        let call_interval = if has_leader { interval } else { interval * 2 };
+        let silence_max = call_interval + interval / 2;
 
         links.is_connected(node)
             && links.probes.latest(node).is_some_and(|round_trip| round_trip <= round_trip_max)

@@ -50,7 +50,7 @@ pub async fn watch_voters(watch: VoterWatch) {
         // No event tells this node when another voter loses or finds a leader, so keep polling.
         let stability = &watch.liveness.stability;
         if stability.is_stable() {
-            let stable_interval = watch.liveness.timing.renewal_interval() * 2;
+            let stable_interval = watch.liveness.timing.idle_renewal_interval() * 2;
             stability.sleep_while_stable(stable_interval).await;
         } else {
             tokio::time::sleep(poll_interval.saturating_sub(started.elapsed())).await;

@@ -246,12 +246,12 @@ fn in_a_stable_cluster_rare_looks_are_not_taken_for_a_frozen_process() {
     follower.look();
     follower.hear();
     let heard_at = follower.now;
-    assert_eq!(follower.driver.poll_interval(), ms(150));
+    assert_eq!(follower.driver.poll_interval(), ms(250));
 
     let mut actions = Vec::new();
     while actions.is_empty() {
         follower.now += if follower.driver.is_idle(follower.now) {
-            ms(150)
+            ms(250)
         } else {
             POLL_URGENT
         };
