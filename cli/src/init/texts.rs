@@ -263,10 +263,15 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
     } else {
         ""
     };
+    let min_version = if plan.has_threshold_keys {
+        "min-version: 0.3.0  # older programs would send whole keys to a host\n"
+    } else {
+        ""
+    };
 
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
-         endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}members:  # for `consigner cluster init`\n{}",
+         {min_version}endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}members:  # for `consigner cluster init`\n{}",
         yaml_list(&endpoints),
         String::from_iter(members)
     )

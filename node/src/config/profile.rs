@@ -11,8 +11,17 @@ use consigner_rules::nearest::nearest;
 use std::path::{Path, PathBuf};
 
 /// The keys of a profile file.
-const KEYS: [&str; 9] = [
-    "endpoint", "ca", "cert", "key", "members", "policy", "pcr0", "pcr8", "root-ca",
+const KEYS: [&str; 10] = [
+    "endpoint",
+    "ca",
+    "cert",
+    "key",
+    "members",
+    "policy",
+    "pcr0",
+    "pcr8",
+    "root-ca",
+    "min-version",
 ];
 
 /// The profile that is read when none is named, in the user's configuration directory.
@@ -203,6 +212,7 @@ impl Profile {
                 self.enclave.pcr8 = Some(Measurements::parse_pcr(&text)?);
                 return Ok(());
             }
+            "min-version" => return check_min_version(value),
             "policy" => &mut self.policy,
             "root-ca" => &mut self.enclave.root_ca,
             "ca" => &mut self.ca,
@@ -226,6 +236,24 @@ impl Profile {
         };
         Ok(())
     }
+}
+
+/// Programs from before this setting refuse it as unknown, which has the same effect.
+fn check_min_version(value: &Value) -> Result<(), String> {
+    let numbers = |version: &str| -> Option<Vec<u64>> {
+        let parts = version.split(['.', '-', '+']).take(3);
+        parts.map(|part| part.parse().ok()).collect()
+    };
+
+    let own = env!("CARGO_PKG_VERSION");
+    let needed = comma_joined(value).and_then(|text| numbers(&text));
+    if needed.is_none() {
+        return Err(format!("must be a version, such as {own}"));
+    }
+    if needed > numbers(own) {
+        return Err(format!("this program is only version {own}; upgrade it"));
+    }
+    Ok(())
 }
 
 /// The enclaves that the environment names.

@@ -139,7 +139,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         (
             "ca: a\nendpoints: a:1",
             "profile.yaml:2: endpoints: unknown setting; a profile has endpoint, ca, cert, key, \
-             members, policy, pcr0, pcr8, root-ca; did you mean endpoint?",
+             members, policy, pcr0, pcr8, root-ca, min-version; did you mean endpoint?",
         ),
         (
             "endpoint: http://a:1",
@@ -156,7 +156,12 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         (
             "CONSIGNER_CA=a",
             "a profile must be a YAML mapping with the settings endpoint, ca, cert, key, \
-             members, policy, pcr0, pcr8, root-ca",
+             members, policy, pcr0, pcr8, root-ca, min-version",
+        ),
+        ("min-version: 0.100.0", "; upgrade it"),
+        (
+            "min-version: newest",
+            concat!("must be a version, such as ", env!("CARGO_PKG_VERSION")),
         ),
         (
             "members: [\"1,a\"]",

@@ -80,6 +80,10 @@ fn settings_that_do_not_go_with_shares_are_refused_with_the_reason() {
 fn marks_lists_and_names_follow_every_change() {
     let site = Site::new();
     site.ends(0, &init_line(4, "--threshold"));
+    assert_says(
+        &site.read("cluster/admin/profile.yaml"),
+        &["min-version: 0.3.0"],
+    );
     let config = || site.read("cluster/node1/consigner.yaml");
     let folders = ["admin", "admins/second", "admins/screen"];
 
