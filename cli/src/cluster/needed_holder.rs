@@ -3,11 +3,23 @@
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, failed};
 use clap::Args;
-use consigner_api::client::{CallError, admin, keys, retry};
+use consigner_api::client::{CallError, ClusterClient, admin, keys, retry};
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::threshold::command::has_enough_holders;
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+pub(super) const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot \
+     reach their holders. Use the newest administrator's folder";
+
+/// Whether a node reports threshold keys. A caller that may not read the status must still be able
+/// to work on a cluster with whole keys, so a failure counts as no.
+pub(super) async fn has_shares(client: &ClusterClient) -> bool {
+    admin::status(client).await.is_ok_and(|status| {
+        let mut holders = status.reports().flat_map(|node| &node.description.holder);
+        holders.any(|holder| holder.keys > 0)
+    })
+}
 
 #[derive(Debug, Args)]
 pub(super) struct NeededHolderArgs {
@@ -30,6 +42,12 @@ impl NeededHolderArgs {
         }
         let client = access.admin_client()?;
         let Some(holders) = client.holders()? else {
+            if has_shares(&client).await {
+                return Err(failed(format!(
+                    "nothing was changed, because too few holders might remain: {UNMARKED}, or \
+                     pass --allow-too-few-holders"
+                )));
+            }
             return Ok(());
         };
 

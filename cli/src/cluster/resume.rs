@@ -1,5 +1,6 @@
 //! `consigner cluster resume`: lets a restored or paused cluster sign again, or corrects a floor.
 
+use super::needed_holder::{UNMARKED, has_shares};
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Chain, JustifiedArgs};
 use crate::exit::{CommandResult, Exit, failed};
@@ -111,6 +112,10 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let resumed = resumed?;
     let exit = match &holders {
         Some(holders) => correct_holders(holders, request.justified_epoch).await,
+        None if has_shares(&client).await => {
+            output::stderr_line(&format!("the holders keep their floors: {UNMARKED}"));
+            Exit::Partly
+        }
         None => Exit::Done,
     };
     if args.access.print_if_json(&resumed) {

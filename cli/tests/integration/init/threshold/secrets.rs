@@ -57,6 +57,7 @@ async fn the_same_search_finds_whole_keys_until_they_are_split() {
         assert_eq!(evidence.places_of(&secret.expose_hex()), everywhere);
     }
 
+    cluster.site.shell("cp -r cluster/admin unmarked");
     let steps = cluster
         .site
         .ends(0, "init update --dir cluster --threshold");
@@ -68,6 +69,10 @@ async fn the_same_search_finds_whole_keys_until_they_are_split() {
     let keys = cluster.keys().map(|key| key.to_string());
     cluster.site.write("keys.txt", &keys.join("\n"));
     follow(&mut cluster, &steps);
+
+    let remove = "cluster remove --profile unmarked/profile.yaml --id 3";
+    let refusal = cluster.site.ends(1, remove);
+    assert!(refusal.contains("not marked for threshold"), "{refusal}");
 
     peers.lock().unwrap().clear();
     let evidence = Evidence::gather(&cluster, &peers, Vec::new()).await;
