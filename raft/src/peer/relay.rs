@@ -17,8 +17,8 @@ use tokio::time::Instant;
 /// How long the handshake inside a tunnel may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Members call each other several times in this period; one that stays silent longer cannot
-/// connect.
+/// A member that stays silent for this long, and for four fifths of a lease, cannot connect. Even
+/// two stable followers call each other within two thirds of a lease.
 const SILENCE: Duration = Duration::from_millis(600);
 
 /// Pause between two checks for silent members.
@@ -138,7 +138,7 @@ pub async fn lend_tunnels(lender: TunnelLender) {
                 .unwrap_or_else(|| serving_since.elapsed());
             if !callers.contains(&id)
                 || lent_at.contains_key(&id)
-                || silence < SILENCE.max(lender.liveness.timing.lease / 2)
+                || silence < SILENCE.max(lender.liveness.timing.lease * 4 / 5)
             {
                 continue;
             }
