@@ -271,7 +271,8 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
 
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
-         {min_version}endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}members:  # for `consigner cluster init`\n{}",
+         {min_version}endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}\
+         members:  # for `consigner cluster init`\n{}",
         yaml_list(&endpoints),
         String::from_iter(members)
     )
