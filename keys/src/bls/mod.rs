@@ -15,6 +15,7 @@ mod constant_time;
 #[cfg(test)]
 mod tests;
 pub(crate) mod threshold;
+pub(crate) mod verify;
 
 use blst::min_pk;
 use blst::{

@@ -1,31 +1,21 @@
-//! Shamir's secret sharing over BLS12-381: splitting a key, and combining and verifying signatures.
+//! Shamir's secret sharing over BLS12-381: splitting a key, and combining signatures.
 //!
 //! The dealer shares the secret divided by [`scale`]. The Lagrange coefficients times that number
 //! are small integers, so combining takes a few additions.
 
-use super::{SecretKey, compress, hash_to_curve};
+use super::{SecretKey, compress};
 use crate::random::random;
 use blst::{
-    BLST_ERROR, blst_fp2_cneg, blst_fp12, blst_fr, blst_fr_add, blst_fr_from_scalar,
-    blst_fr_from_uint64, blst_fr_inverse, blst_fr_mul, blst_p1, blst_p1_affine,
-    blst_p1_affine_generator, blst_p1_to_affine, blst_p1_uncompress, blst_p1s_mult_pippenger,
-    blst_p1s_mult_pippenger_scratch_sizeof, blst_p2, blst_p2_add_or_double_affine, blst_p2_affine,
-    blst_p2_affine_in_g2, blst_p2_affine_is_inf, blst_p2_affine_serialize, blst_p2_deserialize,
-    blst_p2_double, blst_p2_to_affine, blst_p2s_mult_pippenger,
-    blst_p2s_mult_pippenger_scratch_sizeof, blst_scalar, blst_scalar_from_be_bytes,
-    blst_scalar_from_fr, limb_t,
+    BLST_ERROR, blst_fp2_cneg, blst_fr, blst_fr_add, blst_fr_from_scalar, blst_fr_from_uint64,
+    blst_fr_inverse, blst_fr_mul, blst_p2, blst_p2_add_or_double_affine, blst_p2_affine,
+    blst_p2_affine_is_inf, blst_p2_affine_serialize, blst_p2_deserialize, blst_p2_double,
+    blst_p2_to_affine, blst_scalar, blst_scalar_from_be_bytes, blst_scalar_from_fr,
 };
 use consigner_base::error::{Context as _, Result};
+use consigner_rules::Signature;
 use consigner_rules::threshold::threshold;
-use consigner_rules::{PublicKey, Root, Signature};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::ptr;
 use zeroize::{DefaultIsZeroes, Zeroizing};
-
-/// A wrong signature passes [`verify_all`] with a chance of 2^-63.
-type Weight = [u8; 8];
-const WEIGHT_BITS: usize = 64;
 
 /// A signature by one share. It is not compressed, which saves the receiver a square root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,9 +136,9 @@ pub fn split(secret: &SecretKey, holders: u8) -> Result<Vec<SecretKey>> {
     })
 }
 
-/// A point of the signatures' group, which has yet to be verified.
+/// A point of the curve, which has yet to be verified.
 #[derive(Clone, Copy)]
-pub struct Combined(blst_p2_affine);
+pub struct Combined(pub(super) blst_p2_affine);
 
 impl Combined {
     /// Combines a threshold of partial signatures, each with its position. `None` if they cannot
@@ -179,7 +169,7 @@ impl Combined {
         let sum = &raw mut sum;
         let mut point = blst_p2_affine::default();
         // SAFETY: all points are live and initialised, and blst lets the result be an operand.
-        let is_in_group = unsafe {
+        let is_finite = unsafe {
             for bit in (0..=highest_bit).rev() {
                 blst_p2_double(sum, sum);
                 for (_, term) in terms.iter().filter(|term| term.0 >> bit & 1 == 1) {
@@ -187,10 +177,9 @@ impl Combined {
                 }
             }
             blst_p2_to_affine(&mut point, sum);
-            // One weight in thirteen would hide an added point of that order.
-            blst_p2_affine_in_g2(&point) && !blst_p2_affine_is_inf(&point)
+            !blst_p2_affine_is_inf(&point)
         };
-        is_in_group.then_some(Self(point))
+        is_finite.then_some(Self(point))
     }
 
     #[must_use]
@@ -198,89 +187,3 @@ impl Combined {
         compress(&self.0)
     }
 }
-
-/// Whether each point is the signature of its key over its root, at the cost of one pairing for each
-/// root. The sums have random weights, because plain sums would accept swapped signatures.
-#[must_use]
-pub fn verify_all(claims: &[(PublicKey, Root, Combined)]) -> bool {
-    if claims.is_empty() {
-        return true;
-    }
-    let mut weights = vec![Weight::default(); claims.len()];
-    if getrandom::fill(weights.as_flattened_mut()).is_err() {
-        return false;
-    }
-
-    let mut signatures = Vec::with_capacity(claims.len());
-    let mut keys_by_root: BTreeMap<&Root, Vec<_>> = BTreeMap::new();
-    for ((public_key, root, combined), mut weight) in claims.iter().zip(weights) {
-        let mut key = blst_p1_affine::default();
-        // SAFETY: the call reads the 48 bytes of a compressed point, and `key` is live.
-        let result = unsafe { blst_p1_uncompress(&mut key, public_key.0.as_ptr()) };
-        if result != BLST_ERROR::BLST_SUCCESS {
-            return false;
-        }
-
-        weight[0] |= 1;
-        signatures.push((combined.0, weight));
-        keys_by_root.entry(root).or_default().push((key, weight));
-    }
-
-    // The default is one.
-    let mut expected = blst_fp12::default();
-    for (root, keys) in keys_by_root {
-        let mut hashed = blst_p2_affine::default();
-        // SAFETY: both points are live and initialised.
-        unsafe { blst_p2_to_affine(&mut hashed, &hash_to_curve(root).0) };
-        expected *= blst_fp12::miller_loop(&hashed, &sum_of_keys(keys));
-    }
-
-    // SAFETY: the generator is a constant of blst.
-    let generator = unsafe { &*blst_p1_affine_generator() };
-    let actual = blst_fp12::miller_loop(&sum_of_signatures(signatures), generator);
-    blst_fp12::finalverify(&expected, &actual)
-}
-
-/// Defines the weighted sum of at least one point. blst's safe interface would start threads.
-macro_rules! weighted_sum {
-    ($name:ident, $affine:ty, $jacobian:ty, $scratch_bytes:ident, $multiply:ident, $to_affine:ident) => {
-        fn $name(terms: Vec<($affine, Weight)>) -> $affine {
-            let (points, weights): (Vec<_>, Vec<_>) = terms.into_iter().unzip();
-            let mut sum = <$jacobian>::default();
-            let mut affine = <$affine>::default();
-            // SAFETY: a null in a list means that the items follow the one before in memory. There
-            // is a weight for each point, and the scratch space has the size that blst asks for.
-            unsafe {
-                let limbs = $scratch_bytes(points.len()).div_ceil(size_of::<limb_t>());
-                let mut scratch: Vec<limb_t> = vec![0; limbs];
-                $multiply(
-                    &mut sum,
-                    [points.as_ptr(), ptr::null()].as_ptr(),
-                    points.len(),
-                    [weights.as_flattened().as_ptr(), ptr::null()].as_ptr(),
-                    WEIGHT_BITS,
-                    scratch.as_mut_ptr(),
-                );
-                $to_affine(&mut affine, &sum);
-            }
-            affine
-        }
-    };
-}
-
-weighted_sum!(
-    sum_of_keys,
-    blst_p1_affine,
-    blst_p1,
-    blst_p1s_mult_pippenger_scratch_sizeof,
-    blst_p1s_mult_pippenger,
-    blst_p1_to_affine
-);
-weighted_sum!(
-    sum_of_signatures,
-    blst_p2_affine,
-    blst_p2,
-    blst_p2s_mult_pippenger_scratch_sizeof,
-    blst_p2s_mult_pippenger,
-    blst_p2_to_affine
-);

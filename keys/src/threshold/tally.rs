@@ -1,6 +1,7 @@
 //! Finds among the holders' answers a group that makes the signature, and the holders that lied.
 
-use crate::bls::threshold::{Combined, verify_all};
+use crate::bls::threshold::Combined;
+use crate::bls::verify::verify_all;
 use crate::keyholder::shares::Partial;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{PublicKey, Root, Signature};

@@ -1,7 +1,7 @@
 //! Tests that any threshold of holders signs as the whole key does, and that no lie passes.
 
 use super::*;
-use crate::bls::threshold::verify_all;
+use crate::bls::verify::verify_all;
 use crate::bls::{SecretKey, hash_to_curve, sign_hashed};
 use crate::development::interop_secret;
 use crate::keyholder::shares::Partial;
@@ -167,5 +167,7 @@ fn swapped_signatures_and_points_outside_the_group_do_not_pass() {
     assert!(!verify_all(&claims) && !verify_all(&claims[..2]));
 
     let right = partials(&interop_secret(0), 3, ROOT)[0].signature;
-    assert!(Combined::of(3, &[(1, &right), (2, &outside_the_group())]).is_none());
+    claims[1] = claim(1);
+    claims[0].2 = Combined::of(3, &[(1, &right), (2, &outside_the_group())]).unwrap();
+    assert!(!verify_all(&claims) && !verify_all(&claims[..1]));
 }
