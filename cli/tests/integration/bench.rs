@@ -189,9 +189,9 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
             "one_head",
             "distinct_roots",
             "batches",
-            "spread",
             "postgres",
-            "postgres_standby"
+            "postgres_standby",
+            "spread"
         ]
     );
 
@@ -208,7 +208,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
         );
     }
 
-    assert_eq!(columns[5]["attestation"]["count"], 8);
+    assert_eq!(columns[4]["attestation"]["count"], 8);
     let failed = columns.iter().any(|column| column["errors"] != 0);
     assert_eq!(
         ended.status.code(),

@@ -222,19 +222,6 @@ async fn compare(
     let paired_columns = sides.len();
 
     let shape = loads[0].shape;
-    if at_leader {
-        let spread = Shape {
-            at_leader: false,
-            ..shape
-        };
-        let title = format!("{}, spread", loads[0].title);
-        sides.push(Side::new(
-            "spread",
-            title,
-            Target::Cluster(OUR_CLUSTER, spread),
-        ));
-    }
-
     if let Some(program) = &others.against {
         let other = Temporary {
             name: "against",
@@ -270,6 +257,20 @@ async fn compare(
     };
     #[cfg(not(feature = "postgres"))]
     let postgres: Option<PostgresSetup> = None;
+
+    // Last, because scripts know the other columns by their places.
+    if at_leader {
+        let spread = Shape {
+            at_leader: false,
+            ..shape
+        };
+        let title = format!("{}, spread", loads[0].title);
+        sides.push(Side::new(
+            "spread",
+            title,
+            Target::Cluster(OUR_CLUSTER, spread),
+        ));
+    }
 
     let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
     for cluster in &clusters {
