@@ -29,6 +29,11 @@ impl PartialSignature {
         Self(bytes)
     }
 
+    /// Comparing the bytes would miss the compressed form, which blst reads too.
+    pub(crate) fn is_same_point(&self, other: &Self) -> bool {
+        self.point(false) == other.point(false)
+    }
+
     /// `None` unless the bytes are a point of the curve.
     fn point(&self, is_negated: bool) -> Option<blst_p2_affine> {
         let mut point = blst_p2_affine::default();

@@ -99,7 +99,17 @@ impl Tally {
         let unproved = self.failed.iter().map(move |failed| failed & !right);
         unproved
             .filter(|group| group.count_ones() == 1)
-            .flat_map(|group| self.members(group).map(|(node, _)| *node))
+            .flat_map(|group| self.members(group))
+            .filter(move |(_, partial)| !self.has_copy_of(right, partial))
+            .map(|(node, _)| *node)
+    }
+
+    /// A holder can pass another's partial signature off as its own. A group with both fails, but
+    /// that does not tell which of them is the copy.
+    fn has_copy_of(&self, group: Group, partial: &Partial) -> bool {
+        self.members(group).any(|(_, member)| {
+            member.share == partial.share && member.signature.is_same_point(&partial.signature)
+        })
     }
 }
 

@@ -139,6 +139,21 @@ fn a_liar_is_named_and_the_others_sign() {
 }
 
 #[test]
+fn a_holder_is_not_blamed_because_another_copied_its_answer() {
+    let secret = interop_secret(0);
+    let honest = partials(&secret, 4, ROOT);
+    let mut compressed = honest[1];
+    let point = blst::min_pk::Signature::deserialize(&compressed.signature.0).unwrap();
+    compressed.signature.0[..96].copy_from_slice(&point.compress());
+
+    for copy in [honest[1], compressed] {
+        let mut tally = tally(&secret, ROOT, [copy, honest[1], honest[2], honest[3]]);
+        assert_eq!(combine_all(&mut [&mut tally]), BTreeSet::new());
+        assert_eq!(tally.signature(), Some(whole(&secret)));
+    }
+}
+
+#[test]
 fn a_liar_cannot_lower_the_threshold() {
     let secret = interop_secret(0);
     for claimed in [0, 1, 3, u8::MAX] {
