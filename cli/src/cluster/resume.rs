@@ -109,13 +109,17 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         return Ok(correct_holders(holders, request.justified_epoch).await);
     }
 
+    let misses_holders = holders.is_none()
+        && matches!(resumed, Ok(_) | Err(CallError::Status { .. }))
+        && has_shares(&client).await;
+    if misses_holders {
+        output::stderr_line(&format!("the holders keep their floors: {UNMARKED}"));
+    }
+
     let resumed = resumed?;
     let exit = match &holders {
         Some(holders) => correct_holders(holders, request.justified_epoch).await,
-        None if has_shares(&client).await => {
-            output::stderr_line(&format!("the holders keep their floors: {UNMARKED}"));
-            Exit::Partly
-        }
+        None if misses_holders => Exit::Partly,
         None => Exit::Done,
     };
     if args.access.print_if_json(&resumed) {

@@ -73,6 +73,9 @@ async fn the_same_search_finds_whole_keys_until_they_are_split() {
     let remove = "cluster remove --profile unmarked/profile.yaml --id 3";
     let refusal = cluster.site.ends(1, remove);
     assert!(refusal.contains("not marked for threshold"), "{refusal}");
+    let resume = "cluster resume --profile unmarked/profile.yaml --at-epoch 99999999999";
+    let refusal = cluster.site.ends(1, resume);
+    assert!(refusal.contains("holders keep their floors"), "{refusal}");
 
     peers.lock().unwrap().clear();
     let evidence = Evidence::gather(&cluster, &peers, Vec::new()).await;
