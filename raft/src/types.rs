@@ -36,7 +36,7 @@ pub struct Member {
 pub(crate) const RENEWALS_PER_LEASE: u32 = 5;
 
 /// The fewest renewals that keep the last one within half a lease. None can be lost, so this rate
-/// is only for a stable cluster that has nothing to sign.
+/// is only for a stable cluster whose log hardly grows.
 pub(crate) const IDLE_RENEWALS_PER_LEASE: u32 = 3;
 
 /// Raft timers and what follows from them.

@@ -418,7 +418,7 @@ impl Driver {
     /// The longest pause between two appends of a busy leader. A nearby leader may be in stable
     /// mode, in which it sends only lease renewals. Waiting for those does not delay a failover: if
     /// its process has died, a refused connection shows that sooner. An idle leader may pause longer,
-    /// but a needless election then delays no signature.
+    /// but a needless election then delays few signatures, if any.
     fn append_gap_max(&self) -> Duration {
         let is_near = self.view.pace <= self.settings.lease;
         if is_near {
