@@ -114,22 +114,9 @@ fn another_program_runs_with_every_setting_that_its_init_writes() {
     let dir = tempfile::tempdir().unwrap();
     let keep_configs =
         r#"case $3 in */node1/*) cp "$3" used; cp "${3%/*}/consigner.yaml" written; esac"#;
-    let other = script(
-        dir.path(),
-        &format!("{keep_configs}\nexec '{}' \"$@\"", binary()),
-    );
-    let flags = "--validators 4 --slots 1 --real-slots 1 --kills 0 --json";
-    let ended = bench(dir.path(), &["--against", &other])
-        .args(flags.split(' '))
-        .output()
-        .unwrap();
 
-    let progress = String::from_utf8(ended.stderr).unwrap();
-    let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
-    let columns = report["comparison"]["columns"].as_array().unwrap();
-    for name in ["one_head", "against"] {
-        let column = columns.iter().find(|it| it["name"] == name).unwrap();
-        assert_measured_as_users_run_it(column);
+    for column in columns_against(dir.path(), keep_configs, &["--real-slots", "1"]) {
+        assert_measured_as_users_run_it(&column);
         assert!(
             column["real_slot"]["idle_ratio"].as_f64() > Some(0.0),
             "{column}"
@@ -143,6 +130,43 @@ fn another_program_runs_with_every_setting_that_its_init_writes() {
     let mut expected = config("written");
     expected["limits"]["identity"]["per-second"] = json!("1000000");
     assert_eq!(config("used"), expected);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_program_without_init_is_compared_on_development_clusters() {
+    let dir = tempfile::tempdir().unwrap();
+    let as_0_1 =
+        "case $* in --version) exec echo consigner 0.1.0;; init*|*--keyholder*) exit 2;; esac";
+    let columns = columns_against(dir.path(), as_0_1, &[]);
+
+    for column in columns {
+        assert_eq!(
+            column["conditions"],
+            json!({"keyholder": false, "policy": false, "at_leader": true})
+        );
+    }
+}
+
+/// Our column, and that of a program that runs `prelude` before it does what ours does.
+fn columns_against(dir: &Path, prelude: &str, flags: &[&str]) -> [Value; 2] {
+    let other = script(dir, &format!("{prelude}\nexec '{}' \"$@\"", binary()));
+    let ended = bench(dir, &["--against", &other])
+        .args("--validators 4 --slots 1 --kills 0 --json".split(' '))
+        .args(flags)
+        .output()
+        .unwrap();
+
+    let progress = String::from_utf8(ended.stderr).unwrap();
+    let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
+    let columns = report["comparison"]["columns"].as_array().unwrap();
+    ["one_head", "against"].map(|name| {
+        columns
+            .iter()
+            .find(|it| it["name"] == name)
+            .unwrap()
+            .clone()
+    })
 }
 
 /// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.

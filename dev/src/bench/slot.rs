@@ -233,8 +233,9 @@ impl Cluster {
 
     /// Opens all connections, and signs once with each attester of the first `slots` slots on every
     /// node. That keeps the public key check, which precedes a key's first signature, out of the
-    /// measurement.
-    pub async fn warm_up(&self, slots: u64, at_leader: bool) -> Result<()> {
+    /// measurement. With the load at the leader, they also cast their first votes, which cost more
+    /// than later ones.
+    pub async fn warm_up(&mut self, slots: u64, at_leader: bool) -> Result<()> {
         let randao = self.chain.randao(self.slot(0));
         for node in self.all_nodes.each_node() {
             for number in 0..slots.min(SLOTS_PER_ROUND) {
@@ -245,22 +246,20 @@ impl Cluster {
         }
 
         if at_leader {
-            let randao_duties = duties(&self.keys_on_duty(0, SLOTS_PER_ROUND), |_| randao.clone());
-            self.leader()
-                .await?
-                .burst(&self.chain, &randao_duties)
-                .await;
+            self.aim_at_leader().await?;
+            for number in self.slots_run..self.slots_run + slots.min(SLOTS_PER_ROUND) {
+                let attesters = self.keys_on_duty(number, SLOTS_PER_ROUND);
+                let vote = self.chain.attestation(&self.vote(self.slot(number), 0));
+                self.sign_individually(&attesters, |_| vote.clone()).await;
+            }
+            self.slots_run += SLOTS_PER_ROUND;
         }
         Ok(())
     }
 
     pub async fn aim_at_leader(&mut self) -> Result<()> {
-        self.load = self.leader().await?;
+        self.load = retry(faults::TIMEOUT, |_| true, || self.all_nodes.at_leader()).await?;
         Ok(())
-    }
-
-    async fn leader(&self) -> Result<Load> {
-        retry(faults::TIMEOUT, |_| true, || self.all_nodes.at_leader()).await
     }
 
     /// Skips to the first validator's next turn, in which only it attests.

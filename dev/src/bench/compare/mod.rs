@@ -15,7 +15,7 @@ pub use table::Comparison;
 use super::report::{self, Kills, LoneVote, Report};
 use super::scratch::Scratch;
 use super::slot::{Cluster, Conditions, Measurements, Shape};
-use super::temporary::{Keys, Origin, Temporary};
+use super::temporary::{Keys, Origin, Temporary, is_version_0_1};
 use super::{BenchOptions, cpu, lone_vote, running_deployment};
 use crate::dev::{Program, THRESHOLD_NODES};
 use consigner_base::bail;
@@ -24,6 +24,9 @@ use consigner_node::serve::preflight::is_in_memory;
 use real_time::SlotCost;
 use std::path::PathBuf;
 use table::{Column, PostgresSetup, Sides};
+
+/// The name of the other program's column and directory.
+const AGAINST: &str = "against";
 
 /// How often to kill the leader of a cluster that the comparison started. An existing cluster's
 /// leader is killed only on request.
@@ -197,6 +200,13 @@ async fn compare(
         if others.twin == Some(Twin::Keyholder) {
             ours.keys = Keys::InNodes;
         }
+        if let Some(program) = &others.against
+            && is_version_0_1(program, scratch).await?
+        {
+            say("the other program is of version 0.1, so development clusters are compared");
+            ours.origin = Origin::Dev;
+            ours.keys = Keys::InNodes;
+        }
         ours.start(scratch, say).await?
     };
 
@@ -224,13 +234,13 @@ async fn compare(
     let shape = loads[0].shape;
     if let Some(program) = &others.against {
         let other = Temporary {
-            name: "against",
+            name: AGAINST,
             program: Program::Other(program.clone()),
             ..ours
         };
         let cluster = other.start(scratch, say).await?;
         sides.push(Side::new(
-            "against",
+            AGAINST,
             table::title_of(program),
             Target::Cluster(clusters.len(), shape),
         ));
@@ -273,7 +283,7 @@ async fn compare(
     }
 
     let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
-    for cluster in &clusters {
+    for cluster in &mut clusters {
         cluster
             .warm_up(slots.saturating_mul(sides.len() as u64), at_leader)
             .await?;
@@ -446,6 +456,13 @@ async fn run_slots_in_turn(
         }
 
         for side in order {
+            // Our first column always follows a slot on its own cluster. A cluster that has just
+            // worked is in the processor's caches, and needs several percent less time.
+            if side.name == AGAINST {
+                side.target
+                    .run_slot(clusters, &mut Measurements::default())
+                    .await?;
+            }
             side.target.run_slot(clusters, &mut side.measured).await?;
         }
         plain_us.extend(cpu::time_plain_signatures(number));
