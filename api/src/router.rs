@@ -14,24 +14,23 @@ use crate::wire::path::TO_STATUS_PAGE;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
-use axum::routing::any;
+use axum::routing::{MethodRouter, any};
 use consigner_net::HostAllowlist;
 use consigner_net::tls::ClientAuth;
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, StatusCode};
 use std::sync::Arc;
-use tower::Layer as _;
 
 /// The whole HTTP surface, to be served by a listener of `net`, which puts the
 /// [`consigner_net::Peer`] into the extensions of every request. Without it, every endpoint that
 /// needs to know the caller answers 403.
-pub fn router(app: Arc<App>) -> Router {
+pub fn router(app: Arc<App>) -> MethodRouter {
     router_with_readiness(app, Arc::new(|| Ok(())))
 }
 
 /// [`router`] for a process that is not always ready when its cluster is: while `node_ready` says
 /// why not, `/ready`, `/healthcheck` and `/leader` answer 503 with its reason.
-pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router {
+pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> MethodRouter {
     let hosts = app.hosts.clone();
     let keymanager = app
         .keymanager
@@ -50,7 +49,7 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
 
 /// The key manager API alone, for a dedicated listener with its own limits. Independent of
 /// [`App::keymanager`], which configures the API port.
-pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
+pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> MethodRouter {
     let KeyManagerListener { hosts, proof, rate } = options;
     let listener = ListenerKind::KeyManager {
         certificate: proof.requires_certificate(),
@@ -66,7 +65,7 @@ pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
 /// Serves only `/admin/v1` and `/reload`, on a dedicated listener; [`App::admin_on_api`] should
 /// then be false. If the client certificate is optional, a cluster token or an access token
 /// suffices.
-pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth) -> Router {
+pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth) -> MethodRouter {
     let listener = ListenerKind::Admin {
         certificate: client_auth == ClientAuth::Required,
     };
@@ -80,7 +79,11 @@ pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth
 /// The endpoints of validator clients for callers with a cluster token (`Bearer`, or `Basic` with
 /// the token as password), for a listener whose client certificate is optional. Health endpoints
 /// require credentials too, since the handshake checks none.
-pub fn token_router(app: Arc<App>, hosts: HostAllowlist, node_ready: NodeReadiness) -> Router {
+pub fn token_router(
+    app: Arc<App>,
+    hosts: HostAllowlist,
+    node_ready: NodeReadiness,
+) -> MethodRouter {
     let shared = ListenerState {
         node_ready,
         ..ListenerState::new(app, ListenerKind::Token)
@@ -101,7 +104,11 @@ async fn add_basic_challenge(mut response: Response) -> Response {
     response
 }
 
-fn build_router(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
+fn build_router(
+    shared: ListenerState,
+    hosts: HostAllowlist,
+    endpoints: Vec<Endpoint>,
+) -> MethodRouter {
     let shared = Arc::new(shared);
     let mut routes = Router::new();
 
@@ -147,12 +154,11 @@ fn build_router(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endp
 
 /// Adds the answers to unknown paths and methods, and puts the admission steps in front. They run
 /// outside the router, since the path must be normalised before a route is chosen.
-fn with_admission(admission: Admission, routes: Router) -> Router {
+fn with_admission(admission: Admission, routes: Router) -> MethodRouter {
     let routes = routes
         .fallback(async || ApiError::NoSuchPath)
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed);
-    Router::new()
-        .fallback_service(from_fn_with_state(Arc::new(admission), middleware::admit).layer(routes))
+    any(middleware::admit).with_state((Arc::new(admission), routes))
 }
 
 #[cfg(test)]

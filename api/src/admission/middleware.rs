@@ -16,6 +16,7 @@ use crate::health;
 use crate::listener::ListenerKind;
 use crate::original_target::OriginalTarget;
 use crate::overview::record;
+use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -30,6 +31,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
+use tower::Service as _;
 
 /// The state of the checks that run before routing.
 pub(crate) struct Admission {
@@ -128,14 +130,13 @@ impl Admission {
 
 /// The outermost step: passes a request on to the router, or answers in its place.
 pub(crate) async fn admit(
-    State(admission): State<Arc<Admission>>,
+    State((admission, routes)): State<(Arc<Admission>, Router)>,
     request: Request,
-    next: Next,
 ) -> Response {
     let is_admin = request.uri().path().starts_with("/admin/");
     let mut response = trace::start_span(&request)
         .around(
-            check_and_route(&admission, request, next),
+            check_and_route(&admission, request, routes),
             trace::annotate_response,
         )
         .await;
@@ -150,7 +151,7 @@ pub(crate) async fn admit(
     response
 }
 
-async fn check_and_route(admission: &Admission, request: Request, next: Next) -> Response {
+async fn check_and_route(admission: &Admission, request: Request, mut routes: Router) -> Response {
     let started = Instant::now();
     let (mut parts, body) = request.into_parts();
     let body = drain_on_drop(&parts, body, &admission.drains);
@@ -179,11 +180,10 @@ async fn check_and_route(admission: &Admission, request: Request, next: Next) ->
     // Catching a panic is safe: no part of the request is used again, and shared state stays
     // consistent because locks are held only for reads and single assignments.
     let result = match instance_check {
-        Ok(()) => {
-            AssertUnwindSafe(next.run(Request::from_parts(parts, body)))
-                .catch_unwind()
-                .await
-        }
+        Ok(()) => AssertUnwindSafe(routes.call(Request::from_parts(parts, body)))
+            .catch_unwind()
+            .await
+            .map(|Ok(response)| response),
         Err(error) => Ok(error.into_response()),
     };
     let mut response = result.unwrap_or_else(|panic| {

@@ -13,7 +13,7 @@ use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-fn routes() -> Router {
+fn routes() -> MethodRouter {
     let never = Router::new()
         .route("/never", get(async || std::future::pending::<()>().await))
         .route_layer(from_fn_with_state(
@@ -144,6 +144,9 @@ async fn what_is_not_there_is_answered_in_json() {
 
 #[tokio::test]
 async fn head_is_get_without_a_body() {
+    let (status, _, body) = ask(Method::HEAD, "/echo/word", Some("elsewhere")).await;
+    assert_eq!((status, body.as_str()), (403, ""));
+
     let (status, _, body) = ask(Method::HEAD, "/echo/word", Some("localhost")).await;
     assert_eq!((status, body.as_str()), (200, ""));
 }

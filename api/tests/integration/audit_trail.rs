@@ -6,7 +6,7 @@ use crate::support::keystores::{
 };
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::{Ask, LONG, Node, batch, get, post, sign_path};
-use axum::Router;
+use axum::routing::MethodRouter;
 use consigner_api::audit::{AuditSink, Auditor};
 use consigner_api::{AlreadyRunning, ReloadStatus, Reloader, router};
 use consigner_keys::development::interop_secret;
@@ -73,7 +73,7 @@ impl Reloader for Reload {
 }
 
 /// A node with one key that audits to a sink, sampling one duty in `one_in`.
-pub async fn node(one_in: u64) -> (Node, Router, Arc<Sink>) {
+pub async fn node(one_in: u64) -> (Node, MethodRouter, Arc<Sink>) {
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &[interop_secret(0)]).await;
     let sink = Arc::new(Sink::default());

@@ -5,6 +5,7 @@ use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_key
 use crate::support::messages::{EPOCH, attestation, block, mainnet};
 use crate::support::openapi;
 use crate::support::{Node, post, sign_path};
+use axum::routing::MethodRouter;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{App, ArchiveAccess, ArchiveAccessError, ArchiveCall, archive_reader};
 use consigner_base::time::format_clock_time;
@@ -42,7 +43,7 @@ fn floor(clock: Option<Network>, archive: Option<Arc<dyn ArchiveAccess>>) -> Key
 }
 
 /// A cluster of one node, and a router that gives keys this floor.
-async fn with(floor: KeyFloor) -> (Node, axum::Router) {
+async fn with(floor: KeyFloor) -> (Node, MethodRouter) {
     let (network, root) = mainnet();
     let network = floor.clock.as_deref().cloned().unwrap_or(network);
     let node = Node::lonely(network, root).await;
@@ -65,19 +66,19 @@ async fn signs(node: &Node, key: &SecretKey, message: Value) -> bool {
 }
 
 /// Imports plain secrets as `consigner keys import` does, and returns the results.
-async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Value>) -> Vec<Value> {
+async fn import(router: &MethodRouter, secrets: &[SecretKey], past: Option<&Value>) -> Vec<Value> {
     import_at(IMPORT, router, secrets, past).await
 }
 
 /// Likewise for `consigner keys take-over`.
-async fn take_over(router: &axum::Router, secrets: &[SecretKey], past: &Value) -> Vec<Value> {
+async fn take_over(router: &MethodRouter, secrets: &[SecretKey], past: &Value) -> Vec<Value> {
     let path = format!("{IMPORT}?signer_stopped=true");
     import_at(&path, router, secrets, Some(past)).await
 }
 
 async fn import_at(
     path: &str,
-    router: &axum::Router,
+    router: &MethodRouter,
     secrets: &[SecretKey],
     past: Option<&Value>,
 ) -> Vec<Value> {

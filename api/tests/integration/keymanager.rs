@@ -7,6 +7,7 @@ use crate::support::keystores::{
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::openapi;
 use crate::support::{Answer, Node, Site, ask, get, post, sign_path};
+use axum::routing::MethodRouter;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_rules::interchange::Interchange;
@@ -39,13 +40,13 @@ fn conforms(method: &str, answer: &Answer) {
     openapi::check("local_keystores.yaml", method, answer);
 }
 
-async fn import(router: &axum::Router, body: &Value) -> Answer {
+async fn import(router: &MethodRouter, body: &Value) -> Answer {
     let answer = post_keys(KEYSTORES, body).through(router).await;
     conforms("post", &answer);
     answer
 }
 
-async fn delete(router: &axum::Router, keys: &[PublicKey]) -> (Vec<String>, Value) {
+async fn delete(router: &MethodRouter, keys: &[PublicKey]) -> (Vec<String>, Value) {
     let answer = delete_keys(KEYSTORES, keys).through(router).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     conforms("delete", &answer);
@@ -57,7 +58,7 @@ async fn delete(router: &axum::Router, keys: &[PublicKey]) -> (Vec<String>, Valu
     )
 }
 
-async fn listed(router: &axum::Router) -> Vec<Value> {
+async fn listed(router: &MethodRouter) -> Vec<Value> {
     let answer = get(KEYSTORES).by("admin").through(router).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     conforms("get", &answer);
@@ -505,7 +506,7 @@ async fn three() -> (Vec<Node>, Root) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_one_node_acknowledged_holds_on_all() {
     let (nodes, root) = three().await;
-    let managers: Vec<axum::Router> = nodes.iter().map(Node::manager).collect();
+    let managers: Vec<MethodRouter> = nodes.iter().map(Node::manager).collect();
     let (all, names) = (secrets(6), keys(&secrets(6)));
 
     for (round, importer) in managers.iter().enumerate() {

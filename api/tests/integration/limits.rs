@@ -3,8 +3,8 @@
 use crate::support::keystores::{KEYSTORES, TOKEN, UNHURRIED};
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::{Answer, Ask, LONG, Node, get, post, sign_path};
-use axum::Router;
 use axum::body::Body;
+use axum::routing::MethodRouter;
 use bytes::Bytes;
 use consigner_api::{
     ClientPolicy, CredentialBackoff, KeyManagerListener, KeyManagerProof, Limits, ListenerRates,
@@ -38,7 +38,7 @@ async fn node() -> Node {
     Node::with_keys(network, root, &[interop_secret(0)]).await
 }
 
-fn limited(node: &Node, limits: Limits) -> Router {
+fn limited(node: &Node, limits: Limits) -> MethodRouter {
     router(node.app_with(|app| app.limits = limits))
 }
 
@@ -52,7 +52,7 @@ fn recorder() -> (
 }
 
 /// Calls until it gets 429, and returns how many calls passed.
-async fn until_limited(ask: impl Fn() -> Ask, router: &Router) -> usize {
+async fn until_limited(ask: impl Fn() -> Ask, router: &MethodRouter) -> usize {
     for passed in 0..10_000 {
         let answer = ask().through(router).await;
         if answer.status == 429 {
@@ -192,7 +192,7 @@ clients:
 }
 
 /// The key manager's own listener, where a token needs no certificate.
-fn token_listener(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
+fn token_listener(node: &Node, back_off: Option<CredentialBackoff>) -> MethodRouter {
     let app = node.app_with(|app| app.limits.failed_credentials = back_off);
     let options = KeyManagerListener {
         hosts: HostAllowlist::parse(&["localhost"]).unwrap(),
@@ -202,7 +202,7 @@ fn token_listener(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
     keymanager_router(app, options)
 }
 
-async fn by_token(router: &Router, token: &str) -> Answer {
+async fn by_token(router: &MethodRouter, token: &str) -> Answer {
     get(KEYSTORES)
         .without_certificate()
         .bearer(token)
@@ -308,7 +308,7 @@ struct Crowd {
 
 impl Crowd {
     fn new(
-        router: &Router,
+        router: &MethodRouter,
         path: &str,
         size: usize,
         message: impl Fn(u64) -> Value + Send + Clone + 'static,

@@ -4,7 +4,7 @@ use crate::support::keystores::{KEYSTORES, TOKEN, UNHURRIED, enabled};
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
 use crate::support::policy::{Issuer, policy};
 use crate::support::{Answer, Ask, Node, ask, certificate, get, post, sign_path};
-use axum::Router;
+use axum::routing::MethodRouter;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_api::{
@@ -74,12 +74,12 @@ fn basic(user: &str, token: &str) -> String {
 
 /// All listeners of one node.
 struct Routers {
-    api: Router,
-    keymanager_by_token: Router,
-    keymanager_by_policy: Router,
-    admin: Router,
-    admin_optional: Router,
-    tokens: Router,
+    api: MethodRouter,
+    keymanager_by_token: MethodRouter,
+    keymanager_by_policy: MethodRouter,
+    admin: MethodRouter,
+    admin_optional: MethodRouter,
+    tokens: MethodRouter,
 }
 
 impl Routers {
@@ -112,7 +112,7 @@ impl Routers {
 }
 
 struct Row<'a> {
-    routes: &'a Router,
+    routes: &'a MethodRouter,
     who: &'static str,
     ask: Ask,
     status: u16,

@@ -4,6 +4,7 @@ use crate::followers::cluster_with;
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::policy::policy;
 use crate::support::{Ask, Node, batch, get, post, sign_path};
+use axum::routing::MethodRouter;
 use consigner_api::{PreferredClient, router};
 use consigner_base::time::now_ms;
 use consigner_keys::development::interop_secret;
@@ -32,12 +33,12 @@ fn vote(head: u8) -> Value {
 
 /// The node's API with `vc-a` preferred, on a chain whose [`SLOT`] has just begun. Also returns when
 /// it began.
-fn preferring(node: &Node) -> (axum::Router, u64) {
+fn preferring(node: &Node) -> (MethodRouter, u64) {
     preferring_after(node, 0)
 }
 
 /// The same, when the slot is so many seconds old.
-fn preferring_after(node: &Node, seconds: u64) -> (axum::Router, u64) {
+fn preferring_after(node: &Node, seconds: u64) -> (MethodRouter, u64) {
     let slot_start = now_ms() / 1000 - seconds;
     let clock = SlotClock::new(slot_start - SLOT * 12, 12_000, 32).unwrap();
     let preferred = PreferredClient::watch("vc-a".to_owned(), clock, &node.app.cluster);

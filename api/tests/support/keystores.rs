@@ -1,6 +1,7 @@
 //! Keystores, request bodies and settings for the key manager API.
 
 use super::{Ask, Node, ask};
+use axum::routing::MethodRouter;
 use consigner_api::{App, KeyManagerPolicy, RateLimit, TokenHash};
 use consigner_keys::keystore::Kdf;
 use consigner_keys::{Keystore, Password, SecretKey};
@@ -100,7 +101,7 @@ pub fn enabled_with_token(app: &mut App) {
 
 impl Node {
     /// The router of the same node with the key manager API.
-    pub fn manager(&self) -> axum::Router {
+    pub fn manager(&self) -> MethodRouter {
         consigner_api::router(self.app_with(enabled))
     }
 }

@@ -9,6 +9,7 @@ pub mod pki;
 pub mod policy;
 
 use axum::body::{Body, HttpBody as _};
+use axum::routing::MethodRouter;
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ClientPolicy, FollowerRequests, Limits, router};
 use consigner_keys::{DecryptPool, LocalSealer, Sealer, Sealers, SecretKey, seal};
@@ -77,7 +78,7 @@ pub struct Node {
     /// For changes that no handler can make.
     pub committer: Committer,
     keys: NodeKeys,
-    pub router: axum::Router,
+    pub router: MethodRouter,
     pub member: Member,
     pub site: Arc<Site>,
     _peer_listener: DropGuard,
@@ -232,7 +233,7 @@ impl Ask {
         self.through(&node.router).await
     }
 
-    pub async fn through(mut self, router: &axum::Router) -> Answer {
+    pub async fn through(mut self, router: &MethodRouter) -> Answer {
         if !self
             .request
             .headers_ref()
@@ -475,7 +476,7 @@ impl Node {
     }
 
     /// Another router over the same node.
-    pub fn router_with(&self, follower_requests: FollowerRequests) -> axum::Router {
+    pub fn router_with(&self, follower_requests: FollowerRequests) -> MethodRouter {
         router(self.app_with(|app| app.follower_requests = follower_requests))
     }
 
