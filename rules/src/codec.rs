@@ -17,6 +17,9 @@ pub const FORMAT_VERSION: u8 = 1;
 /// must transfer quickly on any reasonable link.
 pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
 
+/// Room for a key's history, which every signed vote encodes.
+const USUAL_RECORD_BYTES: usize = 128;
+
 /// Why bytes could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
@@ -75,7 +78,8 @@ impl DecodeError {
     reason = "writing plain data to memory cannot fail"
 )]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    let mut bytes = vec![FORMAT_VERSION];
+    let mut bytes = Vec::with_capacity(USUAL_RECORD_BYTES);
+    bytes.push(FORMAT_VERSION);
     rmp_serde::encode::write(&mut bytes, value).expect("plain data encodes");
     bytes
 }
@@ -97,17 +101,16 @@ pub fn encode_named<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// Decodes the output of [`encode`] or [`encode_named`]. Rejects other versions and trailing bytes.
+#[inline(never)] // So that a crate reuses the decoders that its dependencies have compiled.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
+    let (version, mut rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if *version != FORMAT_VERSION {
         return Err(DecodeError::Version { found: *version });
     }
 
-    let mut cursor = std::io::Cursor::new(body);
-    let value = rmp_serde::decode::from_read(&mut cursor).map_err(DecodeError::classify)?;
-    let consumed = usize::try_from(cursor.position()).unwrap_or(usize::MAX);
-    if consumed < body.len() {
-        return Err(DecodeError::Trailing(body.len() - consumed));
+    let value = rmp_serde::decode::from_read(&mut rest).map_err(DecodeError::classify)?;
+    if !rest.is_empty() {
+        return Err(DecodeError::Trailing(rest.len()));
     }
 
     Ok(value)

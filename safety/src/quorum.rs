@@ -23,29 +23,18 @@ pub fn distance(
     me: u64,
     round_trip: impl Fn(u64) -> Option<Duration>,
 ) -> Duration {
-    let others: BTreeSet<u64> = voter_sets
+    let to_majority = |voters: &BTreeSet<u64>| {
+        let others = voters.iter().copied().filter(|node| *node != me);
+        let mut trips = Vec::from_iter(others.filter_map(&round_trip));
+        trips.sort_unstable();
+        trips.truncate(majority(voters.len()) - usize::from(voters.contains(&me)));
+        trips.pop()
+    };
+    voter_sets
         .iter()
-        .flatten()
-        .copied()
-        .filter(|node| *node != me)
-        .collect();
-    let mut trips: Vec<_> = others
-        .into_iter()
-        .filter_map(|node| Some((round_trip(node)?, node)))
-        .collect();
-    trips.sort_unstable();
-
-    let mut reached = BTreeSet::from([me]);
-    let mut farthest = Duration::ZERO;
-    for (trip, node) in trips {
-        if is_quorum(voter_sets, &reached) {
-            break;
-        }
-        reached.insert(node);
-        farthest = trip;
-    }
-
-    farthest
+        .filter_map(to_majority)
+        .max()
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -64,6 +53,10 @@ mod tests {
         };
 
         assert_eq!(distance(&sets, 1, trip), Duration::from_millis(90));
+        let by_id = |node| Some(Duration::from_millis(node));
+        let five = [BTreeSet::from([1, 2, 3, 4, 5])];
+        assert_eq!(distance(&five, 5, by_id), Duration::from_millis(2));
+        assert_eq!(distance(&five, 6, by_id), Duration::from_millis(3));
         assert_eq!(distance(&sets, 1, |_| None), Duration::ZERO);
         assert_eq!(distance(&[BTreeSet::from([1])], 1, trip), Duration::ZERO);
     }

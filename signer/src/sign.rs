@@ -52,13 +52,13 @@ impl Signer {
             })
             .await;
 
-        let mut signing = Vec::with_capacity(permits.len());
-        for (position, (permit, request)) in permits.into_iter().zip(&requests).enumerate() {
+        let numbered = permits.into_iter().zip(&requests).enumerate();
+        let signing = join_all(numbered.map(|(position, (permit, request))| {
             let permit = permit.inspect(|permit| on_permit(position, permit.log_index()));
-            signing.push(async move { self.redeem(permit?, request).await });
-        }
+            async move { self.redeem(permit?, request).await }
+        }));
 
-        let mut results = join_all(signing).await;
+        let mut results = signing.await;
         self.recheck_before_release(&requests, admit, &mut results)
             .await;
         results

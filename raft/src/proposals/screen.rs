@@ -118,7 +118,8 @@ impl Screener {
                 && screened.progress.iter().any(Progress::needs_barrier)
             {
                 let timeout = wait_deadline.saturating_duration_since(Instant::now());
-                barrier_result = Some(self.barriers.barrier(timeout).await);
+                // Boxed, so that the other requests do not carry this large future.
+                barrier_result = Some(Box::pin(self.barriers.barrier(timeout)).await);
             } else {
                 if let Some(error) = lease_error {
                     screened.fail(Progress::needs_lease, &error.into());
