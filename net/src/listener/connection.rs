@@ -18,7 +18,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::time::{interval, sleep};
 use tokio_util::io::{InspectReader, InspectWriter};
-use tower::ServiceExt as _;
 
 use super::addresses::HealthOnly;
 use super::established::ConnectionSlot;
@@ -26,7 +25,7 @@ use super::handshake::{Established, Stream};
 use super::limits::ListenerLimits;
 use super::recheck::wait_until_revoked;
 use super::refusal::{RefusalKind, Refused};
-use super::service::HttpService;
+use super::service::Handler;
 use super::shared::Shared;
 use super::timeouts::{Activity, InFlight, TimeoutAction, Timeouts};
 use crate::peer::Peer;
@@ -39,7 +38,7 @@ const CLOSE_GRACE: Duration = Duration::from_millis(500);
 pub(super) async fn serve(
     shared: &Arc<Shared>,
     established: Established,
-    service: impl HttpService,
+    service: Handler,
 ) -> Result<(), Refused> {
     let Established {
         io,
@@ -81,7 +80,7 @@ async fn serve_http(
     io: impl Stream,
     peer: &Arc<ArcSwap<Peer>>,
     slot: &ConnectionSlot,
-    service: impl HttpService,
+    service: Handler,
 ) -> Option<String> {
     let activity = &slot.activity;
     let addr = peer.load().addr;
@@ -97,9 +96,9 @@ async fn serve_http(
 
         request.extensions_mut().insert(Peer::clone(&peer.load()));
         let in_flight = InFlight::begin(activity.clone());
-        let response = service.clone().oneshot(request);
+        let response = service(request);
         async move {
-            let response = response.await?;
+            let response = response.await;
             let response_guard = in_flight.begin_response();
             Ok::<_, Infallible>(
                 response.map(|body| body.inspect_frame(move |_| response_guard.record_progress())),

@@ -33,6 +33,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::net::TcpSocket;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -44,6 +45,7 @@ use crate::channel::Tunnel;
 use crate::tls::ReloadableTls;
 use counters::OpenGuard;
 use pending::PendingSlot;
+use service::Handler;
 use shared::Shared;
 
 /// The pause after an accept error such as a lack of descriptors: trying again at once would burn a
@@ -179,7 +181,24 @@ impl HttpListener {
     /// Serves until `shutdown` is cancelled, then stops listening, lets requests in flight finish
     /// within [`ListenerLimits::drain_timeout`], cuts the rest, and returns how many connections
     /// were cut.
-    pub async fn serve(mut self, service: impl HttpService, shutdown: CancellationToken) -> usize {
+    pub fn serve(
+        self,
+        service: impl HttpService,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, usize> {
+        self.serve_boxed(service::into_handler(service), shutdown)
+    }
+
+    /// Not generic, so that its future is compiled in this crate.
+    fn serve_boxed(
+        self,
+        service: Handler,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, usize> {
+        Box::pin(self.accept_until(service, shutdown))
+    }
+
+    async fn accept_until(mut self, service: Handler, shutdown: CancellationToken) -> usize {
         self.shared.draining = shutdown;
         let shared = Arc::new(self.shared);
         let tasks = TaskTracker::new();
@@ -234,7 +253,7 @@ async fn serve_tcp(
     mut addr: SocketAddr,
     waiting_slot: PendingSlot,
     _open: OpenGuard,
-    service: impl HttpService,
+    service: Handler,
 ) {
     // Fails only on a socket that is already gone, which the wait for a byte will notice.
     let _nodelay_result = stream.set_nodelay(true);
@@ -252,7 +271,7 @@ async fn serve_tcp(
     }
 }
 
-async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl HttpService) {
+async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: Handler) {
     let Tunnelled {
         tunnel,
         addr,

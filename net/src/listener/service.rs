@@ -1,11 +1,18 @@
-//! The bounds on a service that a listener can run.
+//! The services that a listener can run.
 
 use std::convert::Infallible;
 use std::error::Error;
+use std::io;
+use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http::{Request, Response};
+use http_body_util::BodyExt as _;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Incoming};
-use tower::Service;
+use tower::{Service, ServiceExt as _};
 
 /// Any `tower` service that answers every HTTP request and can move between threads.
 pub trait HttpService:
@@ -13,22 +20,45 @@ pub trait HttpService:
         Request<Incoming>,
         Response = Response<<Self as HttpService>::Body>,
         Error = Infallible,
-        Future: Send,
+        Future: Send + 'static,
     > + Clone
     + Send
+    + Sync
     + 'static
 {
     /// The body of its responses.
-    type Body: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static;
+    type Body: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static;
 }
 
 impl<S, B> HttpService for S
 where
-    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send>
-        + Clone
+    S: Service<
+            Request<Incoming>,
+            Response = Response<B>,
+            Error = Infallible,
+            Future: Send + 'static,
+        > + Clone
         + Send
+        + Sync
         + 'static,
-    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+    B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     type Body = B;
+}
+
+type BoxResponse = Response<UnsyncBoxBody<Bytes, io::Error>>;
+
+/// A service without its type, so that the HTTP server is compiled once and not for each service.
+pub(super) type Handler =
+    Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, BoxResponse> + Send + Sync>;
+
+pub(super) fn into_handler(service: impl HttpService) -> Handler {
+    Arc::new(move |request| {
+        let response = service.clone().oneshot(request);
+        Box::pin(
+            response.map(|Ok(response)| {
+                response.map(|body| body.map_err(io::Error::other).boxed_unsync())
+            }),
+        )
+    })
 }

@@ -80,7 +80,7 @@ pub fn lasting() -> SocketAddr {
 /// Opens a listener with a service of its own.
 pub async fn open_with<F, R>(config: ListenerOptions, service: F) -> Open
 where
-    F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
+    F: Fn(Request<Incoming>) -> R + Clone + Send + Sync + 'static,
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
     open_built(config, |server| server, service).await
@@ -93,7 +93,7 @@ pub async fn open_built<F, R>(
     service: F,
 ) -> Open
 where
-    F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
+    F: Fn(Request<Incoming>) -> R + Clone + Send + Sync + 'static,
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
     let name = config.name.clone();
