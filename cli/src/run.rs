@@ -222,9 +222,12 @@ pub fn main(args: &RunArgs) -> CommandResult {
     }
 
     // Boxed to avoid duplicated code; see `exit::run_async`.
-    let result = runtime.block_on(
-        serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
-    );
+    let result = runtime.block_on(serve::until_stopped(
+        prepared,
+        VERSION,
+        watchdog,
+        args.stop_with_stdin,
+    ));
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
 

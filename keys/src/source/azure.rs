@@ -12,6 +12,7 @@ use crate::remote::cloud::{azure, request};
 use crate::remote::guard::Call;
 use crate::remote::{AzureAuthMode, AzureVault, CallError, Failure, SecretText, http};
 use consigner_base::error::Error;
+use futures::future::BoxFuture;
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
@@ -35,10 +36,15 @@ impl AzureVaultSource {
 
     /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
     /// that says why.
-    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
-        let client = Client::new(&self.vault).map_err(setup_error)?;
-        let names = paging::list(skip, |next| client.list_page(&self.tags, next)).await?;
-        Ok(cloud::fetch_all(&client, names).await)
+    pub fn read<'a>(
+        &'a self,
+        skip: &'a HashSet<String>,
+    ) -> BoxFuture<'a, Result<Vec<Candidate>, SourceError>> {
+        Box::pin(async move {
+            let client = Client::new(&self.vault).map_err(setup_error)?;
+            let names = paging::list(skip, |next| client.list_page(&self.tags, next)).await?;
+            Ok(cloud::fetch_all(&client, names).await)
+        })
     }
 }
 

@@ -15,6 +15,7 @@ use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::types::{Logged, Member, Unavailable};
 use consigner_rules::command::{ClusterIdentity, Proposal, Rejection};
 use consigner_rules::{Command, Outcome, SignRequest};
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::time::Duration;
@@ -84,12 +85,12 @@ impl Committer {
     }
 
     /// Asks another member for partial signatures.
-    pub async fn ask_holder(
-        &self,
-        member: (u64, &Member),
+    pub fn ask_holder<'a>(
+        &'a self,
+        member: (u64, &'a Member),
         request: Vec<u8>,
-    ) -> Result<Vec<u8>, String> {
-        ask_keyholder(&self.peers, member, wire::HOLDER, request).await
+    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(ask_keyholder(&self.peers, member, wire::HOLDER, request))
     }
 
     /// Proposes one command from any node and waits for its answer.
@@ -129,32 +130,35 @@ impl Committer {
     ///
     /// # Errors
     /// [`InitialiseError`]; after `Unavailable` the call may be repeated.
-    pub async fn initialise(
+    pub fn initialise(
         &self,
         members: BTreeMap<u64, Member>,
         identity: ClusterIdentity,
-    ) -> Result<(), InitialiseError> {
-        self.parts.initialiser.initialise(members, identity).await
+    ) -> BoxFuture<'_, Result<(), InitialiseError>> {
+        Box::pin(self.parts.initialiser.initialise(members, identity))
     }
 
     /// Makes a change on the leader, forwarding it if necessary.
-    pub async fn change(&self, change: Change) -> Result<MembershipChange, MembershipError> {
-        self.parts.changer.change(change).await
+    pub fn change(
+        &self,
+        change: Change,
+    ) -> BoxFuture<'_, Result<MembershipChange, MembershipError>> {
+        Box::pin(self.parts.changer.change(change))
     }
 
     /// Creates a token with which node `node`, and no other, may be added once within `lifetime`.
     /// Fails if the id is used or the lifetime is out of bounds.
-    pub async fn join_token_create(
+    pub fn join_token_create(
         &self,
         node: u64,
         lifetime: Duration,
-    ) -> Result<NewJoinToken, MembershipError> {
-        self.parts.changer.join_token_create(node, lifetime).await
+    ) -> BoxFuture<'_, Result<NewJoinToken, MembershipError>> {
+        Box::pin(self.parts.changer.join_token_create(node, lifetime))
     }
 
     /// Revokes a token. Returns whether the cluster held it.
-    pub async fn join_token_revoke(&self, id: [u8; 8]) -> Result<bool, MembershipError> {
-        self.parts.changer.join_token_revoke(id).await
+    pub fn join_token_revoke(&self, id: [u8; 8]) -> BoxFuture<'_, Result<bool, MembershipError>> {
+        Box::pin(self.parts.changer.join_token_revoke(id))
     }
 
     /// Lets this node take part on the operator's authority, although too few members answer to
@@ -176,7 +180,10 @@ impl Committer {
     /// # Errors
     /// The disk has no room for a snapshot, or the node does not catch up and compact its log
     /// within `timeout`.
-    pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
-        self.parts.eraser.erase_earlier_states(timeout).await
+    pub fn erase_earlier_states(
+        &self,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(self.parts.eraser.erase_earlier_states(timeout))
     }
 }

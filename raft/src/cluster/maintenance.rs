@@ -11,6 +11,7 @@ use crate::types::Member;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::AuditAnchor;
 use consigner_rules::{Command, Outcome};
+use futures::future::BoxFuture;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -34,12 +35,17 @@ impl Maintenance {
     /// All entries up to and including `cursor` must already be durable in the archive: every node
     /// may purge them afterwards. The proposal is admitted even on a full disk, because it is what
     /// empties the outbox.
-    pub async fn advance_archive(
+    pub fn advance_archive(
         &self,
         after: u64,
         cursor: ArchiveCursor,
-    ) -> Result<(), AdvanceError> {
-        advance_archive(&self.consensus, &self.parts.proposer, after, cursor).await
+    ) -> BoxFuture<'_, Result<(), AdvanceError>> {
+        Box::pin(advance_archive(
+            &self.consensus,
+            &self.parts.proposer,
+            after,
+            cursor,
+        ))
     }
 
     /// Records the end of this node's audit log.
@@ -54,18 +60,18 @@ impl Maintenance {
 
     /// Moves leadership from this node to `to`, or to the first voter that has caught up. Returns
     /// the new leader.
-    pub async fn hand_over(
+    pub fn hand_over(
         &self,
         to: Option<u64>,
         timeout: Duration,
-    ) -> Result<u64, TransferError> {
-        self.parts.handover.hand_over(to, timeout).await
+    ) -> BoxFuture<'_, Result<u64, TransferError>> {
+        Box::pin(self.parts.handover.hand_over(to, timeout))
     }
 
     /// Prepares this node to stop: it no longer stands for election, and hands over leadership
     /// while it can still serve as a follower.
-    pub async fn step_aside(&self, timeout: Duration) {
-        self.parts.handover.step_aside(timeout).await
+    pub fn step_aside(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(self.parts.handover.step_aside(timeout))
     }
 
     /// While this is set on the leader, followers sign for their clients instead of redirecting
@@ -75,11 +81,11 @@ impl Maintenance {
     }
 
     /// Asks the keyholder of another member.
-    pub async fn ask_keyholder(
-        &self,
-        member: (u64, &Member),
+    pub fn ask_keyholder<'a>(
+        &'a self,
+        member: (u64, &'a Member),
         request: Vec<u8>,
-    ) -> Result<Vec<u8>, String> {
-        ask_keyholder(&self.peers, member, wire::KEYHOLDER, request).await
+    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(ask_keyholder(&self.peers, member, wire::KEYHOLDER, request))
     }
 }

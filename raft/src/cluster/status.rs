@@ -4,6 +4,7 @@ use super::Cluster;
 use crate::disk::guard::DiskStatus;
 use crate::status::activity::ActivityLog;
 use crate::types::{NodeStatus, OnAuditSearch, OnIntent, Unavailable};
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -46,13 +47,13 @@ impl Cluster {
 
     /// The status of every member, asked over the peer channel; `Err` holds why a member did not
     /// answer.
-    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        self.parts.reporter.cluster_status().await
+    pub fn cluster_status(&self) -> BoxFuture<'_, BTreeMap<u64, Result<NodeStatus, String>>> {
+        Box::pin(self.parts.reporter.cluster_status())
     }
 
     /// [`Self::cluster_status`] with each member's activity.
-    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        self.parts.reporter.cluster_activity().await
+    pub fn cluster_activity(&self) -> BoxFuture<'_, BTreeMap<u64, Result<NodeStatus, String>>> {
+        Box::pin(self.parts.reporter.cluster_activity())
     }
 
     /// The record of this node's recent answers to sign requests.
@@ -81,14 +82,11 @@ impl Cluster {
 
     /// Sends a search request to every member, this node included. `Err` holds why a member gave no
     /// answer.
-    pub async fn search_audit_logs(
-        &self,
-        request: &[u8],
+    pub fn search_audit_logs<'a>(
+        &'a self,
+        request: &'a [u8],
         timeout: Duration,
-    ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
-        self.parts
-            .audit_search
-            .search_audit_logs(request, timeout)
-            .await
+    ) -> BoxFuture<'a, BTreeMap<u64, Result<Vec<u8>, String>>> {
+        Box::pin(self.parts.audit_search.search_audit_logs(request, timeout))
     }
 }
