@@ -197,6 +197,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
         preflight::load(&settings, &user).await
     };
+    // Boxed to avoid duplicated code; see `exit::run_async`.
     let mut prepared = match runtime.block_on(loading.boxed_local()) {
         Ok(prepared) => prepared,
         Err(error) => return Ok(report_startup_error(&settings, &error)),
@@ -221,7 +222,6 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
 
-    // Boxed to avoid duplicated code; see `exit::run_async`.
     let result = runtime.block_on(serve::until_stopped(
         prepared,
         VERSION,
