@@ -23,6 +23,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("net", 2, &["base"]),
     ("crypto", 0, &[]),
     ("keys", 2, &["base", "rules", "crypto"]),
+    ("key-services", 3, &["base", "rules", "keys"]),
     ("keyholder", 3, &["base", "rules", "keys"]),
     ("storage", 2, &["base", "rules"]),
     ("raft", 3, &["base", "safety", "rules", "net", "storage"]),
@@ -40,6 +41,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "rules",
             "net",
             "keys",
+            "key-services",
             "keyholder",
             "storage",
             "raft",
@@ -71,6 +73,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "rules",
             "net",
             "keys",
+            "key-services",
             "keyholder",
             "storage",
             "raft",
@@ -91,8 +94,8 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
 /// Heavy dependency and the crates that may name it, in tests too.
 const OWNERS: &[(&str, &[&str])] = &[
     ("tokio-rustls", &["net", "keyholder"]),
-    // keys: the clients of key services have a TLS stack of their own. storage: Postgres.
-    ("rustls", &["net", "keys", "keyholder", "storage"]),
+    // The clients of key services and of Postgres set up TLS themselves.
+    ("rustls", &["net", "key-services", "keyholder", "storage"]),
     ("tokio-postgres", &["storage"]),
     ("tokio-postgres-rustls", &["storage"]),
     // storage: Postgres servers are judged by the rules of libpq.
@@ -104,12 +107,12 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("scrypt", &["keys"]),
     ("pbkdf2", &["crypto"]),
     ("bip39", &["keys"]),
-    ("aws-config", &["keys"]),
-    ("aws-sdk-kms", &["keys"]),
-    ("aws-sdk-secretsmanager", &["keys"]),
-    ("vaultrs", &["keys"]),
-    ("reqwest", &["keys"]),
-    ("rustify", &["keys"]),
+    ("aws-config", &["key-services"]),
+    ("aws-sdk-kms", &["key-services"]),
+    ("aws-sdk-secretsmanager", &["key-services"]),
+    ("vaultrs", &["key-services"]),
+    ("reqwest", &["key-services"]),
+    ("rustify", &["key-services"]),
     ("sled", &["storage"]),
     ("openraft", &["raft"]),
     ("axum", &["api"]),

@@ -29,7 +29,7 @@ mod locked;
 pub mod memory;
 #[cfg(target_os = "linux")]
 pub mod nsm_ioctl;
-mod random;
+pub mod random;
 pub mod remote;
 mod root_cache;
 pub mod sealer;
@@ -50,10 +50,6 @@ pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
 pub use locked::locked_bytes;
 pub use memory::harden_process;
 pub use remote::{AwsKmsConfig, VaultTransitConfig};
-#[cfg(feature = "aws")]
-pub use sealer::AwsKmsSealer;
-#[cfg(feature = "vault")]
-pub use sealer::VaultTransitSealer;
 pub use sealer::{KeyholderSealer, LocalSealer, Sealer, SealerError, Sealers};
 pub use sealing::{MasterKey, PlainDataKey, seal, unseal};
 pub use sign_queue::SignPriority;

@@ -2,8 +2,13 @@
 
 use consigner_base::error::{Context as _, Result};
 
-pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
+pub fn random<const N: usize>() -> Result<[u8; N]> {
     let mut bytes = [0_u8; N];
-    getrandom::fill(&mut bytes).context("cannot get random bytes from the operating system")?;
+    fill(&mut bytes)?;
     Ok(bytes)
+}
+
+/// For a secret, which must not be moved.
+pub fn fill(bytes: &mut [u8]) -> Result<()> {
+    getrandom::fill(bytes).context("cannot get random bytes from the operating system")
 }

@@ -4,6 +4,7 @@
 
 use crate::common::{self, attestation, consigner, mainnet, output, start_dev};
 use consigner_dev::signing::Signed;
+use consigner_key_services::AwsKmsSealer;
 use consigner_keyholder::attestation::{Expected, Pcr, read_unverified};
 use consigner_keyholder::testing::kms::{KEY, SECRET_ACCESS_KEY, TestKms};
 use consigner_keyholder::testing::nsm::{self, Serving, TestNsm, TestRoot};
@@ -15,8 +16,7 @@ use consigner_keys::keyholder::{
 };
 use consigner_keys::remote::AwsConfig;
 use consigner_keys::{
-    AwsKmsConfig, AwsKmsSealer, KeyLoader, Keyring, PlainDataKey, Sealer, Sealers, SignPriority,
-    seal,
+    AwsKmsConfig, KeyLoader, Keyring, PlainDataKey, Sealer, Sealers, SignPriority, seal,
 };
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;

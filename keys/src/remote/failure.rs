@@ -112,17 +112,3 @@ fn suffix(separator: &str, text: &str) -> String {
         format!("{separator}{text}")
     }
 }
-
-/// A service's message as one bounded line without control characters.
-#[cfg(feature = "services")]
-pub(super) fn printable(text: &str, characters_max: usize) -> String {
-    let words = text
-        .split(|c: char| c.is_whitespace() || c.is_control())
-        .filter(|word| !word.is_empty());
-    words
-        .collect::<Vec<_>>()
-        .join(" ")
-        .chars()
-        .take(characters_max)
-        .collect()
-}

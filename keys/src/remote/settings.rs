@@ -94,8 +94,8 @@ pub enum VaultAuth {
 
 impl VaultAuth {
     /// The files that a login reads.
-    #[cfg(feature = "vault")]
-    pub(crate) fn files(&self) -> Vec<PathBuf> {
+    #[must_use]
+    pub fn files(&self) -> Vec<PathBuf> {
         match self {
             Self::Token { file } => file.iter().cloned().collect(),
             Self::TokenText(_) => Vec::new(),
@@ -220,6 +220,12 @@ pub struct SecretText(pub(crate) Zeroizing<String>);
 impl From<String> for SecretText {
     fn from(text: String) -> Self {
         Self(Zeroizing::new(text))
+    }
+}
+
+impl From<Zeroizing<String>> for SecretText {
+    fn from(text: Zeroizing<String>) -> Self {
+        Self(text)
     }
 }
 

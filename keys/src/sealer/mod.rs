@@ -4,20 +4,13 @@
 //! Any configured sealer can unwrap data keys, but only the sealer in use wraps new ones. A wrapped
 //! data key is bound to its cluster and its own id.
 
-#[cfg(feature = "aws")]
-mod aws_kms;
-#[cfg(feature = "aws")]
-mod aws_kms_calls;
 mod keyholder;
 mod local;
 mod passphrase;
-#[cfg(feature = "vault")]
-mod vault_transit;
 
 use crate::keyholder::{DataKeySecret, Keyholder, KeyholderError, Parcel};
 use crate::memory::scrubbed;
 use crate::remote::CallError;
-#[cfg(any(feature = "aws", feature = "vault"))]
 use crate::sealing::record::RemoteRecord;
 use crate::sealing::{KeyFileError, MasterKey, PlainDataKey, UnwrapError};
 use consigner_base::error::Error;
@@ -27,13 +20,14 @@ use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 
-#[cfg(feature = "aws")]
-pub use aws_kms::{AWS_KMS_SEALER, AwsKmsSealer};
 pub use keyholder::{KeyholderSealer, ReadLocalSealer};
 pub use local::LocalSealer;
 pub use passphrase::PASSPHRASE_MEMORY_BYTES;
-#[cfg(feature = "vault")]
-pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
+
+/// Name of this sealer in [`DataKey::sealer`].
+pub const AWS_KMS_SEALER: &str = "aws-kms";
+/// Name of this sealer in [`DataKey::sealer`].
+pub const VAULT_TRANSIT_SEALER: &str = "vault-transit";
 
 /// Wraps and unwraps data keys under a master key that is stored elsewhere.
 pub trait Sealer: Send + Sync {
@@ -119,7 +113,7 @@ pub trait Sealer: Send + Sync {
 }
 
 /// Sends an unwrapped data key to the keyholder, and erases this process's copy.
-async fn forward_to_keyholder(
+pub async fn forward_to_keyholder(
     plain: PlainDataKey,
     keyholder: &Keyholder,
 ) -> Result<(), SealerError> {
@@ -217,16 +211,13 @@ impl fmt::Debug for Sealers {
 }
 
 /// The master key needed to unwrap a data key: a fingerprint, a KMS key or a key in Vault. `None`
-/// if this build cannot parse the record.
+/// if the record cannot be parsed.
 #[must_use]
 pub fn master_key_of(data_key: &DataKey) -> Option<String> {
-    #[cfg(feature = "aws")]
-    if let Ok(record) = RemoteRecord::parse(data_key, AWS_KMS_SEALER) {
-        return Some(record.master_key.to_owned());
-    }
-    #[cfg(feature = "vault")]
-    if let Ok(record) = RemoteRecord::parse(data_key, VAULT_TRANSIT_SEALER) {
-        return Some(record.master_key.to_owned());
+    for sealer in [AWS_KMS_SEALER, VAULT_TRANSIT_SEALER] {
+        if let Ok(record) = RemoteRecord::parse(data_key, sealer) {
+            return Some(record.master_key.to_owned());
+        }
     }
 
     MasterKey::fingerprint_in(data_key).ok().map(hex::encode)

@@ -62,7 +62,7 @@ impl Cipher {
 
 /// Fills `target` with `parts`, one after another. Their total length must equal the length of
 /// `target`.
-pub(crate) fn concatenate(target: &mut [u8], parts: &[&[u8]]) {
+pub fn concatenate(target: &mut [u8], parts: &[&[u8]]) {
     debug_assert_eq!(
         target.len(),
         parts.iter().map(|part| part.len()).sum::<usize>()

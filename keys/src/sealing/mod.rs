@@ -9,7 +9,7 @@
 pub(crate) mod cipher;
 pub(crate) mod key_file;
 pub(crate) mod master_key;
-pub(crate) mod record;
+pub mod record;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use zeroize::Zeroizing;
 
 pub(crate) use cipher::Cipher;
+pub use cipher::concatenate;
 pub use key_file::KeyFileError;
 pub use master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
 pub use record::UnwrapError;

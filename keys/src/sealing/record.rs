@@ -115,19 +115,17 @@ pub(crate) fn checked_body<'a>(
 ///
 /// The name identifies the master key that can unwrap the record, even if the configuration has
 /// changed since. The cluster id distinguishes another cluster's record from a damaged one.
-#[cfg(any(feature = "aws", feature = "vault"))]
-pub(crate) struct RemoteRecord<'a> {
-    pub(crate) cluster_id: ClusterId,
-    pub(crate) master_key: &'a str,
-    pub(crate) ciphertext: &'a [u8],
+pub struct RemoteRecord<'a> {
+    pub cluster_id: ClusterId,
+    pub master_key: &'a str,
+    pub ciphertext: &'a [u8],
 }
 
-#[cfg(any(feature = "aws", feature = "vault"))]
 impl<'a> RemoteRecord<'a> {
     const VERSION: u8 = 1;
 
     /// `None` if the name of the master key is too long.
-    pub(crate) fn encode(&self, id: [u8; 16], sealer: &str) -> Option<DataKey> {
+    pub fn encode(&self, id: [u8; 16], sealer: &str) -> Option<DataKey> {
         let length = u16::try_from(self.master_key.len()).ok()?.to_be_bytes();
         let header = [
             &[Self::VERSION],
@@ -144,7 +142,7 @@ impl<'a> RemoteRecord<'a> {
         })
     }
 
-    pub(crate) fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
+    pub fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
         Self::split(checked_body(data_key, sealer, Self::VERSION)?)
             .ok_or_else(|| length_error(data_key))
     }
@@ -166,7 +164,7 @@ impl<'a> RemoteRecord<'a> {
     }
 }
 
-pub(crate) const fn length_error(data_key: &DataKey) -> UnwrapError {
+pub const fn length_error(data_key: &DataKey) -> UnwrapError {
     UnwrapError::Length {
         data_key: data_key.id,
         got: data_key.wrapped.len(),
@@ -174,7 +172,7 @@ pub(crate) const fn length_error(data_key: &DataKey) -> UnwrapError {
 }
 
 /// Refuses a record that was wrapped for another cluster.
-pub(crate) fn check_cluster(
+pub fn check_cluster(
     data_key: &DataKey,
     record_cluster: ClusterId,
     expected_cluster: ClusterId,

@@ -69,7 +69,7 @@ pub enum SourceError {
 }
 
 impl SourceError {
-    pub(super) fn invalid(message: impl Into<String>) -> Self {
+    pub fn invalid(message: impl Into<String>) -> Self {
         Self::Invalid(message.into())
     }
 

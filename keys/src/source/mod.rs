@@ -5,35 +5,20 @@
 //! secrets. One bad key never fails the whole source: it becomes a failed candidate that carries
 //! the reason.
 
-#[cfg(feature = "aws")]
-mod aws;
-#[cfg(feature = "azure")]
-mod azure;
-#[cfg(feature = "cloud")]
-mod cloud;
 mod definitions;
 mod directory;
 mod error;
-mod fetcher;
 mod files;
-#[cfg(feature = "gcp")]
-mod gcp;
 mod key_document;
 mod layout;
 mod leftovers;
 mod loading;
 mod lock;
-#[cfg(any(feature = "aws", feature = "cloud"))]
-mod paging;
 mod passwords;
 mod remote;
 mod resolve;
-#[cfg(feature = "services")]
-mod secrets;
 #[cfg(test)]
 mod tests;
-#[cfg(feature = "vault")]
-mod vault;
 mod wallet;
 mod web3signer;
 
@@ -42,15 +27,13 @@ use crate::keystore::{Keystore, Password};
 use consigner_rules::PublicKey;
 pub use directory::DirectorySource;
 pub use error::SourceError;
-pub use fetcher::fetcher;
 pub use files::{LoosePermissions, Warning};
 pub use layout::{KEYSTORES_MAX, looks_like_history, looks_like_keystore};
 pub use leftovers::{Leftover, LeftoverKind, LeftoverSearch};
 pub use loading::{Loading, Progress};
 pub use passwords::Passwords;
 pub use remote::{
-    AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, AzureVaultSource, GcpSecretsSource,
-    RemoteSecret, VaultKvSource, VaultSecretAuth, VaultSecretSpec,
+    AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec,
 };
 pub use resolve::{Fetch, Loaded, Outcome};
 pub use web3signer::KeyConfigSource;

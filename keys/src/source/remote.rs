@@ -1,6 +1,6 @@
 //! References to secrets in key services.
 
-use crate::remote::{AwsConfig, AzureVault, GcpProject, SecretText, VaultConfig};
+use crate::remote::{AzureVault, GcpProject, SecretText};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,53 +18,15 @@ pub enum RemoteSecret {
 }
 
 impl RemoteSecret {
-    pub(super) fn name(&self) -> &str {
+    /// The name or path of the secret in its service.
+    #[must_use]
+    pub fn name(&self) -> &str {
         match self {
             Self::Vault(spec) => &spec.key_path,
             Self::Aws(spec) => &spec.secret_name,
             Self::Azure(_, name) | Self::Gcp(_, name) => name,
         }
     }
-}
-
-/// All secrets of AWS Secrets Manager with certain names and tags.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AwsSecretsSource {
-    /// How AWS is reached.
-    pub aws: AwsConfig,
-    /// Id and secret to use instead of the standard chain.
-    pub access_key: Option<(SecretText, SecretText)>,
-    /// Name prefixes; if empty, any name matches.
-    pub prefixes: Vec<String>,
-    /// Tags that a secret must have, all of them.
-    pub tags: Vec<(String, String)>,
-}
-
-/// All secrets below a folder of a Vault KV engine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VaultKvSource {
-    /// Server and login.
-    pub vault: VaultConfig,
-    /// Mount of the engine, `secret`.
-    pub mount: String,
-    /// The folder below it; empty: everything.
-    pub path: String,
-}
-
-/// All secrets of an Azure Key Vault that have certain tags.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AzureVaultSource {
-    pub vault: AzureVault,
-    /// Tags that a secret must have, all of them.
-    pub tags: Vec<(String, String)>,
-}
-
-/// All secrets of a GCP Secret Manager project that match a filter.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GcpSecretsSource {
-    pub project: GcpProject,
-    /// In Google's syntax, such as `labels.network=hoodi`.
-    pub filter: Option<String>,
 }
 
 /// A secret in a HashiCorp Vault compatible server, KV version 2 (`type: hashicorp`).

@@ -1,5 +1,4 @@
-//! Keystores, sealers and key sources. A test that needs its own environment runs again in a child
-//! process.
+//! Keystores, and the files that keys are loaded from.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -8,11 +7,8 @@
     reason = "tests"
 )]
 
-mod sealers_support;
 mod support;
 
-#[cfg(all(feature = "azure", feature = "gcp"))]
-mod clouds;
 mod generate;
 mod key_config;
 mod keystores;
@@ -20,15 +16,3 @@ mod keystores_refused;
 mod layouts;
 mod loading;
 mod no_secret_is_shown;
-#[cfg(feature = "aws")]
-mod sealers_aws;
-#[cfg(all(feature = "aws", feature = "vault"))]
-mod sealers_fake;
-#[cfg(all(feature = "aws", feature = "vault"))]
-mod sealers_secrets;
-#[cfg(feature = "vault")]
-mod sealers_vault;
-#[cfg(feature = "aws")]
-mod source_aws;
-#[cfg(feature = "vault")]
-mod source_vault;

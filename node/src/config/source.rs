@@ -2,11 +2,9 @@
 
 use super::keys::{Defaulted, TABLE};
 use super::resolve::Resolver;
+use consigner_key_services::{AwsSecretsSource, AzureVaultSource, GcpSecretsSource, VaultKvSource};
 use consigner_keys::remote::{AzureVault, ClientSecret, GcpProject};
-use consigner_keys::source::{
-    AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, LoosePermissions,
-    Passwords, VaultKvSource,
-};
+use consigner_keys::source::{DirectorySource, LoosePermissions, Passwords};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;

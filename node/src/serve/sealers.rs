@@ -76,7 +76,7 @@ pub async fn build(
 
     #[cfg(feature = "aws")]
     if let Some(kms) = &config.aws_kms {
-        let sealer = consigner_keys::AwsKmsSealer::connect(kms.clone()).await;
+        let sealer = consigner_key_services::AwsKmsSealer::connect(kms.clone()).await;
         sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote {
             kind: "aws-kms",
             source,
@@ -85,7 +85,7 @@ pub async fn build(
 
     #[cfg(feature = "vault")]
     if let Some(transit) = &config.vault_transit {
-        let sealer = consigner_keys::VaultTransitSealer::connect(transit.clone());
+        let sealer = consigner_key_services::VaultTransitSealer::connect(transit.clone());
         sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote {
             kind: "vault-transit",
             source,

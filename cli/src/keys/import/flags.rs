@@ -5,13 +5,12 @@ use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::enclave::EnclaveArgs;
 use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
+use consigner_key_services::{AwsSecretsSource, AzureVaultSource, GcpSecretsSource, VaultKvSource};
 use consigner_keys::DecryptPool;
 use consigner_keys::remote::{
     AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, VaultAuth, VaultConfig,
 };
-use consigner_keys::source::{
-    AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, Passwords, VaultKvSource,
-};
+use consigner_keys::source::{DirectorySource, Passwords};
 use consigner_node::config::{SourceConfig, values};
 use consigner_rules::PublicKey;
 use std::num::NonZeroUsize;

@@ -22,9 +22,9 @@ pub(super) use batch::{BATCH, OpenedKey};
 use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_base::error::{Context as _, one_line};
+use consigner_key_services::fetcher;
 use consigner_keys::source::{
-    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome,
-    Progress as LoadingProgress, fetcher,
+    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome, Progress as LoadingProgress,
 };
 use consigner_node::config::SourceConfig;
 use consigner_node::source;

@@ -1,9 +1,0 @@
-//! Sets up the clients of the AWS SDK, and classifies their errors.
-
-mod connection;
-mod errors;
-mod http_client;
-pub(crate) mod relay;
-
-pub(crate) use connection::Connection;
-pub(crate) use errors::{classify_code, error_code, error_with_hint};
