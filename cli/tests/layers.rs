@@ -132,6 +132,7 @@ const ASSEMBLY: &[(&str, &str)] = &[
 const PURE: &[&str] = &[
     "consigner-safety",
     "hex",
+    "rmp",
     "rmp-serde",
     "serde",
     // Network files of the consensus specification are YAML; another crate reads the file.

@@ -6,7 +6,13 @@
 //! |---|---|---|
 //! | 1 | 0.1 | 0.1 |
 
-use serde::{Serialize, de::DeserializeOwned};
+mod reader;
+mod token;
+
+use reader::Reader;
+use serde::Serialize;
+use serde::de::{self, DeserializeOwned};
+use std::fmt::Display;
 
 /// The format version that this binary writes.
 pub const FORMAT_VERSION: u8 = 1;
@@ -36,7 +42,7 @@ pub enum DecodeError {
     },
     /// The body does not have the expected shape.
     #[error("malformed record")]
-    Malformed(#[source] rmp_serde::decode::Error),
+    Malformed(#[source] de::value::Error),
     /// The body holds a command, or another variant, that this binary does not know.
     #[error("the record was written by a newer release, or is damaged ({0}); run a newer binary")]
     Unknown(String),
@@ -45,17 +51,24 @@ pub enum DecodeError {
     Trailing(usize),
 }
 
-impl DecodeError {
-    /// serde reports an unknown variant only in the error text.
-    fn classify(error: rmp_serde::decode::Error) -> Self {
-        if let rmp_serde::decode::Error::Syntax(text) = &error
-            && text.starts_with("unknown variant")
-        {
-            return Self::Unknown(text.clone());
-        }
-        Self::Malformed(error)
+impl de::Error for Box<DecodeError> {
+    #[cold]
+    #[inline(never)]
+    fn custom<T: Display>(problem: T) -> Self {
+        Self::new(DecodeError::Malformed(de::Error::custom(problem)))
     }
 
+    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
+        let problem = de::value::Error::unknown_variant(variant, expected);
+        Self::new(DecodeError::Unknown(problem.to_string()))
+    }
+}
+
+fn malformed(problem: &str) -> Box<DecodeError> {
+    de::Error::custom(problem)
+}
+
+impl DecodeError {
     /// Whether a newer release may be able to read the record.
     #[must_use]
     pub const fn is_newer(&self) -> bool {
@@ -73,6 +86,7 @@ impl DecodeError {
 /// On a sequence of unknown length, which MessagePack cannot express. No type of this crate has
 /// one.
 #[must_use]
+#[inline(never)] // As for `decode`.
 #[expect(
     clippy::expect_used,
     reason = "writing plain data to memory cannot fail"
@@ -80,8 +94,13 @@ impl DecodeError {
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_RECORD_BYTES);
     bytes.push(FORMAT_VERSION);
-    rmp_serde::encode::write(&mut bytes, value).expect("plain data encodes");
-    bytes
+
+    // rmp_serde also compiles each encoder for an owned `Vec`, so a borrowed one would double them.
+    let mut serializer = rmp_serde::Serializer::new(bytes);
+    value
+        .serialize(&mut serializer)
+        .expect("plain data encodes");
+    serializer.into_inner()
 }
 
 /// Like [`encode`], but with field names. Readers skip unknown fields, so fields can be added
@@ -103,17 +122,17 @@ pub fn encode_named<T: Serialize>(value: &T) -> Vec<u8> {
 /// Decodes the output of [`encode`] or [`encode_named`]. Rejects other versions and trailing bytes.
 #[inline(never)] // So that a crate reuses the decoders that its dependencies have compiled.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let (version, mut rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
+    let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if *version != FORMAT_VERSION {
         return Err(DecodeError::Version { found: *version });
     }
 
-    let value = rmp_serde::decode::from_read(&mut rest).map_err(DecodeError::classify)?;
-    if !rest.is_empty() {
-        return Err(DecodeError::Trailing(rest.len()));
+    let mut reader = Reader::new(body);
+    let value = T::deserialize(&mut reader).map_err(|error| *error)?;
+    match reader.unread_bytes() {
+        0 => Ok(value),
+        count => Err(DecodeError::Trailing(count)),
     }
-
-    Ok(value)
 }
 
 #[cfg(test)]
