@@ -2,12 +2,13 @@
 //! that started them.
 
 use crate::error::ApiError;
+use consigner_base::task;
 
 /// Runs `work` on a blocking thread. A panic is logged and answered with 500.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    Ok(tokio::task::spawn_blocking(work).await?)
+    Ok(task::spawn_blocking(work).await?)
 }
 
 /// Runs `work` to completion even if the request is dropped, so that the outcome of a change is
@@ -16,7 +17,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::spawn(work).await?
+    task::spawn(work).await?
 }
 
 #[cfg(test)]

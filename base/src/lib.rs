@@ -1,5 +1,5 @@
 //! Utilities shared by all crates: reading user-supplied files, writing files durably, connecting
-//! by name, time, retries, errors, output and spans.
+//! by name, time, retries, tasks, errors, output and spans.
 
 pub mod backoff;
 pub mod dial;
@@ -10,6 +10,7 @@ pub mod format;
 pub mod host;
 pub mod output;
 pub mod pem;
+pub mod task;
 pub mod text;
 pub mod time;
 pub mod trace;

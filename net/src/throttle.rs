@@ -1,5 +1,6 @@
 //! Keeps a flood of refused connections or requests from becoming a flood of log lines.
 
+use consigner_base::task;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -51,7 +52,7 @@ impl LogThrottle {
         let is_allowed = window.count_line(Instant::now());
         // The first suppressed line schedules a report of how many were suppressed.
         if !is_allowed && window.suppressed == 1 && self.what.is_some() {
-            tokio::spawn(self.clone().report_suppressed_later());
+            task::spawn(self.clone().report_suppressed_later());
         }
         is_allowed
     }

@@ -23,6 +23,7 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::wire::DutyReport;
 use audit_log::NodeEvidence;
+use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_rules::PublicKey;
 use question::{Question, SEARCH_TIME_MAX};
@@ -87,7 +88,7 @@ pub fn answer_audit_searches(app: &App) {
                 return Err(BUSY.to_owned());
             };
 
-            let search = tokio::task::spawn_blocking(move || {
+            let search = task::spawn_blocking(move || {
                 let _permit = permit;
                 audit_log::search(&audit, &question)
             });

@@ -12,6 +12,7 @@ use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
 use crate::rejoin::Rejoin;
 use crate::types::{Leadership, Member};
+use consigner_base::task;
 use consigner_base::time::until_next_multiple;
 use consigner_storage::log::WalStats;
 use openraft::ServerState;
@@ -185,7 +186,7 @@ impl Elector {
                     tracing::info!("standing for election");
 
                     let raft = self.consensus.raft.clone();
-                    tokio::spawn(async move {
+                    task::spawn(async move {
                         if let Err(error) = raft.trigger().elect().await {
                             tracing::warn!(%error, "could not stand for election");
                         }
@@ -209,7 +210,7 @@ impl Elector {
                         // election.
                         let consensus = self.consensus.clone();
                         let peers = Arc::clone(&self.peers);
-                        tokio::spawn(async move { say_goodbye(&consensus, &peers).await });
+                        task::spawn(async move { say_goodbye(&consensus, &peers).await });
                     }
                 }
             }
@@ -226,7 +227,7 @@ impl Elector {
             };
 
             let elector = self.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let timeout = elector.peers.links.latencies.time_limit(
                     node,
                     Work::None,
@@ -275,7 +276,7 @@ impl Elector {
             }
 
             let elector = self.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 elector.probe(id, &member).await;
                 elector
                     .liveness

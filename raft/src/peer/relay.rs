@@ -5,6 +5,7 @@ use crate::liveness::Liveness;
 use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use consigner_base::dial;
+use consigner_base::task;
 use consigner_net::upgrade_to_tunnel;
 use http::{HeaderMap, Request, StatusCode};
 use hyper::body::Incoming;
@@ -73,7 +74,7 @@ pub async fn accept_tunnel(
         }
     };
 
-    tokio::spawn(async move {
+    task::spawn(async move {
         let Ok(mut tunnel) = upgrade_to_tunnel(request).await else {
             return;
         };

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use consigner_base::bail;
 use consigner_base::dial;
 use consigner_base::error::{Context as _, Error, one_line};
+use consigner_base::task;
 use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
@@ -264,5 +265,5 @@ pub async fn read_restore_record(storage: &OpenStorage) -> io::Result<Option<Res
     let Some(dir) = dir else {
         return Err(io::Error::other("the node is stopping"));
     };
-    tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
+    task::spawn_blocking(move || Restored::read(&dir)).await?
 }
