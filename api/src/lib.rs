@@ -28,6 +28,7 @@ mod follow;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod graceful_close;
 mod health;
 mod history;
 pub mod holder_health;
@@ -58,6 +59,7 @@ pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall, archive_reader
 pub use duty::{answer_audit_searches, record_availability};
 pub use eth2::preference::PreferredClient;
 pub use eth2::unsigned::UnsignedDuties;
+pub use graceful_close::GracefulClose;
 pub use health::{check_ready, record_gauges, record_ready};
 pub use idle::IdleGauges;
 pub use keymanager::auth::{KeyManagerListener, KeyManagerPolicy, KeyManagerProof};

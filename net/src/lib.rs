@@ -41,9 +41,9 @@ pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;
 pub use host::{HostAllowlist, HostProblem};
 pub use listener::{
-    AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, HealthOnly, HttpListener,
-    HttpService, IpAllowlist, ListenerCounters, ListenerLimits, ListenerOptions, OnRefusal,
-    RefusalKind, RefusedConnection, TunnelAcceptor,
+    AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, Handler, HealthOnly,
+    HttpListener, HttpService, IpAllowlist, ListenerCounters, ListenerLimits, ListenerOptions,
+    OnRefusal, RefusalKind, RefusedConnection, TunnelAcceptor,
 };
 pub use peer::{Peer, PeerCertificate};
 pub use throttle::LogThrottle;

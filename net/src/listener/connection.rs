@@ -96,7 +96,7 @@ async fn serve_http(
 
         request.extensions_mut().insert(Peer::clone(&peer.load()));
         let in_flight = InFlight::begin(activity.clone());
-        let response = service(request);
+        let response = service.call(request);
         async move {
             let response = response.await;
             let response_guard = in_flight.begin_response();

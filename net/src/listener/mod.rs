@@ -26,7 +26,7 @@ pub use addresses::{AddressRules, Balancers, HealthOnly, IpAllowlist};
 pub use counters::{Counter, ListenerCounters};
 pub use limits::{HANDSHAKE_GRACE, ListenerLimits};
 pub use refusal::{OnRefusal, RefusalKind, RefusedConnection};
-pub use service::HttpService;
+pub use service::{Handler, HttpService};
 
 use std::io;
 use std::net::SocketAddr;
@@ -45,7 +45,6 @@ use crate::channel::Tunnel;
 use crate::tls::ReloadableTls;
 use counters::OpenGuard;
 use pending::PendingSlot;
-use service::Handler;
 use shared::Shared;
 
 /// The pause after an accept error such as a lack of descriptors: trying again at once would burn a
@@ -183,10 +182,10 @@ impl HttpListener {
     /// were cut.
     pub fn serve(
         self,
-        service: impl HttpService,
+        service: impl Into<Handler>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, usize> {
-        self.serve_boxed(service::into_handler(service), shutdown)
+        self.serve_boxed(service.into(), shutdown)
     }
 
     /// Not generic, so that its future is compiled in this crate.

@@ -49,16 +49,24 @@ where
 type BoxResponse = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
 /// A service without its type, so that the HTTP server is compiled once and not for each service.
-pub(super) type Handler =
-    Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, BoxResponse> + Send + Sync>;
+///
+/// The conversion is compiled in the crate that calls it, and runs for every request.
+#[derive(Clone)]
+pub struct Handler(Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, BoxResponse> + Send + Sync>);
 
-pub(super) fn into_handler(service: impl HttpService) -> Handler {
-    Arc::new(move |request| {
-        let response = service.clone().oneshot(request);
-        Box::pin(
-            response.map(|Ok(response)| {
+impl Handler {
+    pub(super) fn call(&self, request: Request<Incoming>) -> BoxFuture<'static, BoxResponse> {
+        (self.0)(request)
+    }
+}
+
+impl<S: HttpService> From<S> for Handler {
+    fn from(service: S) -> Self {
+        Self(Arc::new(move |request| {
+            let response = service.clone().oneshot(request);
+            Box::pin(response.map(|Ok(response)| {
                 response.map(|body| body.map_err(io::Error::other).boxed_unsync())
-            }),
-        )
-    })
+            }))
+        }))
+    }
 }

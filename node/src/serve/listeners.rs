@@ -1,6 +1,5 @@
 //! The listeners of a node: API, key manager, administrators, tokens, peers, metrics.
 
-use super::graceful_close::{GracefulClose, IsReady};
 use super::parts::{OnFatal, Parts};
 use super::readiness::Readiness;
 use super::token::TokenFile;
@@ -10,7 +9,7 @@ use consigner_api::{App, KeyManagerListener, KeyManagerProof};
 use consigner_base::error::{Context as _, Result};
 use consigner_net::tls::ClientAuth;
 use consigner_net::{
-    HttpListener, HttpService, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls,
+    Handler, HttpListener, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls,
     prometheus,
 };
 use consigner_raft::PeerService;
@@ -47,7 +46,7 @@ impl RunningListener {
     fn spawn(
         name: ListenerName,
         socket: HttpListener,
-        service: impl HttpService,
+        service: impl Into<Handler>,
         on_fatal: &OnFatal,
     ) -> Self {
         let stop = CancellationToken::new();
@@ -138,10 +137,14 @@ pub(super) async fn open_listeners(
 
     let cluster = app.cluster.clone();
     let node_ready = ready_check.clone();
-    let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
+    let readiness = readiness.clone();
+    let graceful_close = Arc::new(consigner_api::GracefulClose {
+        is_stopping: Box::new(move || readiness.is_stopping()),
+        is_ready: Box::new(move || node_ready().is_ok() && cluster.ready().is_ok()),
+    });
 
     let routes = consigner_api::router_with_readiness(app.clone(), ready_check.clone());
-    let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
+    let routes = graceful_close.clone().wrap(routes);
     let mut clients = vec![RunningListener::spawn(
         ListenerName::Api,
         api,
@@ -179,7 +182,7 @@ pub(super) async fn open_listeners(
     if let Some((socket, listener)) = token_listener {
         let routes =
             consigner_api::token_router(app.clone(), listener.host_allowlist.clone(), ready_check);
-        let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
+        let routes = graceful_close.wrap(routes);
         clients.push(RunningListener::spawn(
             listener.section,
             socket,

@@ -14,7 +14,6 @@ mod assembly;
 pub mod audit;
 mod describe;
 pub mod development_keys;
-mod graceful_close;
 mod join_token;
 mod keyholder;
 mod listeners;

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_base::task;
 use consigner_base::time::now_ms;
+use consigner_net::Handler;
 use consigner_net::{LogThrottle, Peer, TunnelAcceptor};
 use consigner_rules::codec;
 use consigner_safety::clock::clocks_agree;
@@ -27,10 +28,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
@@ -112,7 +110,7 @@ impl PeerService {
         })
     }
 
-    async fn answer(self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn answer(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let name = request
             .extensions()
             .get::<Peer>()
@@ -608,18 +606,13 @@ impl PeerService {
     }
 }
 
-impl tower::Service<Request<Incoming>> for PeerService {
-    type Response = Response<Full<Bytes>>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Incoming>) -> Self::Future {
-        let service = self.clone();
-        Box::pin(async move { Ok(service.answer(request).await) })
+impl From<PeerService> for Handler {
+    fn from(service: PeerService) -> Self {
+        let service = Arc::new(service);
+        Self::from(tower::service_fn(move |request| {
+            let service = Arc::clone(&service);
+            async move { Ok::<_, Infallible>(service.answer(request).await) }
+        }))
     }
 }
 
