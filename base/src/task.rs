@@ -1,10 +1,12 @@
-//! Tokio's tasks, without the type of what they run.
+//! Runs futures and blocking work cheaply.
 //!
 //! Tokio compiles its task machinery anew for each type of future or closure. With hundreds of
-//! them, that is a noticeable part of an optimized build. These functions box the work instead.
+//! them, that is a noticeable part of an optimized build. [`spawn`] and [`spawn_blocking`] box the
+//! work instead.
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use std::any::Any;
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -55,6 +57,12 @@ impl<T: 'static> Future for Task<T> {
             .poll_unpin(context)
             .map_ok(|output| *output.downcast().expect("the output has the task's type"))
     }
+}
+
+/// Polls `future` only when its own waker has fired. `select!` and `join!` poll all of their futures
+/// each time that one of them wakes the task.
+pub async fn poll_only_when_woken<T>(future: impl Future<Output = T>) -> Option<T> {
+    FuturesUnordered::from_iter([future]).next().await
 }
 
 #[cfg(test)]

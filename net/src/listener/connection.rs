@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use consigner_base::error::one_line;
+use consigner_base::task::poll_only_when_woken;
 use consigner_base::time::now_secs;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use http::{Request, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -111,6 +110,7 @@ async fn serve_http(
         pin!(protocol.serve_connection(TokioIo::new(with_byte_counters(io, activity)), handler));
     let mut timeouts = Timeouts::new(Instant::now());
 
+    // Each request wakes this task four times.
     tokio::select! {
         result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
         Some(action) = poll_only_when_woken(wait_until_closable(shared, peer, slot, &mut timeouts)) => {
@@ -149,12 +149,6 @@ async fn wait_until_closable(
             },
         }
     }
-}
-
-/// Polls `future` only when its own waker has fired. Each request wakes the connection's task four
-/// times, and a plain `select!` would poll all of the task's futures every time.
-async fn poll_only_when_woken<T>(future: impl Future<Output = T>) -> Option<T> {
-    FuturesUnordered::from_iter([future]).next().await
 }
 
 /// Lets requests in flight finish, then waits for [`CLOSE_GRACE`]. Returns why the connection

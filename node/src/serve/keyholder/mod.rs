@@ -11,6 +11,7 @@ use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Out
 use consigner_base::backoff::Backoff;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::task::poll_only_when_woken;
 use consigner_keyholder::attestation::Expected;
 use consigner_keyholder::connection::{self, ConnectError};
 use consigner_keyholder::socket;
@@ -120,16 +121,18 @@ impl KeyholderLink {
 
     /// Runs for ever.
     pub(super) async fn run(self, cluster: Maintenance) {
-        tokio::join!(
-            self.keep_connected(),
+        let watchers = futures::future::join(
             hand_over::request_missing_keys(
                 &cluster,
                 &self.keys,
                 &self.configured.keyholder,
-                &self.reporter.audit
+                &self.reporter.audit,
             ),
             leadership::transfer_leadership_without_keys(&cluster, &self.keys),
         );
+
+        // Each signature wakes this task.
+        tokio::join!(self.keep_connected(), poll_only_when_woken(watchers));
     }
 
     async fn keep_connected(&self) {
