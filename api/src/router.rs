@@ -127,10 +127,7 @@ fn build_router(
         }
         routes = routes.route(
             path,
-            handler.route_layer(from_fn_with_state(
-                (requirement, deadline),
-                middleware::run_with_deadline,
-            )),
+            middleware::with_deadline(handler, requirement, deadline),
         );
     }
 

@@ -20,9 +20,10 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodRouter, Route};
 use consigner_net::HealthOnly;
 use consigner_net::{HostAllowlist, HostProblem, Peer};
-use futures::FutureExt as _;
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::header::CONNECTION;
 use http::request::Parts;
 use http::{Method, Version};
@@ -31,7 +32,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
-use tower::Service as _;
+use tower::layer::layer_fn;
+use tower::{Service as _, service_fn};
 
 /// The state of the checks that run before routing.
 pub(crate) struct Admission {
@@ -236,25 +238,28 @@ impl Deadline {
 }
 
 /// Runs an endpoint within its deadline, and passes its requirement on to the extractors.
-pub(crate) async fn run_with_deadline(
-    State((requirement, deadline)): State<(Requirement, Deadline)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    request.extensions_mut().insert(requirement);
+pub(crate) fn with_deadline<S: Clone + 'static>(
+    endpoint: MethodRouter<S>,
+    requirement: Requirement,
+    deadline: Deadline,
+) -> MethodRouter<S> {
+    // Not axum's `from_fn`, which clones and boxes the route again for each request.
+    endpoint.route_layer(layer_fn(move |mut route: Route| {
+        service_fn(move |mut request: Request| {
+            request.extensions_mut().insert(requirement);
 
-    let limit = if request.version() >= Version::HTTP_2 {
-        deadline.http2
-    } else {
-        deadline.http1
-    };
+            let limit = if request.version() >= Version::HTTP_2 {
+                deadline.http2
+            } else {
+                deadline.http1
+            };
 
-    match tokio::time::timeout(limit, next.run(request)).await {
-        Ok(response) => response,
-        Err(_) => {
-            ApiError::Unavailable(format!("no answer within {} s", limit.as_secs())).into_response()
-        }
-    }
+            tokio::time::timeout(limit, route.call(request)).unwrap_or_else(move |_| {
+                let reason = format!("no answer within {} s", limit.as_secs());
+                Ok(ApiError::Unavailable(reason).into_response())
+            })
+        })
+    }))
 }
 
 /// Records who checks this node's health. The token listener requires no certificate, so a health

@@ -14,12 +14,14 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 fn routes() -> MethodRouter {
-    let never = Router::new()
-        .route("/never", get(async || std::future::pending::<()>().await))
-        .route_layer(from_fn_with_state(
-            (Requirement::Nothing, Deadline::from_secs(3)),
-            middleware::run_with_deadline,
-        ));
+    let never = Router::new().route(
+        "/never",
+        middleware::with_deadline(
+            get(async || std::future::pending::<()>().await),
+            Requirement::Nothing,
+            Deadline::from_secs(3),
+        ),
+    );
 
     let routes = Router::new()
         .route(
