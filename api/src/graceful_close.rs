@@ -27,7 +27,8 @@ impl GracefulClose {
     #[must_use]
     pub fn wrap(self: Arc<Self>, mut routes: MethodRouter) -> Handler {
         Handler::from(service_fn(move |request: Request<_>| {
-            let (close, version) = (Arc::clone(&self), request.version());
+            let close = Arc::clone(&self);
+            let version = request.version();
             routes
                 .call(request)
                 .map_ok(move |response| close.mark(version, response))
@@ -66,7 +67,8 @@ mod tests {
 
     #[test]
     fn connections_end_with_their_next_answer_once_the_node_stops() {
-        let (running, stopping) = (node(false, true), node(true, true));
+        let running = node(false, true);
+        let stopping = node(true, true);
 
         assert_eq!(header(&running, Version::HTTP_11, StatusCode::OK), None);
         assert_eq!(
@@ -82,7 +84,8 @@ mod tests {
 
     #[test]
     fn a_node_that_is_not_ready_sends_away_whom_it_cannot_serve() {
-        let (ready, not_ready) = (node(false, true), node(false, false));
+        let ready = node(false, true);
+        let not_ready = node(false, false);
         let busy = StatusCode::SERVICE_UNAVAILABLE;
 
         assert_eq!(header(&not_ready, Version::HTTP_11, busy).unwrap(), "close");

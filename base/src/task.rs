@@ -85,7 +85,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_runs_although_nobody_waits_for_it() {
-        let ((first, first_ran), (second, second_ran)) = (oneshot::channel(), oneshot::channel());
+        let (first, first_ran) = oneshot::channel();
+        let (second, second_ran) = oneshot::channel();
 
         drop(spawn(async { first.send(1) }));
         drop(spawn_blocking(|| second.send(2)));

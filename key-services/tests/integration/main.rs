@@ -4,7 +4,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    reason = "tests"
+    reason = "test helpers report a failure by panicking or printing"
 )]
 
 mod sealers_support;

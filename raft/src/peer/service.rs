@@ -32,8 +32,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Serves the peer listener; a tower service to be handed to
-/// [`consigner_net::HttpListener::serve`].
+/// Serves the peer listener. Hand it to [`consigner_net::HttpListener::serve`].
 #[derive(Clone)]
 pub struct PeerService {
     cluster: Cluster,

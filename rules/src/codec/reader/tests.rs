@@ -1,6 +1,6 @@
 //! Compares the reader with that of `rmp_serde`, which 0.1 and 0.2 read their data with.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::DEPTH_MAX;
 use crate::codec::{DecodeError, FORMAT_VERSION, decode, encode, encode_named};
