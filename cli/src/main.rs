@@ -3,6 +3,10 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 
+/// mimalloc, because the system allocator accounts for a tenth of the CPU time of a signature.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// `OPEN_MAX` of macOS, where the hard limit is infinite but an infinite soft limit may be refused.
 const MACOS_OPEN_MAX: u64 = 10_240;
 

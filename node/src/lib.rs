@@ -11,8 +11,3 @@ pub mod report;
 pub mod serve;
 pub mod source;
 pub mod user;
-
-/// mimalloc, because the system allocator accounts for a tenth of the CPU time of a signature. It
-/// is set here, since `cli` is not optimized.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -203,7 +203,7 @@ impl Exporter {
     fn flush(&mut self) -> Result<()> {
         self.buffer.fill_unknown_roots();
         for entry in self.buffer.entries() {
-            self.sink.add_json(&entry?).context(CANNOT_WRITE)?;
+            self.sink.add(&entry).context(CANNOT_WRITE)?;
         }
 
         self.written += self.buffered as u64;

@@ -38,17 +38,13 @@ impl Sink {
 
     /// Appends one element to the file's `data` array.
     pub(super) fn add(&mut self, validator: &impl Serialize) -> io::Result<()> {
-        self.add_json(&serde_json::to_string(validator)?)
-    }
-
-    pub(super) fn add_json(&mut self, validator: &str) -> io::Result<()> {
         self.out.write_all(if self.validators == 0 {
             b"\n    "
         } else {
             b",\n    "
         })?;
         self.validators += 1;
-        self.out.write_all(validator.as_bytes())
+        serde_json::to_writer(&mut self.out, validator).map_err(io::Error::other)
     }
 
     /// Completes the file, syncs it and renames it into place. An error never leaves a partial file

@@ -29,7 +29,7 @@ pub fn until_stopped(
     watchdog: Option<Watchdog>,
     stop_with_stdin: bool,
 ) -> LocalBoxFuture<'static, Result<()>> {
-    // Boxed so that the node is compiled in this crate, since `cli` is not optimized.
+    // Boxed so that the node is compiled in this crate, which is optimized for speed.
     Box::pin(serve(prepared, version, watchdog, stop_with_stdin))
 }
 

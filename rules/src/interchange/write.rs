@@ -77,7 +77,7 @@ impl Interchange {
                 interchange_format_version: FORMAT_VERSION,
                 genesis_validators_root: self.genesis_validators_root,
             },
-            data: self.data().collect(),
+            data: self.entries().collect(),
         };
 
         let mut text = serde_json::to_string_pretty(&file).expect("texts and lists are JSON");
@@ -85,13 +85,8 @@ impl Interchange {
         text
     }
 
-    /// The elements of the file's `data` array as JSON, for a caller that writes a file piece by
-    /// piece.
-    pub fn entries(&self) -> impl Iterator<Item = serde_json::Result<String>> {
-        self.data().map(Validator::into_json)
-    }
-
-    fn data(&self) -> impl Iterator<Item = Validator> {
+    /// The elements of the file's `data` array, for a caller that writes a file piece by piece.
+    pub fn entries(&self) -> impl Iterator<Item = impl Serialize> {
         self.validators
             .iter()
             .map(|(public_key, records)| Validator::new(public_key, records))
@@ -146,9 +141,9 @@ fn covering_attestation(maxima: &ImportedAttestation) -> SignedAttestation {
 }
 
 #[derive(Serialize)]
-struct File {
+struct File<Entry> {
     metadata: Metadata,
-    data: Vec<Validator>,
+    data: Vec<Entry>,
 }
 
 #[derive(Serialize)]
@@ -180,11 +175,6 @@ struct Attestation {
 }
 
 impl Validator {
-    /// Not a closure, so that it is compiled and optimized in this crate.
-    fn into_json(self) -> serde_json::Result<String> {
-        serde_json::to_string(&self)
-    }
-
     fn new(public_key: &PublicKey, records: &Records) -> Self {
         let blocks = records.blocks.iter();
         let attestations = records.attestations.iter();

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use futures::future::{BoxFuture, try_join};
+use futures::future::try_join;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Error, Statement};
 
@@ -135,12 +135,9 @@ impl Protection {
 
     /// Checks and records an attestation in one transaction. After an error the connection is of no
     /// more use.
-    pub fn attest<'a>(
-        &'a mut self,
-        vote: &'a Attestation,
-    ) -> BoxFuture<'a, Result<Verdict, Web3SignerError>> {
+    pub async fn attest(&mut self, vote: &Attestation) -> Result<Verdict, Web3SignerError> {
+        let client = &self.session.client;
         let transaction = async {
-            let client = &self.session.client;
             // JDBC sends BEGIN along with the first statement.
             try_join(
                 client.batch_execute("BEGIN"),
@@ -150,9 +147,7 @@ impl Protection {
             let verdict = self.judge(vote).await?;
             client.batch_execute("COMMIT").await.map(|()| verdict)
         };
-
-        // Boxed so that it is optimized, which the benchmark's own code is not.
-        Box::pin(async { transaction.await.map_err(failed("the slashing check")) })
+        transaction.await.map_err(failed("the slashing check"))
     }
 
     async fn judge(&self, vote: &Attestation) -> Result<Verdict, Error> {
