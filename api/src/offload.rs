@@ -2,13 +2,12 @@
 //! that started them.
 
 use crate::error::ApiError;
-use consigner_base::task;
 
 /// Runs `work` on a blocking thread. A panic is logged and answered with 500.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    Ok(task::spawn_blocking(work).await?)
+    Ok(tokio::task::spawn_blocking(work).await?)
 }
 
 /// Runs `work` to completion even if the request is dropped, so that the outcome of a change is
@@ -17,7 +16,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    task::spawn(work).await?
+    tokio::spawn(work).await?
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Keeps a flood of refused connections or requests from becoming a flood of log lines.
 
-use consigner_base::task;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,7 +51,7 @@ impl LogThrottle {
         let is_allowed = window.count_line(Instant::now());
         // The first suppressed line schedules a report of how many were suppressed.
         if !is_allowed && window.suppressed == 1 && self.what.is_some() {
-            task::spawn(self.clone().report_suppressed_later());
+            tokio::spawn(self.clone().report_suppressed_later());
         }
         is_allowed
     }

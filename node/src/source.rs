@@ -2,7 +2,6 @@
 //! fails does not stop the others.
 
 use crate::config::SourceConfig;
-use consigner_base::task;
 use consigner_keys::source::{
     Candidate, KeyConfigSource, Leftover, LeftoverSearch, LoosePermissions, Material, SourceError,
 };
@@ -68,7 +67,7 @@ pub(crate) async fn gather_except(
         .as_ref()
         .map(|source| source.keystores.clone());
     let key_config = config.key_config.clone();
-    gathered.leftovers = task::spawn_blocking(move || search.run(keystores, key_config))
+    gathered.leftovers = tokio::task::spawn_blocking(move || search.run(keystores, key_config))
         .await
         .unwrap_or_default();
 
@@ -185,7 +184,7 @@ fn refused_as_loose(candidate: &Candidate) -> Option<String> {
 async fn read_on_blocking_thread(
     read: impl FnOnce() -> Result<Vec<Candidate>, SourceError> + Send + 'static,
 ) -> Result<Vec<Candidate>, SourceError> {
-    let read = task::spawn_blocking(read).await;
+    let read = tokio::task::spawn_blocking(read).await;
     read.unwrap_or_else(|error| {
         Err(SourceError::Invalid(format!(
             "reading was interrupted: {error}"

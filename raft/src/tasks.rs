@@ -2,8 +2,6 @@
 
 use crate::types::OnFatal;
 use consigner_base::error::one_line;
-use consigner_base::task;
-use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
 /// The background tasks of a node.
@@ -24,8 +22,9 @@ impl Tasks {
     /// Runs `task` under [`supervise`] until [`Tasks::cancel`].
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let cancellation = self.cancellation.clone();
-        let task = cancellation.run_until_cancelled_owned(task.boxed());
-        supervise(name, &self.on_fatal, task.map(drop));
+        supervise(name, &self.on_fatal, async move {
+            cancellation.run_until_cancelled(task).await;
+        });
     }
 
     pub fn cancel(&self) {
@@ -45,8 +44,8 @@ pub fn supervise(
     task: impl Future<Output = ()> + Send + 'static,
 ) {
     let on_fatal = OnFatal::clone(on_fatal);
-    task::spawn(async move {
-        if let Err(join_error) = task::spawn(task).await
+    tokio::spawn(async move {
+        if let Err(join_error) = tokio::spawn(task).await
             && join_error.is_panic()
         {
             on_fatal(&format!("the task \"{name}\" panicked"));

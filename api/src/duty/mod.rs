@@ -23,7 +23,6 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::wire::DutyReport;
 use audit_log::NodeEvidence;
-use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_rules::PublicKey;
 use question::{Question, SEARCH_TIME_MAX};
@@ -88,7 +87,7 @@ pub fn answer_audit_searches(app: &App) {
                 return Err(BUSY.to_owned());
             };
 
-            let search = task::spawn_blocking(move || {
+            let search = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 audit_log::search(&audit, &question)
             });

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consigner_base::dial::tcp_within;
-use consigner_base::task;
 use consigner_base::time::Ticker;
 use h2::{Ping, PingPong};
 use rustls::ClientConfig;
@@ -238,7 +237,7 @@ async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     let addr = addr.clone();
     let ended = CancellationToken::new();
     let cancel_on_exit = ended.clone().drop_guard();
-    task::spawn(async move {
+    tokio::spawn(async move {
         let _cancel_on_exit = cancel_on_exit;
         dial::drive_while_trusted(&addr, proof, connection).await
     });

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consigner_base::backoff::Backoff;
-use consigner_base::task;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -235,7 +234,7 @@ impl Link {
         drop(state);
 
         // Spawned, so that a caller that gives up does not cancel the attempt for the others.
-        task::spawn(async move {
+        tokio::spawn(async move {
             let result = connect(&link.target, is_retry).await;
             let result = link.record_attempt(result);
             let is_timeout = result.as_ref().is_err_and(is_connect_timeout);
@@ -275,7 +274,7 @@ impl Link {
 
         *next_attempt_at = now + DETOUR_MIN;
         let link = self.clone();
-        task::spawn(async move {
+        tokio::spawn(async move {
             let direct = Target {
                 detour: None,
                 ..link.target.clone()

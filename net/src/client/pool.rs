@@ -8,7 +8,6 @@
 //!   connection whose server's certificate is no longer accepted. That would take a stream wrapper
 //!   and a connector, which together are about as long as this file.
 
-use consigner_base::task;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
@@ -161,7 +160,7 @@ async fn start_http1<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     // The task ends with the connection, or when the `Sender` is dropped, so cancelling a call
     // closes its connection.
     let addr = target.host_port();
-    task::spawn(async move { dial::drive_while_trusted(&addr, proof, connection).await });
+    tokio::spawn(async move { dial::drive_while_trusted(&addr, proof, connection).await });
     Ok(sender)
 }
 

@@ -2,7 +2,6 @@
 //! batches, because the cursor can only point between entries.
 
 use consigner_base::error::one_line;
-use consigner_base::task;
 use consigner_raft::{Cluster, Recorded, RecordedError};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::codec;
@@ -133,7 +132,7 @@ pub(super) async fn read_outbox<T: Send + 'static>(
     read: impl FnOnce(&Cluster) -> Result<T, RecordedError> + Send + 'static,
 ) -> Result<T, ArchiveError> {
     let cluster = cluster.clone();
-    let joined = task::spawn_blocking(move || read(&cluster)).await;
+    let joined = tokio::task::spawn_blocking(move || read(&cluster)).await;
     let result = joined.map_err(|_| ErrorKind::Other.error("reading the outbox failed"))?;
     result.map_err(|error| ErrorKind::Other.error(one_line(&error)))
 }

@@ -16,7 +16,7 @@ pub(super) fn start(
 ) -> Option<Arc<dyn ArchiveAccess>> {
     let postgres = config.archive.postgres.as_ref()?;
     let (archive, run) = crate::archive::start(postgres, cluster.clone());
-    consigner_base::task::spawn(background.clone().run_until_cancelled_owned(run));
+    tokio::spawn(background.clone().run_until_cancelled_owned(run));
 
     // A weak reference avoids a cycle, because the archive holds the cluster.
     let exporter = Arc::downgrade(&archive);

@@ -16,7 +16,6 @@ use consigner_api::{
     App, ArchiveAccess, ClientPolicy, KeyManagerPolicy, PreferredClient, RateLimit, archive_reader,
 };
 use consigner_base::error::{Context as _, Result};
-use consigner_base::task;
 use consigner_keys::DecryptPool;
 use consigner_raft::{
     ClusterOptions, Committer, DiskOptions, Member, OutboxMode, OutboxOptions, Retention,
@@ -91,7 +90,8 @@ async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>)
     let cluster_id = config.cluster_id;
     let sample = settings.attestation_sample;
 
-    let opened = task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
+    let opened =
+        tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
     let audit = opened?.context("cannot open this node's audit log")?;
     Ok((Auditor::with_duties(audit.clone(), sample), Some(audit)))
 }

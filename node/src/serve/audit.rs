@@ -10,7 +10,6 @@ mod opening;
 use crate::config::AuditConfig;
 use consigner_api::audit::{AuditSink, StoredLine};
 use consigner_base::error::one_line;
-use consigner_base::task;
 use consigner_raft::Maintenance;
 use consigner_rules::command::{AuditAnchor, Rejection};
 use consigner_rules::primitives::ClusterId;
@@ -130,7 +129,7 @@ impl NodeAudit {
         let last_sequence = anchors.last().map_or(0, |anchor| anchor.sequence);
 
         let audit = self.clone();
-        match task::spawn_blocking(move || audit.first_anchor_mismatch(&anchors)).await {
+        match tokio::task::spawn_blocking(move || audit.first_anchor_mismatch(&anchors)).await {
             Ok(Ok(None)) => true,
             Ok(Ok(Some(reason))) => self.begin_segment(last_sequence, reason).await,
             Ok(Err(error)) => {

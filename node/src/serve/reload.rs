@@ -7,7 +7,6 @@ use super::sources::Sources;
 use super::token::TokenFile;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader};
-use consigner_base::task;
 use consigner_net::tls::TlsHandle;
 use consigner_net::{TlsReload, TlsWatcher};
 use parking_lot::Mutex;
@@ -118,7 +117,7 @@ impl Reloader for ApiReloader {
         }
 
         let reload = self.0.clone();
-        task::spawn(async move { reload.reload_tls_and_token().await });
+        tokio::spawn(async move { reload.reload_tls_and_token().await });
         match &self.0.sources {
             Some(sources) => sources.request_run(),
             None => Ok(()),

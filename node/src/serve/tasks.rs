@@ -5,7 +5,6 @@ use super::parts::{OnFatal, Parts};
 use super::readiness::Readiness;
 use crate::config::Config;
 use consigner_api::App;
-use consigner_base::task;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -69,9 +68,9 @@ pub(super) fn spawn_essential(
 ) {
     let on_fatal = on_fatal.clone();
     let stopped = background.clone();
-    let run = task::spawn(background.clone().run_until_cancelled_owned(run));
+    let run = tokio::spawn(background.clone().run_until_cancelled_owned(run));
 
-    task::spawn(async move {
+    tokio::spawn(async move {
         let result = run.await;
         if !stopped.is_cancelled() {
             on_fatal(&format!(
@@ -101,5 +100,5 @@ pub(super) fn start_development_key_import(
             Err(error) => tracing::error!(%error, "keys.import failed"),
         }
     };
-    task::spawn(background.clone().run_until_cancelled_owned(import));
+    tokio::spawn(background.clone().run_until_cancelled_owned(import));
 }

@@ -20,7 +20,6 @@ pub use fetch::{PeerAnswers, PeerRows};
 
 use crate::disk::storage::OpenStorage;
 use crate::types::Unavailable;
-use consigner_base::task;
 pub use consigner_storage::outbox::{Retention, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
 use serde::{Deserialize, Serialize};
@@ -170,5 +169,5 @@ async fn with_outbox_blocking<T: Send + 'static>(
     work: impl FnOnce(&Outbox) -> Result<T, OutboxError> + Send + 'static,
 ) -> Result<T, OutboxTaskError> {
     let outbox = storage.outbox()?;
-    Ok(task::spawn_blocking(move || work(&outbox)).await??)
+    Ok(tokio::task::spawn_blocking(move || work(&outbox)).await??)
 }

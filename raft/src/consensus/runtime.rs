@@ -7,7 +7,6 @@
 //! openraft can switch its tick off, but the tick's timer then still wakes the node thirteen times
 //! a second. So the timer itself is paused here.
 
-use futures::FutureExt as _;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;
 use std::pin::Pin;
@@ -51,12 +50,10 @@ impl AsyncRuntime for LenientRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Boxed, for the reason given in `consigner_base::task`.
-        let future = future.boxed();
-        Tokio::spawn(match IS_TICK_PAUSED.try_with(Clone::clone) {
-            Ok(is_paused) => IS_TICK_PAUSED.scope(is_paused, future).boxed(),
-            Err(_) => future,
-        })
+        match IS_TICK_PAUSED.try_with(Clone::clone) {
+            Ok(is_paused) => Tokio::spawn(IS_TICK_PAUSED.scope(is_paused, future)),
+            Err(_) => Tokio::spawn(future),
+        }
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

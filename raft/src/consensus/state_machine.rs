@@ -14,7 +14,6 @@ use crate::keyring::updates::{self, KeyringUpdate, OnKeys};
 use crate::types::{OnFatal, OnIntent, OnPolicy};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, one_line};
-use consigner_base::task;
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
 use consigner_rules::{Change, Command, State, codec};
@@ -242,7 +241,7 @@ impl StateMachine {
         context: &str,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, AnyError> {
-        let result = task::spawn_blocking(work)
+        let result = tokio::task::spawn_blocking(work)
             .await
             .unwrap_or_else(|panic| Err(panic.into()));
 

@@ -11,7 +11,6 @@ use crate::proposals::barrier::Barriers;
 use crate::tasks::Tasks;
 use crate::types::Unavailable;
 use consigner_base::error::{Error, one_line};
-use consigner_base::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -46,7 +45,7 @@ impl Eraser {
             stores.ok_or_else(|| Unavailable::because("this node is stopping"))?;
 
         let on_fatal = Arc::clone(&self.tasks.on_fatal);
-        let erasing = task::spawn_blocking(move || -> Result<(), Error> {
+        let erasing = tokio::task::spawn_blocking(move || -> Result<(), Error> {
             snapshots.keep_only_latest()?;
             let erased = store.erase_records();
             Ok(erased.inspect_err(|error| on_fatal(&one_line(error)))?)

@@ -10,7 +10,6 @@ use crate::liveness::Liveness;
 use crate::status::telemetry::gauge;
 use crate::tasks::Tasks;
 use crate::types::Leadership;
-use consigner_base::task;
 use consigner_base::time::Ticker;
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
@@ -75,12 +74,13 @@ impl DiskWatch {
         let probe = self.disk.options.probe.clone();
         let dir = self.disk.dir.clone();
 
-        let task = task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
-            Ok((
-                probe(&dir)?,
-                scan_sizes.then(|| data_use(&dir)).transpose()?,
-            ))
-        });
+        let task =
+            tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
+                Ok((
+                    probe(&dir)?,
+                    scan_sizes.then(|| data_use(&dir)).transpose()?,
+                ))
+            });
         let result = match tokio::time::timeout(MEASURE_TIMEOUT, task).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(io::Error::other(error)),
@@ -149,7 +149,7 @@ impl DiskWatch {
             return;
         };
 
-        let flush = task::spawn_blocking(move || store.flush_durable());
+        let flush = tokio::task::spawn_blocking(move || store.flush_durable());
         if let Ok(Ok(Err(error))) = tokio::time::timeout(MEASURE_TIMEOUT, flush).await {
             self.tasks.stop_for(&error);
         }

@@ -12,7 +12,6 @@ use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
 use crate::rejoin::Rejoin;
 use crate::types::{Leadership, Member};
-use consigner_base::task;
 use consigner_base::time::until_next_multiple;
 use consigner_storage::log::WalStats;
 use openraft::ServerState;
@@ -186,7 +185,7 @@ impl Elector {
                     tracing::info!("standing for election");
 
                     let raft = self.consensus.raft.clone();
-                    task::spawn(async move {
+                    tokio::spawn(async move {
                         if let Err(error) = raft.trigger().elect().await {
                             tracing::warn!(%error, "could not stand for election");
                         }
@@ -210,7 +209,7 @@ impl Elector {
                         // election.
                         let consensus = self.consensus.clone();
                         let peers = Arc::clone(&self.peers);
-                        task::spawn(async move { say_goodbye(&consensus, &peers).await });
+                        tokio::spawn(async move { say_goodbye(&consensus, &peers).await });
                     }
                 }
             }
@@ -227,7 +226,7 @@ impl Elector {
             };
 
             let elector = self.clone();
-            task::spawn(async move {
+            tokio::spawn(async move {
                 let timeout = elector.peers.links.latencies.time_limit(
                     node,
                     Work::None,
@@ -276,7 +275,7 @@ impl Elector {
             }
 
             let elector = self.clone();
-            task::spawn(async move {
+            tokio::spawn(async move {
                 elector.probe(id, &member).await;
                 elector
                     .liveness

@@ -42,7 +42,6 @@ use crate::status::measurements::record_elections;
 use crate::tasks::Tasks;
 use crate::types::{Member, Timing};
 use consigner_base::error::{Context as _, Error};
-use consigner_base::task;
 use consigner_storage::LogPosition;
 use consigner_storage::log::WalOptions;
 use consigner_storage::progress::Phase;
@@ -284,9 +283,10 @@ async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, Error> 
         ..WalOptions::default()
     };
 
-    let recovered =
-        task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal_options))
-            .await;
+    let recovered = tokio::task::spawn_blocking(move || {
+        recover::recover(&path, node_id, cluster_id, wal_options)
+    })
+    .await;
     recovered.context("raft could not start: recovery panicked")?
 }
 

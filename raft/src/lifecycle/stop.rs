@@ -6,7 +6,6 @@ use crate::election::transfer::{TransferError, say_goodbye};
 use crate::types::Leadership;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::task;
 use consigner_storage::StateStore;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +110,7 @@ pub async fn close(
         tokio::time::sleep(STORE_RELEASE_POLL_INTERVAL).await;
     }
 
-    let closing = task::spawn_blocking(move || {
+    let closing = tokio::task::spawn_blocking(move || {
         let store = Arc::into_inner(store).context("the state machine is still in use");
         let closed = store.and_then(|store| {
             save(&store)?;

@@ -7,7 +7,6 @@ use crate::membership::view::MembersView;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
-use consigner_base::task;
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use std::collections::BTreeSet;
@@ -135,7 +134,7 @@ impl MembershipChanger {
         change: Change,
     ) -> Result<MembershipChange, MembershipError> {
         let changer = self.clone();
-        let task = task::spawn(async move { changer.change_exclusively(change).await });
+        let task = tokio::spawn(async move { changer.change_exclusively(change).await });
         task.await.unwrap_or_else(|_| {
             Err(MembershipError::Unavailable(
                 "the membership change ended unexpectedly".to_owned(),

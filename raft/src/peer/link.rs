@@ -18,7 +18,6 @@ use crate::rejoin::incarnations::{BootRefusal, PeerIncarnations, is_rolled_back}
 use crate::types::{Member, OnFatal};
 use bytes::Bytes;
 use consigner_base::error::one_line;
-use consigner_base::task;
 use consigner_net::tls::ClientConfig;
 use consigner_net::{ChannelError, Detour, PeerCertificate, PeerChannel, Tunnel};
 use consigner_rules::codec;
@@ -319,7 +318,7 @@ impl Links {
     pub fn stop_after_rollback(self: &Arc<Self>, by: u64, reason: String) {
         self.rejoin_guard.expel_durably(&reason);
         let links = Arc::clone(self);
-        task::spawn(async move {
+        tokio::spawn(async move {
             tokio::time::sleep(EXIT_DELAY).await;
             links.stop_as_expelled(by, &reason);
         });

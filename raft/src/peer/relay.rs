@@ -5,7 +5,6 @@ use crate::liveness::Liveness;
 use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use consigner_base::dial;
-use consigner_base::task;
 use consigner_net::upgrade_to_tunnel;
 use http::{HeaderMap, Request, StatusCode};
 use hyper::body::Incoming;
@@ -74,7 +73,7 @@ pub async fn accept_tunnel(
         }
     };
 
-    task::spawn(async move {
+    tokio::spawn(async move {
         let Ok(mut tunnel) = upgrade_to_tunnel(request).await else {
             return;
         };

@@ -15,7 +15,6 @@ use crate::rejoin::announced_floor::accept_announced_floor;
 use crate::restore::old_members::read_restore_record;
 use bytes::Bytes;
 use consigner_base::error::one_line;
-use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_net::Handler;
 use consigner_net::{LogThrottle, Peer, TunnelAcceptor};
@@ -450,7 +449,8 @@ impl PeerService {
     async fn identify(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let identifier = self.cluster.parts.identifier.clone();
         let request = decode_request(body)?;
-        let identified = task::spawn_blocking(move || identifier.identify_myself(request)).await;
+        let identified =
+            tokio::task::spawn_blocking(move || identifier.identify_myself(request)).await;
 
         let to_error_response = |_| {
             ErrorResponse(
@@ -582,7 +582,7 @@ impl PeerService {
 
         // In its own task, so the permit is held until openraft answers, even if the caller gives
         // up.
-        let appended = task::spawn(async move {
+        let appended = tokio::spawn(async move {
             let answer = cluster.consensus.raft.append_entries(append.request).await;
             if answer
                 .as_ref()

@@ -14,7 +14,6 @@ use crate::peer::wire::Failure;
 use crate::proposals::entry_time::EntryClock;
 use crate::tasks::supervise;
 use crate::types::{Logged, OnFatal};
-use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_rules::command::COMMAND_BYTES_MAX;
 use consigner_rules::slashing::AgreedDuty;
@@ -383,7 +382,7 @@ impl Worker {
             Ok(written) => {
                 let raft = self.raft.clone();
                 let hold_time = self.hold_time();
-                task::spawn(async move {
+                tokio::spawn(async move {
                     let mut agreed = pin!(await_commit(&raft, written));
                     let early_result = tokio::time::timeout(hold_time, &mut agreed).await;
                     drop(gate_permit);

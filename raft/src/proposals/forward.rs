@@ -12,7 +12,6 @@ use crate::proposals::trace::{self, TRACED_MAX};
 use crate::tasks::supervise;
 use crate::types::{Member, OnFatal};
 use consigner_base::error::one_line;
-use consigner_base::task;
 use consigner_base::trace::{Context, Kind, Span};
 use consigner_rules::SignIntent;
 use std::pin::pin;
@@ -148,7 +147,7 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
         jobs.retain(|job| !job.reply.is_closed());
         if !jobs.is_empty() {
             let links = Arc::clone(&links);
-            task::spawn(async move {
+            tokio::spawn(async move {
                 let leader = jobs.first().map_or(0, |job| job.leader);
                 let round_trip = links
                     .latencies

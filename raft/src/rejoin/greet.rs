@@ -10,7 +10,6 @@ use crate::rejoin::Rejoin;
 use crate::rejoin::handshake::{HELLO_TIMEOUT, SERVING_BOOT_TIMEOUT};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
-use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_net::ChannelError;
 use consigner_storage::LogPosition;
@@ -57,7 +56,7 @@ impl Greeter {
             .to_string();
             if boot_order == BootOrder::Same && hello.term >= minimum.term {
                 // Spawned, so that the refusal does not wait for the extra call.
-                task::spawn(self.clone().report_rollback_if_confirmed(
+                tokio::spawn(self.clone().report_rollback_if_confirmed(
                     (node, member),
                     minimum.floor,
                     reason.clone(),
@@ -98,9 +97,10 @@ impl Greeter {
 
         let incarnations = Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
-        let store_result =
-            task::spawn_blocking(move || incarnations.admit_boot(node, &boot, &member.incarnation))
-                .await;
+        let store_result = tokio::task::spawn_blocking(move || {
+            incarnations.admit_boot(node, &boot, &member.incarnation)
+        })
+        .await;
         match store_result {
             Ok(admission) => admission?,
             Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),

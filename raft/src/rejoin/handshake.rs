@@ -20,7 +20,6 @@ use crate::tasks::Tasks;
 use crate::types::Member;
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
-use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_safety::admission::LogStatus;
 use consigner_safety::admission::acked::Behind;
@@ -208,7 +207,7 @@ impl Rejoiner {
         }
 
         let rejoin = Arc::clone(&self.rejoin);
-        match task::spawn_blocking(move || rejoin.doubt.set_marked(is_doubted)).await {
+        match tokio::task::spawn_blocking(move || rejoin.doubt.set_marked(is_doubted)).await {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => self.tasks.stop_for(&error),
             Err(panic) => self.tasks.stop_for(&panic),
@@ -358,7 +357,7 @@ impl Rejoiner {
                 // Spawned, because an unresponsive member must not delay the round.
                 let gossip = self.gossip.clone();
                 let member = member.clone();
-                task::spawn(async move { gossip.send_membership(node, &member).await });
+                tokio::spawn(async move { gossip.send_membership(node, &member).await });
                 Answer::Silent(reason)
             }
             // Only 503 and 425 mean that the peer is holding this node back. A member that does not
@@ -389,7 +388,7 @@ impl Rejoiner {
             .collect();
 
         let store = Arc::clone(&self.rejoin.incarnations);
-        match task::spawn_blocking(move || store.record_newer_boots(reported_boots)).await {
+        match tokio::task::spawn_blocking(move || store.record_newer_boots(reported_boots)).await {
             Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
                 self.tasks.stop_for(&error);

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use consigner_base::bail;
 use consigner_base::dial;
 use consigner_base::error::{Context as _, Error, one_line};
-use consigner_base::task;
 use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
@@ -265,5 +264,5 @@ pub async fn read_restore_record(storage: &OpenStorage) -> io::Result<Option<Res
     let Some(dir) = dir else {
         return Err(io::Error::other("the node is stopping"));
     };
-    task::spawn_blocking(move || Restored::read(&dir)).await?
+    tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
 }

@@ -5,7 +5,6 @@ use crate::local::LocalNode;
 use crate::proposals::barrier::Barriers;
 use crate::restore::backup::{BackupMember, BackupSummary, Maxima};
 use crate::types::Unavailable;
-use consigner_base::task;
 use consigner_rules::codec;
 use consigner_storage::backup;
 use std::time::Duration;
@@ -67,7 +66,7 @@ pub async fn take_backup(
         maxima: Maxima::default(),
     };
 
-    let encoded = task::spawn_blocking(move || {
+    let encoded = tokio::task::spawn_blocking(move || {
         summary.records = state.records().count() as u64;
         summary.maxima = Maxima::of(&state);
         let content = backup::encode(&codec::encode(&summary), state.records());

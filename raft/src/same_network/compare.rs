@@ -5,7 +5,6 @@ use crate::rejoin::Rejoin;
 use crate::same_network::{SameNetwork, WrongNetwork};
 use crate::status::StatusReporter;
 use crate::tasks::Tasks;
-use consigner_base::task;
 use consigner_base::time::{now_ms, until_next_multiple};
 use consigner_storage::network as note;
 use std::collections::BTreeMap;
@@ -165,7 +164,7 @@ impl NetworkWatch {
             }
         };
 
-        let _retried_later = task::spawn_blocking(write).await;
+        let _retried_later = tokio::task::spawn_blocking(write).await;
     }
 
     fn stop_for_wrong_network(&self, error: &WrongNetwork) {

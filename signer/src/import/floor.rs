@@ -5,7 +5,6 @@ use super::candidate::{ImportCandidate, ImportSecret};
 use super::note::Outlook;
 use crate::error::SignerError;
 use crate::keys::held::held_keys;
-use consigner_base::task;
 use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
 use consigner_raft::restore::newest_epoch;
@@ -307,7 +306,7 @@ async fn newest_committed_ms(cluster: &Cluster) -> u64 {
     }
 
     let cluster = cluster.clone();
-    let read_task = task::spawn_blocking(move || {
+    let read_task = tokio::task::spawn_blocking(move || {
         let after = cluster.applied_index().saturating_sub(LAST_ENTRIES);
         cluster.recorded_after(after, usize::MAX)
     });

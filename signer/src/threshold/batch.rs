@@ -2,7 +2,6 @@
 //! arrive during one wait for the next. Each priority has its own queue, and blocks never wait.
 
 use super::round::{Holders, HoldersError, Job};
-use consigner_base::task;
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::SignRequest;
 use consigner_keys::keyholder::shares::QUESTIONS_MAX;
@@ -44,7 +43,7 @@ impl Batcher {
         ];
         Self(lanes.map(|(priority, asked_max)| {
             let (jobs, queue) = mpsc::unbounded_channel();
-            task::spawn(start_rounds(Arc::clone(holders), priority, queue));
+            tokio::spawn(start_rounds(Arc::clone(holders), priority, queue));
             Lane {
                 jobs,
                 waiting: Semaphore::new(WAITING_MAX),
@@ -103,7 +102,7 @@ async fn start_rounds(
         }
 
         let round =
-            task::spawn(Arc::clone(&holders).run_round(priority, std::mem::take(&mut jobs)));
+            tokio::spawn(Arc::clone(&holders).run_round(priority, std::mem::take(&mut jobs)));
         if !may_wait {
             continue;
         }

@@ -10,7 +10,6 @@ pub use round::{HoldersError, WRONG_PARTIALS};
 
 use crate::keys::view::KeyView;
 use batch::Batcher;
-use consigner_base::task;
 use consigner_keys::keyholder::shares::Host;
 use consigner_raft::Committer;
 use consigner_rules::clock::SlotClock;
@@ -52,7 +51,7 @@ impl Threshold {
 
         let local = LocalHolder::serve(cluster, Arc::clone(&keys.loader), settings.limits);
         let holders = Holders::new(cluster.clone(), local, keys.clone());
-        task::spawn(probe::keep_probing(Arc::downgrade(&holders)));
+        tokio::spawn(probe::keep_probing(Arc::downgrade(&holders)));
         Self {
             admins: settings.admins,
             batcher: Batcher::start(&holders),

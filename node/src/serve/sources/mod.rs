@@ -15,7 +15,6 @@ use super::parts::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus};
-use consigner_base::task;
 use consigner_base::time::Ticker;
 use consigner_keys::DecryptPool;
 use consigner_keys::source::KeyConfigSource;
@@ -156,7 +155,7 @@ impl Sources {
 
         if let Some(directory) = self.config.key_config.clone() {
             let named_files =
-                task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
+                tokio::task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
             paths.extend(named_files.await.unwrap_or_default());
         }
 
@@ -170,7 +169,7 @@ impl Sources {
 
 async fn fingerprint_of(paths: &Arc<[PathBuf]>) -> [u8; 32] {
     let paths = Arc::clone(paths);
-    task::spawn_blocking(move || fingerprint::of(&paths))
+    tokio::task::spawn_blocking(move || fingerprint::of(&paths))
         .await
         .unwrap_or_default()
 }
