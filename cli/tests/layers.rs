@@ -132,7 +132,6 @@ const ASSEMBLY: &[(&str, &str)] = &[
 const PURE: &[&str] = &[
     "consigner-safety",
     "hex",
-    "rmp",
     "rmp-serde",
     "serde",
     // Network files of the consensus specification are YAML; another crate reads the file.
