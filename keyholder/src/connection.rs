@@ -4,11 +4,12 @@ use crate::attestation::Expected;
 use crate::identity::{self, UntrustedKeyholder};
 use crate::tls::{self, TlsKey};
 use consigner_base::error::Error;
-use consigner_keys::keyholder::{Answer, Identity, Refusal, Reply, Request, Stream, frame};
-use futures::future::BoxFuture;
+use consigner_keys::keyholder::{Answer, Identity, Refusal, Reply, Request, frame};
 use rustls_pki_types::ServerName;
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::client::TlsStream;
 
 /// Leaves time for a keyholder that has just started to generate its keys.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -44,30 +45,11 @@ fn connection_failed(error: impl Into<Error>) -> ConnectError {
 }
 
 /// Secures a stream to a keyholder, and verifies its attestation if one is `expected`.
-pub async fn secure_and_attest(
-    stream: impl Stream,
+pub async fn secure_and_attest<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
     node_key: &TlsKey,
     expected: Option<&Expected>,
-) -> Result<Secured, ConnectError> {
-    secure_boxed(Box::new(stream), node_key, expected).await
-}
-
-type Secured = (Box<dyn Stream>, Identity);
-
-/// Not generic, so that the TLS stream is compiled in this crate.
-fn secure_boxed<'a>(
-    stream: Box<dyn Stream>,
-    node_key: &'a TlsKey,
-    expected: Option<&'a Expected>,
-) -> BoxFuture<'a, Result<Secured, ConnectError>> {
-    Box::pin(secure(stream, node_key, expected))
-}
-
-async fn secure(
-    stream: Box<dyn Stream>,
-    node_key: &TlsKey,
-    expected: Option<&Expected>,
-) -> Result<Secured, ConnectError> {
+) -> Result<(TlsStream<S>, Identity), ConnectError> {
     let nonce = identity::nonce().map_err(connection_failed)?;
 
     let handshake = async {
@@ -113,5 +95,5 @@ async fn secure(
         return Err(UntrustedKeyholder::OtherKeys.into());
     }
 
-    Ok((Box::new(stream), identity))
+    Ok((stream, identity))
 }

@@ -74,12 +74,6 @@ struct Connection {
     last_id: u64,
 }
 
-/// A connection to a keyholder. It is passed in a box, so that the code that drives it is compiled
-/// once, with this crate's optimization.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for S {}
-
 impl Keyholder {
     /// Creates a client that is not connected yet.
     #[must_use]
@@ -100,7 +94,7 @@ impl Keyholder {
     /// future drives the connection, and resolves to the reason why it ended.
     pub fn connect(
         &self,
-        stream: Box<dyn Stream>,
+        stream: impl AsyncRead + AsyncWrite,
         identity: Identity,
     ) -> impl Future<Output = String> {
         let (requests, mut outbox) = mpsc::unbounded_channel();
@@ -402,7 +396,7 @@ mod tests {
         };
         let keyholder = Keyholder::new();
         let (stream, _unanswering) = tokio::io::duplex(4096);
-        let connection = pin!(keyholder.connect(Box::new(stream), identity));
+        let connection = pin!(keyholder.connect(stream, identity));
 
         tokio::select! {
             reason = connection => panic!("disconnected: {reason}"),

@@ -9,7 +9,7 @@ mod protocol;
 mod refusal;
 pub mod shares;
 
-pub use client::{Keyholder, KeyholderError, OnRefusal, Stream};
+pub use client::{Keyholder, KeyholderError, OnRefusal};
 pub use parcel::{Parcel, ParcelKey, Recipient};
 pub use protocol::{
     Answer, DataKeySecret, HandOver, Identity, Reply, Request, SignRequest, Status,

@@ -8,51 +8,48 @@ use super::{KeyLoader, KeyLoaderError};
 use crate::bls::SecretKey;
 use crate::keyholder::{
     Answer, DataKeySecret, HandOver, Identity, Keyholder, KeyholderError, Parcel, Refusal, Request,
-    Stream,
 };
 use crate::memory::scrubbed;
 use consigner_base::error::Error;
 use consigner_rules::PublicKey;
 use consigner_rules::command::SealedKey;
-use futures::future::BoxFuture;
 use std::convert::Infallible;
 use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 impl KeyLoader {
     /// Uses the keyholder at the other end of `stream` until the connection ends, and returns why
     /// it ended. From then on, all keys count as not decrypted.
-    pub fn use_keyholder(
+    pub async fn use_keyholder(
         &self,
-        stream: Box<dyn Stream>,
+        stream: impl AsyncRead + AsyncWrite,
         identity: Identity,
-    ) -> BoxFuture<'_, String> {
-        Box::pin(async move {
-            let Some(keyholder) = self.keyring.keyholder() else {
-                return "no keyholder is configured: this node holds the keys in its own process"
-                    .to_owned();
-            };
+    ) -> String {
+        let Some(keyholder) = self.keyring.keyholder() else {
+            return "no keyholder is configured: this node holds the keys in its own process"
+                .to_owned();
+        };
 
-            let connection = keyholder.connect(stream, identity);
-            self.retry_now();
-            let reason = tokio::select! {
-                reason = connection => reason,
-                never = self.watch_responsiveness(keyholder) => match never {},
-                never = self.unseal_shares() => match never {},
-            };
-            self.record_shares_closed();
+        let connection = keyholder.connect(stream, identity);
+        self.retry_now();
+        let reason = tokio::select! {
+            reason = connection => reason,
+            never = self.watch_responsiveness(keyholder) => match never {},
+            never = self.unseal_shares() => match never {},
+        };
+        self.record_shares_closed();
 
-            let mut index = self.index();
-            for public_key in self.keyring.public_keys() {
-                self.keyring.record_lost_by_keyholder(&public_key);
-            }
-            index.close_all();
-            drop(index);
+        let mut index = self.index();
+        for public_key in self.keyring.public_keys() {
+            self.keyring.record_lost_by_keyholder(&public_key);
+        }
+        index.close_all();
+        drop(index);
 
-            self.changed.send_replace(());
-            reason
-        })
+        self.changed.send_replace(());
+        reason
     }
 
     /// Logs when the keyholder stops or resumes responding, and wakes the tasks that depend on

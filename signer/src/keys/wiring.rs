@@ -1,13 +1,14 @@
 //! Builds the keyring, and connects it to the cluster's state and to its keyholder.
 
 use super::view::KeyView;
-use consigner_keys::keyholder::{HandOver, Identity, KeyholderError, Stream};
+use consigner_keys::keyholder::{HandOver, Identity, KeyholderError};
 use consigner_keys::{KeyLoader, Keyholder, Keyring, KeyringOptions, Sealers};
 use consigner_raft::{KeyringUpdate, OnKeys, OnSettle};
 use consigner_rules::primitives::ClusterId;
 use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The keyring as the code that starts a node sees it.
 #[derive(Clone)]
@@ -68,7 +69,11 @@ impl NodeKeys {
     }
 
     /// Uses a connection to the keyholder until it ends, and returns why it did.
-    pub async fn use_keyholder(&self, stream: Box<dyn Stream>, identity: Identity) -> String {
+    pub async fn use_keyholder(
+        &self,
+        stream: impl AsyncRead + AsyncWrite,
+        identity: Identity,
+    ) -> String {
         self.loader.use_keyholder(stream, identity).await
     }
 
