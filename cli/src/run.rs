@@ -222,12 +222,10 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
 
-    let result = runtime.block_on(serve::until_stopped(
-        prepared,
-        VERSION,
-        watchdog,
-        args.stop_with_stdin,
-    ));
+    // Boxed to avoid duplicated code; see `exit::run_async`.
+    let result = runtime.block_on(
+        serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
+    );
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
 

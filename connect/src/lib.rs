@@ -46,7 +46,6 @@ use consigner_base::error::{Context as _, Error};
 use consigner_net::tls::TlsHandle;
 use consigner_net::{TlsWatcher, prometheus};
 use dispatch::Dispatcher;
-use futures::future::BoxFuture;
 use keymanager::KeyManager;
 use listen::{Bound, bind_tcp};
 use nodes::Nodes;
@@ -78,12 +77,7 @@ pub struct Sidecar {
 
 impl Sidecar {
     /// Binds all listeners, then serves.
-    pub fn start(options: ConnectOptions) -> BoxFuture<'static, Result<Self, ConnectError>> {
-        // Boxed so that the sidecar is compiled in this crate, which is optimized for speed.
-        Box::pin(Self::bind_and_serve(options))
-    }
-
-    async fn bind_and_serve(options: ConnectOptions) -> Result<Self, ConnectError> {
+    pub async fn start(options: ConnectOptions) -> Result<Self, ConnectError> {
         options.check()?;
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
         let (dispatcher, signing_tls) = Dispatcher::new(nodes, &options)?;

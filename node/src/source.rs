@@ -5,7 +5,6 @@ use crate::config::SourceConfig;
 use consigner_keys::source::{
     Candidate, KeyConfigSource, Leftover, LeftoverSearch, LoosePermissions, Material, SourceError,
 };
-use futures::future::BoxFuture;
 use std::collections::HashSet;
 
 /// The result of reading all sources.
@@ -36,8 +35,8 @@ pub struct SourceRead {
 }
 
 /// Reads all sources; `loose` decides about files that other users can read.
-pub fn gather(config: &SourceConfig, loose: LoosePermissions) -> BoxFuture<'_, Gathered> {
-    Box::pin(async move { gather_except(config, loose, &HashSet::new()).await })
+pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered {
+    gather_except(config, loose, &HashSet::new()).await
 }
 
 /// As [`gather`], but without the files and secrets whose origins are in `skip`.
@@ -71,7 +70,9 @@ pub(crate) async fn gather_except(
         .await
         .unwrap_or_default();
 
-    gather_remote(config, skip, &mut gathered).await;
+    // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's
+    // recursion limit.
+    Box::pin(gather_remote(config, skip, &mut gathered)).await;
 
     gathered
         .candidates

@@ -1,7 +1,6 @@
 //! The cluster as the rest of the node sees it. There are three handles, and each dereferences to
 //! the next: `Committer`, `Maintenance` and [`Cluster`]. Their methods pass each call on to a
-//! component or a part. Except for signing, they box their futures: the code of an `async fn` is
-//! compiled again in each crate that awaits it.
+//! component or a part.
 
 mod archive;
 mod barriers;

@@ -16,7 +16,6 @@ use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
 use consigner_net::{ClientError, ClientTls, HttpsClient, PeerCertificate, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
-use futures::future::BoxFuture;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
@@ -216,67 +215,65 @@ impl ClusterClient {
     /// Sends a request to the first endpoint that responds. A node is skipped if it answers 503,
     /// belongs to a different cluster than the first node that responded, is not in a cluster, or
     /// is out of contact with a quorum. If all are skipped, returns the most informative response.
-    pub fn call<'a>(
-        &'a self,
+    pub async fn call(
+        &self,
         method: Method,
-        path: &'a str,
-        headers: &'a [(HeaderName, HeaderValue)],
+        path: &str,
+        headers: &[(HeaderName, HeaderValue)],
         body: Bytes,
         deadline: Duration,
-    ) -> BoxFuture<'a, Result<Answer, CallError>> {
-        Box::pin(async move {
-            let mut errors = Vec::new();
-            let mut best: Option<(_, Answer)> = None;
-            let is_read = method == Method::GET || path == path::POLICY_CHECK;
+    ) -> Result<Answer, CallError> {
+        let mut errors = Vec::new();
+        let mut best: Option<(_, Answer)> = None;
+        let is_read = method == Method::GET || path == path::POLICY_CHECK;
 
-            for endpoint in &self.endpoints {
-                let has_answer = best
-                    .as_ref()
-                    .is_some_and(|(_, answer)| answer.response.status.is_success());
-                let deadline = if has_answer {
-                    deadline.min(FALLBACK_TIMEOUT)
-                } else {
-                    deadline
-                };
+        for endpoint in &self.endpoints {
+            let has_answer = best
+                .as_ref()
+                .is_some_and(|(_, answer)| answer.response.status.is_success());
+            let deadline = if has_answer {
+                deadline.min(FALLBACK_TIMEOUT)
+            } else {
+                deadline
+            };
 
-                let url = format!("{endpoint}{path}");
-                let instance_header = self
-                    .instance
-                    .get()
-                    .map(|instance| (INSTANCE_HEADER, instance.clone()));
-                let headers: Vec<_> = headers.iter().cloned().chain(instance_header).collect();
+            let url = format!("{endpoint}{path}");
+            let instance_header = self
+                .instance
+                .get()
+                .map(|instance| (INSTANCE_HEADER, instance.clone()));
+            let headers: Vec<_> = headers.iter().cloned().chain(instance_header).collect();
 
-                let result = self
-                    .http
-                    .request(method.clone(), &url, &headers, body.clone(), deadline)
-                    .await;
-                match result {
-                    Ok(response) => {
-                        if let Some(instance) = response.headers.get(INSTANCE_HEADER) {
-                            self.instance.get_or_init(|| instance.clone());
-                        }
-
-                        let contact = Contact::of(&response.headers);
-                        *self.contact.lock() = contact;
-                        if contact.is_final(response.status, is_read) {
-                            return Ok(Answer { url, response });
-                        }
-
-                        let rank = contact.rank(response.status);
-                        if best.as_ref().is_none_or(|(best_rank, _)| rank > *best_rank) {
-                            best = Some((rank, Answer { url, response }));
-                        }
+            let result = self
+                .http
+                .request(method.clone(), &url, &headers, body.clone(), deadline)
+                .await;
+            match result {
+                Ok(response) => {
+                    if let Some(instance) = response.headers.get(INSTANCE_HEADER) {
+                        self.instance.get_or_init(|| instance.clone());
                     }
-                    Err(error @ ClientError::Http { .. }) if body.len() > HARMLESS_BYTES_MAX => {
-                        return Err(CallError::MayHaveKilled(one_line(&error)));
+
+                    let contact = Contact::of(&response.headers);
+                    *self.contact.lock() = contact;
+                    if contact.is_final(response.status, is_read) {
+                        return Ok(Answer { url, response });
                     }
-                    Err(error) => errors.push(one_line(&error)),
+
+                    let rank = contact.rank(response.status);
+                    if best.as_ref().is_none_or(|(best_rank, _)| rank > *best_rank) {
+                        best = Some((rank, Answer { url, response }));
+                    }
                 }
+                Err(error @ ClientError::Http { .. }) if body.len() > HARMLESS_BYTES_MAX => {
+                    return Err(CallError::MayHaveKilled(one_line(&error)));
+                }
+                Err(error) => errors.push(one_line(&error)),
             }
+        }
 
-            best.map(|(_, answer)| answer)
-                .ok_or(CallError::Unreachable(errors))
-        })
+        best.map(|(_, answer)| answer)
+            .ok_or(CallError::Unreachable(errors))
     }
 
     /// `GET` that expects JSON.

@@ -41,39 +41,37 @@ pub struct AwsKmsSealer {
 
 impl AwsKmsSealer {
     /// Sets up the client without calling KMS, so that a node starts while KMS is down.
-    pub fn connect(config: AwsKmsConfig) -> BoxFuture<'static, Result<Self, SealerError>> {
-        Box::pin(async move {
-            if config.key_id.trim().is_empty() {
-                let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";
-                return Err(SealerError::Config(Error::new(problem)));
+    pub async fn connect(config: AwsKmsConfig) -> Result<Self, SealerError> {
+        if config.key_id.trim().is_empty() {
+            let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";
+            return Err(SealerError::Config(Error::new(problem)));
+        }
+
+        let AwsKmsConfig {
+            mut key_id,
+            mut aws,
+        } = config;
+        let region = match KeyArn::parse(&key_id) {
+            Some(arn) if arn.is_multi_region() => {
+                let region = aws.region.clone().unwrap_or_else(|| arn.region.to_owned());
+                key_id = arn.in_region(&region);
+                region
             }
+            Some(arn) => arn.region.to_owned(),
+            None => aws::find_region(&aws).await.map_err(SealerError::Config)?,
+        };
+        aws.region.get_or_insert_with(|| region.clone());
 
-            let AwsKmsConfig {
-                mut key_id,
-                mut aws,
-            } = config;
-            let region = match KeyArn::parse(&key_id) {
-                Some(arn) if arn.is_multi_region() => {
-                    let region = aws.region.clone().unwrap_or_else(|| arn.region.to_owned());
-                    key_id = arn.in_region(&region);
-                    region
-                }
-                Some(arn) => arn.region.to_owned(),
-                None => aws::find_region(&aws).await.map_err(SealerError::Config)?,
-            };
-            aws.region.get_or_insert_with(|| region.clone());
-
-            // Only a key ARN identifies the current key. An alias ARN does not, so the key stays
-            // unknown until KMS reports it.
-            let is_key_arn = key_id.starts_with("arn:") && key_id.contains(":key/");
-            let current_arn = Mutex::new(is_key_arn.then(|| key_id.clone()));
-            Ok(Self {
-                home: new_connection(&aws, &region),
-                other_regions: Mutex::default(),
-                aws,
-                key_id,
-                current_arn,
-            })
+        // Only a key ARN identifies the current key. An alias ARN does not, so the key stays
+        // unknown until KMS reports it.
+        let is_key_arn = key_id.starts_with("arn:") && key_id.contains(":key/");
+        let current_arn = Mutex::new(is_key_arn.then(|| key_id.clone()));
+        Ok(Self {
+            home: new_connection(&aws, &region),
+            other_regions: Mutex::default(),
+            aws,
+            key_id,
+            current_arn,
         })
     }
 

@@ -13,7 +13,6 @@ use aws_sdk_secretsmanager::types::{ApiErrorType, Filter, FilterNameStringType, 
 use consigner_base::error::Error;
 use consigner_keys::remote::{AwsConfig, CallError, Failure};
 use consigner_keys::source::{AwsSecretSpec, Candidate, SourceError};
-use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _};
 use std::collections::{HashMap, HashSet};
 use zeroize::Zeroizing;
@@ -36,32 +35,26 @@ const CONCURRENCY: usize = 4;
 
 impl AwsSecretsSource {
     /// Fetches the listed secrets, except `skip`. The candidates come in the order of the list.
-    pub fn read<'a>(
-        &'a self,
-        skip: &'a HashSet<String>,
-    ) -> BoxFuture<'a, Result<Vec<Candidate>, SourceError>> {
-        Box::pin(async move {
-            let credentials = self.access_key.as_ref().map(|(id, secret)| {
-                Credentials::new(id.expose(), secret.expose(), None, None, "command line")
-            });
-            let manager = Manager::connect(&self.aws, credentials)
-                .await
-                .map_err(secrets::setup_error)?;
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
+        let credentials = self.access_key.as_ref().map(|(id, secret)| {
+            Credentials::new(id.expose(), secret.expose(), None, None, "command line")
+        });
+        let manager = Manager::connect(&self.aws, credentials)
+            .await
+            .map_err(secrets::setup_error)?;
 
-            let names = paging::list(skip, |next| manager.list_page(self, next)).await?;
-            let batches: Vec<Vec<String>> =
-                names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
+        let names = paging::list(skip, |next| manager.list_page(self, next)).await?;
+        let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
 
-            let fetched = stream::iter(batches)
-                .map(|batch| manager.fetch_all(batch))
-                .buffered(CONCURRENCY);
-            Ok(fetched
-                .collect::<Vec<_>>()
-                .await
-                .into_iter()
-                .flatten()
-                .collect())
-        })
+        let fetched = stream::iter(batches)
+            .map(|batch| manager.fetch_all(batch))
+            .buffered(CONCURRENCY);
+        Ok(fetched
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     /// Applies the exact filter. The server's own filter matches word prefixes and may ignore case.

@@ -11,7 +11,6 @@ use crate::remote::http;
 use consigner_base::error::Error;
 use consigner_keys::remote::{AzureAuthMode, AzureVault, CallError, Failure, SecretText};
 use consigner_keys::source::{Candidate, SourceError, Warning};
-use futures::future::BoxFuture;
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
@@ -35,15 +34,10 @@ impl AzureVaultSource {
 
     /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
     /// that says why.
-    pub fn read<'a>(
-        &'a self,
-        skip: &'a HashSet<String>,
-    ) -> BoxFuture<'a, Result<Vec<Candidate>, SourceError>> {
-        Box::pin(async move {
-            let client = Client::new(&self.vault).map_err(setup_error)?;
-            let names = paging::list(skip, |next| client.list_page(&self.tags, next)).await?;
-            Ok(cloud::fetch_all(&client, names).await)
-        })
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
+        let client = Client::new(&self.vault).map_err(setup_error)?;
+        let names = paging::list(skip, |next| client.list_page(&self.tags, next)).await?;
+        Ok(cloud::fetch_all(&client, names).await)
     }
 }
 

@@ -14,7 +14,6 @@ use base64::engine::general_purpose::STANDARD;
 use consigner_base::error::Error;
 use consigner_keys::remote::{CallError, Failure, GcpProject, SecretText};
 use consigner_keys::source::{Candidate, SourceError};
-use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -37,16 +36,11 @@ impl GcpSecretsSource {
 
     /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
     /// that says why.
-    pub fn read<'a>(
-        &'a self,
-        skip: &'a HashSet<String>,
-    ) -> BoxFuture<'a, Result<Vec<Candidate>, SourceError>> {
-        Box::pin(async move {
-            let client = Client::new(&self.project).map_err(setup_error)?;
-            let names =
-                paging::list(skip, |next| client.list_page(self.filter.as_deref(), next)).await?;
-            Ok(cloud::fetch_all(&client, names).await)
-        })
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
+        let client = Client::new(&self.project).map_err(setup_error)?;
+        let names =
+            paging::list(skip, |next| client.list_page(self.filter.as_deref(), next)).await?;
+        Ok(cloud::fetch_all(&client, names).await)
     }
 }
 

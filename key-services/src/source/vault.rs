@@ -9,7 +9,6 @@ use crate::remote::vault::{self, Permission, Pins, Session};
 use consigner_base::error::Error;
 use consigner_keys::remote::{CallError, Failure, SecretText, VaultAuth, VaultConfig};
 use consigner_keys::source::{Candidate, SourceError, VaultSecretAuth, VaultSecretSpec};
-use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _};
 use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -42,53 +41,48 @@ impl VaultKvSource {
     /// Lists and reads recursively. Takes the field `value` of each secret, or every field if it
     /// has none of that name. Leaves out those whose `MOUNT/PATH` is in `skip`. Must be called on a
     /// runtime.
-    pub fn read<'a>(
-        &'a self,
-        skip: &'a HashSet<String>,
-    ) -> BoxFuture<'a, Result<Vec<Candidate>, SourceError>> {
-        Box::pin(async move {
-            let mount = self.mount.trim_matches('/');
-            let path = self.path.trim_matches('/');
-            if !vault::is_safe_path(mount) || !(path.is_empty() || vault::is_safe_path(path)) {
-                return Err(SourceError::Invalid(format!(
-                    "{mount:?} and {path:?} are not a valid Vault mount and folder"
-                )));
-            }
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
+        let mount = self.mount.trim_matches('/');
+        let path = self.path.trim_matches('/');
+        if !vault::is_safe_path(mount) || !(path.is_empty() || vault::is_safe_path(path)) {
+            return Err(SourceError::Invalid(format!(
+                "{mount:?} and {path:?} are not a valid Vault mount and folder"
+            )));
+        }
 
-            let session = Session::open(
-                self.vault.clone(),
-                None,
-                SERVICE,
-                ATTEMPT_DEADLINE,
-                Workload::Bulk,
+        let session = Session::open(
+            self.vault.clone(),
+            None,
+            SERVICE,
+            ATTEMPT_DEADLINE,
+            Workload::Bulk,
+        );
+        let session = session.map_err(secrets::setup_error)?;
+        let engine = Engine {
+            session: &session,
+            mount,
+        };
+
+        let mut secrets = engine.list_below(path.to_owned()).await?;
+        if secrets.is_empty() {
+            engine.check_version().await?;
+            tracing::warn!(
+                mount = engine.mount,
+                path = self.path,
+                "this folder of Vault holds no secrets"
             );
-            let session = session.map_err(secrets::setup_error)?;
-            let engine = Engine {
-                session: &session,
-                mount,
-            };
+        }
 
-            let mut secrets = engine.list_below(path.to_owned()).await?;
-            if secrets.is_empty() {
-                engine.check_version().await?;
-                tracing::warn!(
-                    mount = engine.mount,
-                    path = self.path,
-                    "this folder of Vault holds no secrets"
-                );
-            }
-
-            secrets.retain(|path| !skip.contains(&format!("{mount}/{path}")));
-            let candidates = stream::iter(secrets)
-                .map(|path| engine.read_secret_keys(path))
-                .buffered(CONCURRENCY);
-            Ok(candidates
-                .collect::<Vec<_>>()
-                .await
-                .into_iter()
-                .flatten()
-                .collect())
-        })
+        secrets.retain(|path| !skip.contains(&format!("{mount}/{path}")));
+        let candidates = stream::iter(secrets)
+            .map(|path| engine.read_secret_keys(path))
+            .buffered(CONCURRENCY);
+        Ok(candidates
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .flatten()
+            .collect())
     }
 }
 

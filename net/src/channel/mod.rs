@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use futures::future::BoxFuture;
 use http::header::CONTENT_LENGTH;
 use http::uri::{Authority, Scheme};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
@@ -44,9 +43,6 @@ pub struct PeerChannel {
     link: Arc<Link>,
     authority: Authority,
 }
-
-/// A response, and the certificate of the server that gave it.
-type ResponseAndServer = (Response<Bytes>, Option<Arc<PeerCertificate>>);
 
 impl PeerChannel {
     /// A channel to `addr` (`host:port`, resolved at each connect) that accepts only a server whose
@@ -188,7 +184,7 @@ impl PeerChannel {
         body: Bytes,
         deadline: Duration,
         max_response_bytes: usize,
-    ) -> Result<ResponseAndServer, ChannelError> {
+    ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
         self.send(
             Method::POST,
             path,
@@ -201,30 +197,28 @@ impl PeerChannel {
     }
 
     /// As [`PeerChannel::call_with_metadata`], with any method.
-    pub fn send<'a>(
-        &'a self,
+    pub async fn send(
+        &self,
         method: Method,
-        path: &'a str,
-        headers: &'a [(HeaderName, HeaderValue)],
+        path: &str,
+        headers: &[(HeaderName, HeaderValue)],
         body: Bytes,
         deadline: Duration,
         max_response_bytes: usize,
-    ) -> BoxFuture<'a, Result<ResponseAndServer, ChannelError>> {
-        Box::pin(async move {
-            let expires_at = Instant::now() + deadline;
-            let request = self.build_request(method, path, headers, body)?;
-            let (conn, sender) = self.ready_sender(expires_at, deadline).await?;
+    ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
+        let expires_at = Instant::now() + deadline;
+        let request = self.build_request(method, path, headers, body)?;
+        let (conn, sender) = self.ready_sender(expires_at, deadline).await?;
 
-            conn.record_request_sent(Instant::now());
-            let exchange = self.exchange(&conn, sender, request, max_response_bytes);
-            let Ok(response) = timeout_at(expires_at, exchange).await else {
-                if conn.is_silent(Instant::now()) {
-                    self.link.retire(&conn, RetireReason::Silent);
-                }
-                return Err(self.deadline_error(deadline, true));
-            };
-            Ok((response?, conn.server.clone()))
-        })
+        conn.record_request_sent(Instant::now());
+        let exchange = self.exchange(&conn, sender, request, max_response_bytes);
+        let Ok(response) = timeout_at(expires_at, exchange).await else {
+            if conn.is_silent(Instant::now()) {
+                self.link.retire(&conn, RetireReason::Silent);
+            }
+            return Err(self.deadline_error(deadline, true));
+        };
+        Ok((response?, conn.server.clone()))
     }
 
     /// Finds a connection that takes a request. One that the server is closing takes none.

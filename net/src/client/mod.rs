@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::Full;
@@ -106,53 +105,51 @@ impl HttpsClient {
     /// of 4xx or 5xx is not an error. A `Host` among `headers` replaces the one from the URL. A
     /// request that a kept-alive connection never accepted is sent on another one. The first lookup
     /// of a name does not count against the deadline.
-    pub fn request<'a>(
-        &'a self,
+    pub async fn request(
+        &self,
         method: Method,
-        url: &'a str,
-        headers: &'a [(HeaderName, HeaderValue)],
+        url: &str,
+        headers: &[(HeaderName, HeaderValue)],
         body: Bytes,
         deadline: Duration,
-    ) -> BoxFuture<'a, Result<Response, ClientError>> {
-        Box::pin(async move {
-            let mut target = Target::parse(url)?;
-            let first_lookup = consigner_base::dial::prepare(&target.host_port()).await;
-            first_lookup.map_err(|source| ClientError::Connect {
-                url: target.to_string(),
-                source,
-            })?;
+    ) -> Result<Response, ClientError> {
+        let mut target = Target::parse(url)?;
+        let first_lookup = consigner_base::dial::prepare(&target.host_port()).await;
+        first_lookup.map_err(|source| ClientError::Connect {
+            url: target.to_string(),
+            source,
+        })?;
 
-            let send_with_redirects = async {
-                let mut headers: HeaderMap = headers.iter().cloned().collect();
-                for _ in 0..=REDIRECTS_MAX {
-                    let response = self.send(&method, &target, &headers, body.clone()).await?;
-                    let Some(next) = self.redirect_target(&target, &response)? else {
-                        return Ok(response);
-                    };
+        let send_with_redirects = async {
+            let mut headers: HeaderMap = headers.iter().cloned().collect();
+            for _ in 0..=REDIRECTS_MAX {
+                let response = self.send(&method, &target, &headers, body.clone()).await?;
+                let Some(next) = self.redirect_target(&target, &response)? else {
+                    return Ok(response);
+                };
 
-                    if next.authority != target.authority {
-                        // These headers must not reach another server.
-                        for header_name in [AUTHORIZATION, COOKIE, HOST] {
-                            headers.remove(header_name);
-                        }
+                if next.authority != target.authority {
+                    // These headers must not reach another server.
+                    for header_name in [AUTHORIZATION, COOKIE, HOST] {
+                        headers.remove(header_name);
                     }
-                    target = next;
                 }
+                target = next;
+            }
 
-                Err(ClientError::Redirect {
-                    url: url.to_owned(),
-                    reason: format!("more than {REDIRECTS_MAX} hops"),
-                })
-            };
-
-            let deadline_error = |_elapsed| ClientError::Deadline {
+            Err(ClientError::Redirect {
                 url: url.to_owned(),
-                deadline,
-            };
-            timeout(deadline, send_with_redirects)
-                .await
-                .map_err(deadline_error)?
-        })
+                reason: format!("more than {REDIRECTS_MAX} hops"),
+            })
+        };
+
+        let deadline_error = |_elapsed| ClientError::Deadline {
+            url: url.to_owned(),
+            deadline,
+        };
+        timeout(deadline, send_with_redirects)
+            .await
+            .map_err(deadline_error)?
     }
 
     fn redirect_target(

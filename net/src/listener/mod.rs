@@ -185,16 +185,7 @@ impl HttpListener {
         service: impl Into<Handler>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, usize> {
-        self.serve_boxed(service.into(), shutdown)
-    }
-
-    /// Not generic, so that its future is compiled in this crate.
-    fn serve_boxed(
-        self,
-        service: Handler,
-        shutdown: CancellationToken,
-    ) -> BoxFuture<'static, usize> {
-        Box::pin(self.accept_until(service, shutdown))
+        Box::pin(self.accept_until(service.into(), shutdown))
     }
 
     async fn accept_until(mut self, service: Handler, shutdown: CancellationToken) -> usize {

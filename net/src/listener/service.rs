@@ -49,8 +49,6 @@ where
 type BoxResponse = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
 /// A service without its type, so that the HTTP server is compiled once and not for each service.
-///
-/// The conversion is compiled in the crate that calls it, and runs for every request.
 #[derive(Clone)]
 pub struct Handler(Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, BoxResponse> + Send + Sync>);
 

@@ -6,7 +6,6 @@ use super::starting::Watchdog;
 use super::{Node, OnFatal};
 use crate::config::{Config, LogConfig};
 use consigner_base::error::{Context as _, Result};
-use futures::future::LocalBoxFuture;
 use std::io::Read as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,17 +22,7 @@ const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 /// A fatal error after startup (disk failure, diverged state) ends the process at once with exit
 /// code 1: nothing may be acknowledged after such an error, and a graceful shutdown would write to
 /// the same disk.
-pub fn until_stopped(
-    prepared: Prepared,
-    version: &'static str,
-    watchdog: Option<Watchdog>,
-    stop_with_stdin: bool,
-) -> LocalBoxFuture<'static, Result<()>> {
-    // Boxed so that the node is compiled in this crate, which is optimized for speed.
-    Box::pin(serve(prepared, version, watchdog, stop_with_stdin))
-}
-
-async fn serve(
+pub async fn until_stopped(
     prepared: Prepared,
     version: &'static str,
     watchdog: Option<Watchdog>,

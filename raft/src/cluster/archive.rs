@@ -4,7 +4,6 @@ use super::Cluster;
 use crate::archive::{OutboxStatus, PeerAnswers, PeerRows};
 use crate::outbox::{Recorded, RecordedError, decode_row};
 use consigner_rules::archive::ArchiveCursor;
-use futures::future::BoxFuture;
 
 impl Cluster {
     /// Index of the last entry whose changes can be read from the outbox.
@@ -47,13 +46,13 @@ impl Cluster {
 
     /// The first page of rows in `(after, upto]` that any member has; `None` if no member that
     /// answers has any. Waits a few seconds, once, for members that are down.
-    pub fn fetch_rows<'a>(
-        &'a self,
+    pub async fn fetch_rows(
+        &self,
         after: u64,
         upto: u64,
-        answers: &'a mut PeerAnswers,
-    ) -> BoxFuture<'a, Option<PeerRows>> {
-        Box::pin(self.parts.fetcher.fetch_rows(after, upto, answers))
+        answers: &mut PeerAnswers,
+    ) -> Option<PeerRows> {
+        self.parts.fetcher.fetch_rows(after, upto, answers).await
     }
 
     /// The cursor in the applied state; `None` before anything was archived.

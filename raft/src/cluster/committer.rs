@@ -15,7 +15,6 @@ use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::types::{Logged, Member, Unavailable};
 use consigner_rules::command::{ClusterIdentity, Proposal, Rejection};
 use consigner_rules::{Command, Outcome, SignRequest};
-use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::time::Duration;
@@ -85,12 +84,12 @@ impl Committer {
     }
 
     /// Asks another member for partial signatures.
-    pub fn ask_holder<'a>(
-        &'a self,
-        member: (u64, &'a Member),
+    pub async fn ask_holder(
+        &self,
+        member: (u64, &Member),
         request: Vec<u8>,
-    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
-        Box::pin(ask_keyholder(&self.peers, member, wire::HOLDER, request))
+    ) -> Result<Vec<u8>, String> {
+        ask_keyholder(&self.peers, member, wire::HOLDER, request).await
     }
 
     /// Proposes one command from any node and waits for its answer.
@@ -130,35 +129,32 @@ impl Committer {
     ///
     /// # Errors
     /// [`InitialiseError`]; after `Unavailable` the call may be repeated.
-    pub fn initialise(
+    pub async fn initialise(
         &self,
         members: BTreeMap<u64, Member>,
         identity: ClusterIdentity,
-    ) -> BoxFuture<'_, Result<(), InitialiseError>> {
-        Box::pin(self.parts.initialiser.initialise(members, identity))
+    ) -> Result<(), InitialiseError> {
+        self.parts.initialiser.initialise(members, identity).await
     }
 
     /// Makes a change on the leader, forwarding it if necessary.
-    pub fn change(
-        &self,
-        change: Change,
-    ) -> BoxFuture<'_, Result<MembershipChange, MembershipError>> {
-        Box::pin(self.parts.changer.change(change))
+    pub async fn change(&self, change: Change) -> Result<MembershipChange, MembershipError> {
+        self.parts.changer.change(change).await
     }
 
     /// Creates a token with which node `node`, and no other, may be added once within `lifetime`.
     /// Fails if the id is used or the lifetime is out of bounds.
-    pub fn join_token_create(
+    pub async fn join_token_create(
         &self,
         node: u64,
         lifetime: Duration,
-    ) -> BoxFuture<'_, Result<NewJoinToken, MembershipError>> {
-        Box::pin(self.parts.changer.join_token_create(node, lifetime))
+    ) -> Result<NewJoinToken, MembershipError> {
+        self.parts.changer.join_token_create(node, lifetime).await
     }
 
     /// Revokes a token. Returns whether the cluster held it.
-    pub fn join_token_revoke(&self, id: [u8; 8]) -> BoxFuture<'_, Result<bool, MembershipError>> {
-        Box::pin(self.parts.changer.join_token_revoke(id))
+    pub async fn join_token_revoke(&self, id: [u8; 8]) -> Result<bool, MembershipError> {
+        self.parts.changer.join_token_revoke(id).await
     }
 
     /// Lets this node take part on the operator's authority, although too few members answer to
@@ -180,10 +176,7 @@ impl Committer {
     /// # Errors
     /// The disk has no room for a snapshot, or the node does not catch up and compact its log
     /// within `timeout`.
-    pub fn erase_earlier_states(
-        &self,
-        timeout: Duration,
-    ) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(self.parts.eraser.erase_earlier_states(timeout))
+    pub async fn erase_earlier_states(&self, timeout: Duration) -> Result<(), Unavailable> {
+        self.parts.eraser.erase_earlier_states(timeout).await
     }
 }

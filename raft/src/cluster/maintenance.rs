@@ -11,7 +11,6 @@ use crate::types::Member;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::AuditAnchor;
 use consigner_rules::{Command, Outcome};
-use futures::future::BoxFuture;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -35,17 +34,12 @@ impl Maintenance {
     /// All entries up to and including `cursor` must already be durable in the archive: every node
     /// may purge them afterwards. The proposal is admitted even on a full disk, because it is what
     /// empties the outbox.
-    pub fn advance_archive(
+    pub async fn advance_archive(
         &self,
         after: u64,
         cursor: ArchiveCursor,
-    ) -> BoxFuture<'_, Result<(), AdvanceError>> {
-        Box::pin(advance_archive(
-            &self.consensus,
-            &self.parts.proposer,
-            after,
-            cursor,
-        ))
+    ) -> Result<(), AdvanceError> {
+        advance_archive(&self.consensus, &self.parts.proposer, after, cursor).await
     }
 
     /// Records the end of this node's audit log.
@@ -60,18 +54,18 @@ impl Maintenance {
 
     /// Moves leadership from this node to `to`, or to the first voter that has caught up. Returns
     /// the new leader.
-    pub fn hand_over(
+    pub async fn hand_over(
         &self,
         to: Option<u64>,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<u64, TransferError>> {
-        Box::pin(self.parts.handover.hand_over(to, timeout))
+    ) -> Result<u64, TransferError> {
+        self.parts.handover.hand_over(to, timeout).await
     }
 
     /// Prepares this node to stop: it no longer stands for election, and hands over leadership
     /// while it can still serve as a follower.
-    pub fn step_aside(&self, timeout: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(self.parts.handover.step_aside(timeout))
+    pub async fn step_aside(&self, timeout: Duration) {
+        self.parts.handover.step_aside(timeout).await
     }
 
     /// While this is set on the leader, followers sign for their clients instead of redirecting
@@ -81,11 +75,11 @@ impl Maintenance {
     }
 
     /// Asks the keyholder of another member.
-    pub fn ask_keyholder<'a>(
-        &'a self,
-        member: (u64, &'a Member),
+    pub async fn ask_keyholder(
+        &self,
+        member: (u64, &Member),
         request: Vec<u8>,
-    ) -> BoxFuture<'a, Result<Vec<u8>, String>> {
-        Box::pin(ask_keyholder(&self.peers, member, wire::KEYHOLDER, request))
+    ) -> Result<Vec<u8>, String> {
+        ask_keyholder(&self.peers, member, wire::KEYHOLDER, request).await
     }
 }

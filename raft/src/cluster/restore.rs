@@ -5,24 +5,24 @@ use crate::restore::backup::BackupSummary;
 use crate::restore::take_backup::{BackupError, take_backup};
 use crate::types::Unavailable;
 use consigner_base::error::Error;
-use futures::future::BoxFuture;
 use std::time::Duration;
 
 impl Cluster {
     /// The content of a backup that covers everything acknowledged before the call. `now_ms` is
     /// written into it.
-    pub fn backup(
+    pub async fn backup(
         &self,
         now_ms: u64,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<(BackupSummary, Vec<u8>), BackupError>> {
-        Box::pin(take_backup(
+    ) -> Result<(BackupSummary, Vec<u8>), BackupError> {
+        take_backup(
             &self.local,
             &self.consensus,
             &self.parts.barriers,
             now_ms,
             timeout,
-        ))
+        )
+        .await
     }
 
     /// If this node's records of what was signed may be incomplete, the reason.
@@ -44,14 +44,14 @@ impl Cluster {
 
     /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.
     /// Call this before proposing the floor.
-    pub fn may_resume(&self, now_ms: u64) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.parts.resume_check.may_resume(now_ms))
+    pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
+        self.parts.resume_check.may_resume(now_ms).await
     }
 
     /// Checks that every member accepts a floor that is lower than some validator's history. Older
     /// releases, recognisable by not reporting their network, reject such a floor, so their state
     /// would diverge.
-    pub fn may_resume_below_histories(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.parts.resume_check.may_resume_below_histories())
+    pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
+        self.parts.resume_check.may_resume_below_histories().await
     }
 }

@@ -4,7 +4,6 @@ use super::Cluster;
 use crate::disk::guard::DiskStatus;
 use crate::status::activity::ActivityLog;
 use crate::types::{NodeStatus, OnAuditSearch, OnIntent, Unavailable};
-use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -47,13 +46,13 @@ impl Cluster {
 
     /// The status of every member, asked over the peer channel; `Err` holds why a member did not
     /// answer.
-    pub fn cluster_status(&self) -> BoxFuture<'_, BTreeMap<u64, Result<NodeStatus, String>>> {
-        Box::pin(self.parts.reporter.cluster_status())
+    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+        self.parts.reporter.cluster_status().await
     }
 
     /// [`Self::cluster_status`] with each member's activity.
-    pub fn cluster_activity(&self) -> BoxFuture<'_, BTreeMap<u64, Result<NodeStatus, String>>> {
-        Box::pin(self.parts.reporter.cluster_activity())
+    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+        self.parts.reporter.cluster_activity().await
     }
 
     /// The record of this node's recent answers to sign requests.
@@ -82,11 +81,14 @@ impl Cluster {
 
     /// Sends a search request to every member, this node included. `Err` holds why a member gave no
     /// answer.
-    pub fn search_audit_logs<'a>(
-        &'a self,
-        request: &'a [u8],
+    pub async fn search_audit_logs(
+        &self,
+        request: &[u8],
         timeout: Duration,
-    ) -> BoxFuture<'a, BTreeMap<u64, Result<Vec<u8>, String>>> {
-        Box::pin(self.parts.audit_search.search_audit_logs(request, timeout))
+    ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
+        self.parts
+            .audit_search
+            .search_audit_logs(request, timeout)
+            .await
     }
 }

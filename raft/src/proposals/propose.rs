@@ -12,7 +12,6 @@ use crate::types::{Leadership, Logged, Unavailable};
 use consigner_base::error::one_line;
 use consigner_rules::command::{COMMAND_BYTES_MAX, Proposal, Rejection};
 use consigner_rules::{Command, Outcome, codec};
-use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -164,36 +163,34 @@ impl Proposer {
     }
 
     /// Like [`Self::propose`], but also returns the log index of each outcome.
-    pub fn propose_logged(
+    pub async fn propose_logged(
         &self,
         commands: Vec<Command>,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<Vec<Logged<Outcome>>, ProposeError>> {
-        Box::pin(async move {
-            let deadline = Instant::now() + timeout;
-            self.await_rules_for(&commands, deadline).await?;
+    ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
+        let deadline = Instant::now() + timeout;
+        self.await_rules_for(&commands, deadline).await?;
 
-            let mut outcomes = Vec::with_capacity(commands.len());
-            let mut chunk = Vec::new();
-            let mut bytes = 0;
-            for command in commands {
-                bytes += codec::encode(&command).len();
-                chunk.push(command);
-                if bytes >= PROPOSE_BYTES {
-                    outcomes.extend(
-                        self.propose_chunk(std::mem::take(&mut chunk), deadline)
-                            .await?,
-                    );
-                    bytes = 0;
-                }
+        let mut outcomes = Vec::with_capacity(commands.len());
+        let mut chunk = Vec::new();
+        let mut bytes = 0;
+        for command in commands {
+            bytes += codec::encode(&command).len();
+            chunk.push(command);
+            if bytes >= PROPOSE_BYTES {
+                outcomes.extend(
+                    self.propose_chunk(std::mem::take(&mut chunk), deadline)
+                        .await?,
+                );
+                bytes = 0;
             }
+        }
 
-            if !chunk.is_empty() {
-                outcomes.extend(self.propose_chunk(chunk, deadline).await?);
-            }
+        if !chunk.is_empty() {
+            outcomes.extend(self.propose_chunk(chunk, deadline).await?);
+        }
 
-            Ok(outcomes)
-        })
+        Ok(outcomes)
     }
 
     /// Repeats the whole chunk until every command has an outcome; commands are safe to repeat.

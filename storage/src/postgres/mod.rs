@@ -15,7 +15,6 @@ use std::error::Error as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio_postgres::config::{ChannelBinding as DriverBinding, SslMode, TargetSessionAttrs};
@@ -94,26 +93,23 @@ pub(crate) fn has_several_hosts(url: &str, server: &ServerProof) -> bool {
     url::config(url, server).is_ok_and(|(config, _)| config.get_hosts().len() > 1)
 }
 
-pub(crate) fn connect<'a>(target: &'a Target<'_>) -> BoxFuture<'a, Result<Session, ConnectFault>> {
-    Box::pin(async move {
-        let (mut config, mode) = url::config(target.url, target.server)?;
-        if target.writable {
-            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-        }
+pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault> {
+    let (mut config, mode) = url::config(target.url, target.server)?;
+    if target.writable {
+        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+    }
 
-        let source = target.password.clone();
-        let server = target.server.clone();
-        // The file system may hang, and the async threads must stay free for signing.
-        let task = tokio::task::spawn_blocking(move || read_credentials(&source, &server, mode));
-        let (password, tls) = task
-            .await
-            .map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
+    let source = target.password.clone();
+    let server = target.server.clone();
+    // The file system may hang, and the async threads must stay free for signing.
+    let task = tokio::task::spawn_blocking(move || read_credentials(&source, &server, mode));
+    let (password, tls) = task
+        .await
+        .map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
 
-        let open = |single_config| {
-            connect_to_address(single_config, target, password.as_ref(), tls.clone())
-        };
-        hosts::connect_to_first(&config, target.deadline, open).await
-    })
+    let open =
+        |single_config| connect_to_address(single_config, target, password.as_ref(), tls.clone());
+    hosts::connect_to_first(&config, target.deadline, open).await
 }
 
 /// Connects to one address.

@@ -27,7 +27,6 @@ use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::{KeySet, OAuthError, TokenVerifier};
 use consigner_rules::Network;
 use consigner_rules::primitives::Root;
-use futures::future::LocalBoxFuture;
 use std::sync::Arc;
 
 /// A configuration with the contents of all its files: everything a node needs to start.
@@ -54,60 +53,55 @@ pub(super) struct Secrets {
 /// # Errors
 /// Problems are reported in three stages, and the first stage that has any ends the check: invalid
 /// settings, unreadable files, then everything else.
-pub fn load<'a>(
-    settings: &'a Settings,
-    user: &'a User,
-) -> LocalBoxFuture<'a, Result<Prepared, ConfigError>> {
-    Box::pin(async move {
-        // Secrets are read from here on. The node logs later whether hardening succeeded.
-        let _hardening = consigner_keys::harden_process();
+pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigError> {
+    // Secrets are read from here on. The node logs later whether hardening succeeded.
+    let _hardening = consigner_keys::harden_process();
 
-        let config = config::resolve(settings)?.config;
-        let mut diagnostics = Diagnostics::new(settings);
-        diagnostics.warnings.clone_from(&settings.warnings);
-        if let Some(reason) = user.why_inaccessible(&settings.file, user::READ) {
-            diagnostics.refuse_transient("", format!("cannot be read {reason}"));
-        }
-        config.check_file_access(user, &mut diagnostics);
+    let config = config::resolve(settings)?.config;
+    let mut diagnostics = Diagnostics::new(settings);
+    diagnostics.warnings.clone_from(&settings.warnings);
+    if let Some(reason) = user.why_inaccessible(&settings.file, user::READ) {
+        diagnostics.refuse_transient("", format!("cannot be read {reason}"));
+    }
+    config.check_file_access(user, &mut diagnostics);
 
-        if !diagnostics.problems.is_empty() {
-            return Err(ConfigError(diagnostics.problems));
-        }
+    if !diagnostics.problems.is_empty() {
+        return Err(ConfigError(diagnostics.problems));
+    }
 
-        let chain = network::check(&config, &mut diagnostics);
-        let has_clock = chain
-            .as_ref()
-            .is_none_or(|chain| network::time_settings(&config, &chain.0).clock.is_some());
-        for (key, reason) in config.threshold_conflicts(has_clock) {
-            diagnostics.refuse(key, reason.to_owned());
-        }
+    let chain = network::check(&config, &mut diagnostics);
+    let has_clock = chain
+        .as_ref()
+        .is_none_or(|chain| network::time_settings(&config, &chain.0).clock.is_some());
+    for (key, reason) in config.threshold_conflicts(has_clock) {
+        diagnostics.refuse(key, reason.to_owned());
+    }
 
-        // Check memory before loading the secrets: the memory used to stretch a passphrase would count
-        // as in use.
-        for (key, warning) in sources::memory::shortages(&config) {
-            diagnostics.warn(key, warning);
-        }
+    // Check memory before loading the secrets: the memory used to stretch a passphrase would count
+    // as in use.
+    for (key, warning) in sources::memory::shortages(&config) {
+        diagnostics.warn(key, warning);
+    }
 
-        let secrets = load_secrets(&config, user, &mut diagnostics).await;
-        places::check(&config, user, &mut diagnostics);
-        allowlists::check(&config, &mut diagnostics);
-        obsolete::check(settings, &config, &mut diagnostics);
-        warn_of_limitations(&config, user, &mut diagnostics);
+    let secrets = load_secrets(&config, user, &mut diagnostics).await;
+    places::check(&config, user, &mut diagnostics);
+    allowlists::check(&config, &mut diagnostics);
+    obsolete::check(settings, &config, &mut diagnostics);
+    warn_of_limitations(&config, user, &mut diagnostics);
 
-        for problem in &mut diagnostics.problems {
-            problem.is_transient |= config.has_empty_file(&problem.key);
-        }
+    for problem in &mut diagnostics.problems {
+        problem.is_transient |= config.has_empty_file(&problem.key);
+    }
 
-        match (chain, secrets) {
-            (Some(chain), Some(secrets)) => Ok(Prepared {
-                config,
-                warnings: diagnostics.finish()?,
-                chain,
-                secrets,
-            }),
-            _ => Err(ConfigError(diagnostics.problems)),
-        }
-    })
+    match (chain, secrets) {
+        (Some(chain), Some(secrets)) => Ok(Prepared {
+            config,
+            warnings: diagnostics.finish()?,
+            chain,
+            secrets,
+        }),
+        _ => Err(ConfigError(diagnostics.problems)),
+    }
 }
 
 /// [`load`] for callers that start nothing, inside a runtime or not. Returns the warnings.
