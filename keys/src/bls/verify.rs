@@ -30,6 +30,9 @@ const BY_DIGITS_MIN: usize = 32;
 /// More keys than a cluster is meant to hold. Their points take about 40 MB.
 const KEY_POINTS_MAX: usize = 200_000;
 
+/// The points are kept, because finding one takes a square root.
+static KEY_POINTS: Mutex<BTreeMap<PublicKey, blst_p1_affine>> = Mutex::new(BTreeMap::new());
+
 /// Whether each point is the signature of its key over its root, at the cost of one pairing for each
 /// root.
 #[must_use]
@@ -77,10 +80,8 @@ fn weight(mut seed: u128) -> u64 {
     weight
 }
 
-/// The points are kept, because finding one takes a square root.
 fn key_point(key: &PublicKey) -> Option<blst_p1_affine> {
-    static POINTS: Mutex<BTreeMap<PublicKey, blst_p1_affine>> = Mutex::new(BTreeMap::new());
-    if let Some(point) = POINTS.lock().get(key) {
+    if let Some(point) = KEY_POINTS.lock().get(key) {
         return Some(*point);
     }
 
@@ -90,11 +91,19 @@ fn key_point(key: &PublicKey) -> Option<blst_p1_affine> {
         return None;
     }
 
-    let mut points = POINTS.lock();
+    let mut points = KEY_POINTS.lock();
     if points.len() < KEY_POINTS_MAX {
         points.insert(*key, point);
     }
     Some(point)
+}
+
+pub fn forget_key_point(key: &PublicKey) {
+    KEY_POINTS.lock().remove(key);
+}
+
+pub fn forget_all_key_points() {
+    KEY_POINTS.lock().clear();
 }
 
 /// The weighted sum, or `None` if a point is found to lie outside of G2.
@@ -186,8 +195,21 @@ weighted_sum!(
 );
 
 #[cfg(test)]
-mod tests {
+pub mod tests {
     use super::*;
+
+    /// The point of the curve with x = 2, times the 169th part of the curve's order.
+    const OF_ORDER_13: &str = "\
+        8e074268358ced055a27ab8de3bbdeb6d0c2949685103095e491dc537fc8ee474a73ce0b2826fae8eabfb3078a910b64\
+        157573f4c77585787c2c988585c1f6afe39f5b91aacb37509b42ec71fceb51a1576fda15dac1031f8d26785d6b139784";
+
+    pub fn keep_point_of(key: &PublicKey) {
+        key_point(key).unwrap();
+    }
+
+    pub fn keys_with_points() -> Vec<PublicKey> {
+        KEY_POINTS.lock().keys().copied().collect()
+    }
 
     /// A point of the curve outside of G2, and its negative.
     fn outsiders() -> [blst_p2_affine; 2] {
@@ -216,6 +238,29 @@ mod tests {
             terms.extend([(outsider, 16), (negative, 8), (negative, 8)]);
             assert_eq!(sum_of_signatures(&terms, WEIGHT_BITS), sum, "{count}");
             assert_eq!(sum_in_group(&terms), None, "{count}");
+        }
+    }
+
+    #[test]
+    fn a_point_of_order_thirteen_is_found_by_any_one_digit_of_its_weight() {
+        let point = blst::min_pk::Signature::uncompress(&hex::decode(OF_ORDER_13).unwrap());
+        let point: blst_p2_affine = point.unwrap().into();
+        let honest = (to_affine(&hash_to_curve(&Root([1; 32])).0), 1);
+
+        for count in [1, BY_DIGITS_MIN] {
+            let with_weight = |weight| [vec![honest; count], vec![(point, weight)]].concat();
+            let whole_sum = |weight| sum_of_signatures(&with_weight(weight), WEIGHT_BITS);
+
+            // A multiple of 13 hides it in the whole sum.
+            assert_eq!(whole_sum(26), whole_sum(0));
+            assert_eq!(sum_in_group(&with_weight(26)), None);
+
+            for place in 0..DIGITS {
+                for digit in 1..DIGIT_VALUES as u64 {
+                    let weight = digit << (place * DIGIT_BITS);
+                    assert_eq!(sum_in_group(&with_weight(weight)), None, "{weight:#x}");
+                }
+            }
         }
     }
 

@@ -12,7 +12,7 @@ mod shares;
 mod tests;
 mod unsealing;
 
-use crate::bls::SecretKey;
+use crate::bls::{SecretKey, verify};
 use crate::keyholder::{KeyholderError, Refusal};
 use crate::keyring::Keyring;
 use crate::sealer::{Sealer, SealerError, Sealers};
@@ -177,6 +177,9 @@ impl KeyLoader {
             }
         }
 
+        // `keys` does not tell which threshold keys remain.
+        verify::forget_all_key_points();
+
         index.replace_data_keys(data_keys);
         self.erase_removed_data_keys(&index);
         for sealed in keys {
@@ -210,6 +213,7 @@ impl KeyLoader {
         index.forget_key(public_key);
         self.release(&mut index, public_key);
         drop(index);
+        verify::forget_key_point(public_key);
         self.changed.send_replace(());
     }
 

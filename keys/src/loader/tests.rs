@@ -6,6 +6,7 @@
 )]
 
 use super::*;
+use crate::bls::verify::tests::{keep_point_of, keys_with_points};
 use crate::development::interop_secret;
 use crate::keyring::tests::request;
 use crate::keyring::{KeyringOptions, SignError};
@@ -432,4 +433,22 @@ fn only_the_first_failure_and_the_recovery_are_news() {
     });
 
     assert_eq!(transition, [false, true, false, true, false]);
+}
+
+#[tokio::test]
+async fn the_points_of_deleted_keys_are_forgotten() {
+    // All tests of a process share the points.
+    if !consigner_testkit::process::in_clean_child() {
+        return;
+    }
+    let lab = lab();
+    let [deleted, remaining] = [1, 2].map(|index| interop_secret(index).public_key());
+    keep_point_of(&deleted);
+    keep_point_of(&remaining);
+
+    lab.loader.remove(&deleted);
+    assert_eq!(keys_with_points(), [remaining]);
+
+    lab.loader.replace(Vec::new(), Vec::new());
+    assert_eq!(keys_with_points(), []);
 }
