@@ -3,7 +3,7 @@
 //!
 //! The fixtures are in `cli/tests/released`. For each release: `RELEASE.tar.xz`, a cluster of
 //! `consigner dev` with an `expected.json` of its answers, and `RELEASE.commands`,
-//! `RELEASE.example.yaml` and `RELEASE.metrics`. Up to 0.2.0, a release is named by its commit.
+//! `RELEASE.example.yaml` and `RELEASE.metrics`. A release is named by its commit.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 4] = ["3fdeff2", "babbffb0", "fe570577", "0.3.0"];
+const RELEASES: [&str; 4] = ["3fdeff2", "babbffb0", "fe570577", "45e3510c"];
 
 /// The members' addresses are part of the stored data, so they lie outside the ports that other
 /// tests reserve.
@@ -128,7 +128,14 @@ async fn opens_whole(dir: &Path, metrics: &str) {
 
     keys_and_histories(&cluster, &expected).await;
     policy_holds(dir);
-    metrics_are_shown(&cluster, metrics).await;
+
+    let identity = ClientTls {
+        cert: cluster.client_cert.clone(),
+        key: cluster.client_key.clone(),
+        ca: cluster.ca.clone(),
+    };
+    let urls = Vec::from_iter(cluster.nodes.iter().map(|node| node.metrics_url.as_str()));
+    metrics_are_shown(&identity, &urls, metrics).await;
 
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
@@ -275,25 +282,14 @@ fn policy_holds(dir: &Path) {
     assert!(stdout.contains("no change"), "{stdout}");
 }
 
-async fn metrics_are_shown(cluster: &Deployment, list: &str) {
-    let identity = ClientTls {
-        cert: cluster.client_cert.clone(),
-        key: cluster.client_key.clone(),
-        ca: cluster.ca.clone(),
-    };
-    let client = HttpsClient::new(client_config(&identity, ALPN_API).unwrap(), 1);
+async fn metrics_are_shown(identity: &ClientTls, urls: &[&str], list: &str) {
+    let client = HttpsClient::new(client_config(identity, ALPN_API).unwrap(), 1);
 
     until("every metric of that release", async || {
         let mut shown = BTreeSet::new();
-        for node in &cluster.nodes {
+        for url in urls {
             let answer = client
-                .request(
-                    http::Method::GET,
-                    &node.metrics_url,
-                    &[],
-                    Bytes::new(),
-                    START,
-                )
+                .request(http::Method::GET, url, &[], Bytes::new(), START)
                 .await
                 .unwrap();
             let text = String::from_utf8(answer.body.to_vec()).unwrap();

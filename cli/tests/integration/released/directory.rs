@@ -25,7 +25,7 @@ pub struct Expected {
 
 pub struct Directory {
     home: tempfile::TempDir,
-    hosts: &'static [&'static str],
+    pub hosts: &'static [&'static str],
     pub expected: Expected,
     pub chain: Chain,
 }
@@ -34,7 +34,8 @@ impl Directory {
     pub fn read(home: tempfile::TempDir, hosts: &'static [&'static str]) -> Self {
         let read = |name: &str| fs::read_to_string(home.path().join(name)).unwrap();
 
-        let expected: Expected = serde_json::from_str(&read("expected.json")).unwrap();
+        let mut expected: Expected = serde_json::from_str(&read("expected.json")).unwrap();
+        expected.keys[..3].sort();
         let root: Root = GENESIS_ROOT.parse().unwrap();
         let network = Network::from_yaml(&read("chain.yaml"), "lab")
             .unwrap()
@@ -114,12 +115,16 @@ impl Directory {
         Process(child.unwrap())
     }
 
-    /// A caller of one node, with the certificate of this folder.
-    pub fn client(&self, folder: &str, host: &str) -> ClusterClient {
+    /// The certificate of this folder.
+    pub fn identity(&self, folder: &str) -> ClientTls {
         let [ca, cert, key] =
             ["ca", "cert", "key"].map(|file| self.path(&format!("cluster/{folder}/{file}.pem")));
-        let tls = ClientTls { cert, key, ca };
-        ClusterClient::new(vec![format!("https://{host}")], &tls, 1).unwrap()
+        ClientTls { cert, key, ca }
+    }
+
+    /// A caller of one node, with the certificate of this folder.
+    pub fn client(&self, folder: &str, host: &str) -> ClusterClient {
+        ClusterClient::new(vec![format!("https://{host}")], &self.identity(folder), 1).unwrap()
     }
 
     /// A block in this slot, and an attestation from the epoch before it.

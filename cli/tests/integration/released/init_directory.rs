@@ -1,13 +1,14 @@
-//! The cluster that 0.2.0 ran from a directory of `consigner init`: `fe570577.init.tar.xz`.
+//! Clusters that releases ran from a directory of `consigner init`.
 //!
-//! Its three nodes have keyholders, and its chain has slots of 1 s and epochs of four slots. Four
+//! Their nodes have keyholders, and their chain has slots of 1 s and epochs of four slots. Four
 //! keys signed, and the last of them was deleted. Then an outage set a floor, and the other three
-//! signed above it. Beside `cluster`, the archive has the keystores and an `expected.json`.
+//! signed above it. Beside `cluster`, each archive has the keystores and an `expected.json`.
 
 use super::directory::{
     Directory, GENESIS_ROOT, has_the_remaining_keys, signs_above_the_floors, succeeds,
 };
-use super::{signer_at, unpack};
+use super::shares::{dishonest_member, holders_refuse_rivals, holders_remember_the_deletion};
+use super::{fixture, metrics_are_shown, signer_at, unpack};
 use crate::common::{STOP, deployment, patiently, start_dev};
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::Marks;
@@ -17,86 +18,174 @@ use consigner_rules::slashing::{Floor, FloorCause};
 use consigner_rules::{Epoch, PublicKey, Slot};
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::ports::{Reservation, reserve_nodes};
+use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
 use http::StatusCode;
 use std::fs;
 
 /// The members' addresses are part of the stored data.
 const FIRST_PORT: u16 = 19400;
-const HOSTS: [&str; 3] = ["127.0.0.1:19400", "127.0.0.1:19410", "127.0.0.1:19420"];
+const HOSTS: &[&str] = &[
+    "127.0.0.1:19400",
+    "127.0.0.1:19410",
+    "127.0.0.1:19420",
+    "127.0.0.1:19430",
+];
 
-/// The floor that the outage set.
-const FLOOR: Floor = Floor {
-    slot: 400_033,
-    source: 100_007,
-    target: 100_008,
-};
+/// The slot of a key's last block, and the source and target of its last attestation.
+type LastSigned = (Slot, Epoch, Epoch);
 
-/// The slot of the last block, and the source and target of the last attestation, of each key that
-/// remains and of the deleted one.
-const LAST_SIGNED: (Slot, Epoch, Epoch) = (400_036, 100_008, 100_009);
-const LAST_SIGNED_BY_DELETED: (Slot, Epoch, Epoch) = (400_006, 100_000, 100_001);
-
-fn unpacked() -> Directory {
-    Directory::read(unpack("fe570577", ".init.tar.xz"), &HOSTS)
+/// An archive, and what the release has written into it.
+struct Kept {
+    release: &'static str,
+    has_shares: bool,
+    rules: u32,
+    /// The floor that the outage set.
+    floor: Floor,
+    remaining: LastSigned,
+    deleted: LastSigned,
 }
 
-fn last_signed(directory: &Directory, key: PublicKey) -> (Slot, Epoch, Epoch) {
-    if key == directory.deleted_key() {
-        LAST_SIGNED_BY_DELETED
-    } else {
-        LAST_SIGNED
+const WHOLE_KEYS: [Kept; 2] = [
+    Kept {
+        release: "fe570577",
+        has_shares: false,
+        rules: 5,
+        floor: Floor {
+            slot: 400_033,
+            source: 100_007,
+            target: 100_008,
+        },
+        remaining: (400_036, 100_008, 100_009),
+        deleted: (400_006, 100_000, 100_001),
+    },
+    Kept {
+        release: "45e3510c",
+        has_shares: false,
+        rules: 7,
+        floor: Floor {
+            slot: 400_043,
+            source: 100_009,
+            target: 100_010,
+        },
+        remaining: (400_044, 100_010, 100_011),
+        deleted: (400_016, 100_003, 100_004),
+    },
+];
+
+const SHARES: Kept = Kept {
+    release: "45e3510c",
+    has_shares: true,
+    rules: 7,
+    floor: Floor {
+        slot: 400_044,
+        source: 100_010,
+        target: 100_011,
+    },
+    remaining: (400_048, 100_011, 100_012),
+    deleted: (400_017, 100_003, 100_004),
+};
+
+impl Kept {
+    fn unpack(&self) -> Directory {
+        println!("the directory of {}", self.release);
+        if self.has_shares {
+            Directory::read(unpack(self.release, ".shares.tar.xz"), HOSTS)
+        } else {
+            Directory::read(unpack(self.release, ".init.tar.xz"), &HOSTS[..3])
+        }
+    }
+
+    fn last_signed(&self, directory: &Directory, key: PublicKey) -> LastSigned {
+        if key == directory.deleted_key() {
+            self.deleted
+        } else {
+            self.remaining
+        }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tar and xz"]
 async fn the_cluster_of_init_opens_whole_pauses_and_resumes() {
-    let directory = unpacked();
-    disks_have_rules_floor_and_histories(&directory);
-
-    directory.replace_certificates(&[]);
-    let _ports = Reservation::wait_for(FIRST_PORT, 3);
     wait_for_room();
-    let _nodes = directory.start();
+    let _ports = Reservation::wait_for(FIRST_PORT, 4);
+    for kept in &WHOLE_KEYS {
+        let directory = kept.unpack();
+        let _nodes = opens_pauses_and_resumes(kept, &directory).await;
+        signs_above_the_floors(&directory).await;
+        audit_logs_verify(&directory);
+    }
+}
 
-    for host in HOSTS {
-        is_paused(&directory, host).await;
-        has_histories(&directory, host).await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tar and xz"]
+async fn the_holders_of_init_keep_their_watermarks_and_sign_without_an_import() {
+    wait_for_room();
+    let _ports = Reservation::wait_for(FIRST_PORT, 4);
+    let directory = SHARES.unpack();
+    let mut nodes = opens_pauses_and_resumes(&SHARES, &directory).await;
+    holders_remember_the_deletion(&directory).await;
+
+    let metrics = fs::read_to_string(fixture(SHARES.release, ".shares.metrics")).unwrap();
+    let url = format!("http://127.0.0.1:{}/metrics", FIRST_PORT + 2);
+    metrics_are_shown(&directory.identity("admin"), &[&url], &metrics).await;
+
+    let member = dishonest_member(&directory, &mut nodes).await;
+    let (slot, ..) = SHARES.remaining;
+    for key in directory.remaining_keys() {
+        holders_refuse_rivals(&directory, &member, *key, slot).await;
+    }
+    member.stop().await;
+
+    signs_above_the_floors(&directory).await;
+    audit_logs_verify(&directory);
+}
+
+async fn opens_pauses_and_resumes(kept: &Kept, directory: &Directory) -> Vec<Process> {
+    disks_have_rules_floor_and_histories(kept, directory);
+
+    directory.replace_certificates(kept.has_shares.then_some("--threshold").as_slice());
+    let nodes = directory.start();
+    for host in directory.hosts {
+        is_paused(directory, host).await;
+        has_histories(kept, directory, host).await;
     }
 
     let cluster = directory.text("cluster");
     succeeds(&["cluster", "resume", "--dir", &cluster, "--at-epoch=now"]);
     succeeds(&["cluster", "status", "--dir", &cluster, "--wait=2min"]);
 
-    for host in HOSTS {
-        has_the_remaining_keys(&directory, host).await;
+    for host in directory.hosts {
+        has_the_remaining_keys(directory, host).await;
     }
-    signs_above_the_floors(&directory).await;
+    nodes
+}
 
+fn audit_logs_verify(directory: &Directory) {
     for node in directory.nodes() {
         let data = directory.text(&format!("cluster/{node}/data"));
         succeeds(&["audit", "verify", "--data-dir", &data]);
     }
 }
 
-/// Only a stopped node shows the floor of 0.2.0. The first entry that a running cluster writes
+/// Only a stopped node shows the release's floor. The first entry that a running cluster writes
 /// follows a gap, and so raises the floor to the present.
-fn disks_have_rules_floor_and_histories(directory: &Directory) {
+fn disks_have_rules_floor_and_histories(kept: &Kept, directory: &Directory) {
     for node in directory.nodes() {
         let data = directory.path(&format!("cluster/{node}/data"));
         let state = Source::from_survivor(&data).unwrap().state;
-        assert_eq!(state.rules_version(), 5, "{node}");
+        assert_eq!(state.rules_version(), kept.rules, "{node}");
 
         let floor = state.timeline().floor().unwrap();
-        assert_eq!((floor.marks, floor.cause), (FLOOR, FloorCause::Gap));
+        assert_eq!((floor.marks, floor.cause), (kept.floor, FloorCause::Gap));
 
         for key in directory.expected.keys {
             let history = state.validator(&key).unwrap().history;
             let (block, vote) = (history.block.unwrap(), history.attestation.unwrap());
             assert_eq!(
                 (block.max_slot, vote.max_source, vote.max_target),
-                last_signed(directory, key),
+                kept.last_signed(directory, key),
                 "{node}, {key}"
             );
         }
@@ -122,7 +211,7 @@ async fn is_paused(directory: &Directory, host: &str) {
 }
 
 /// Compares what is recorded below the new floor, because that floor would hide a lost history.
-async fn has_histories(directory: &Directory, host: &str) {
+async fn has_histories(kept: &Kept, directory: &Directory, host: &str) {
     let admin = directory.client("admin", host);
     let mut shown = Vec::new();
     until("the watermarks", async || {
@@ -135,8 +224,10 @@ async fn has_histories(directory: &Directory, host: &str) {
         .into_iter()
         .map(|line| (line.pubkey, line.held, line.floor.unwrap().recorded))
         .collect();
-    let expected = directory.expected.keys.map(|key| {
-        let (slot, source, target) = last_signed(directory, key);
+    let mut keys = directory.expected.keys;
+    keys.sort();
+    let expected = keys.map(|key| {
+        let (slot, source, target) = kept.last_signed(directory, key);
         let recorded = Marks {
             slot: Some(slot.to_string()),
             source_epoch: Some(source.to_string()),
@@ -153,7 +244,13 @@ async fn has_histories(directory: &Directory, host: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tar and xz"]
 async fn the_keyholders_of_init_keep_their_watermarks() {
-    let directory = unpacked();
+    for kept in &WHOLE_KEYS {
+        keyholders_keep_their_watermarks(kept).await;
+    }
+}
+
+async fn keyholders_keep_their_watermarks(kept: &Kept) {
+    let directory = kept.unpack();
     let (dir, chain) = (directory.path("dev"), directory.text("chain.yaml"));
     let port = reserve_nodes(3).to_string();
     let arguments = [
@@ -195,7 +292,7 @@ async fn the_keyholders_of_init_keep_their_watermarks() {
     let nodes = cluster.nodes.iter();
     let signers: Vec<_> = nodes.map(|node| signer_at(&cluster, node)).collect();
 
-    let (slot, _, target) = LAST_SIGNED;
+    let (slot, _, target) = kept.remaining;
     for key in directory.remaining_keys() {
         for rival in directory.duties(*key, slot, 1) {
             for signer in &signers {

@@ -20,12 +20,14 @@ use consigner_raft::restore::Source;
 use consigner_rules::{PublicKey, Slot, Violation};
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::ports::Reservation;
+use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
 use http::StatusCode;
 use std::fs;
 use std::path::Path;
 
-const RELEASES: [&str; 1] = ["0.3.0"];
+/// The first is a candidate for 0.3.0. The release's own archive has the form of `init_directory`.
+const RELEASES: [&str; 1] = ["da69325b"];
 const SUFFIX: &str = ".shares.tar.xz";
 
 /// The members' addresses are part of the stored data.
@@ -91,12 +93,7 @@ async fn opens_whole(directory: &Directory) {
     }
     holders_remember_the_deletion(directory).await;
 
-    // An honest node refuses a rival before any holder sees it.
-    drop(nodes.pop());
-    let config = directory.path("cluster/node4/consigner.yaml");
-    let member = DishonestMember::start(Path::new(binary()), &config)
-        .await
-        .unwrap();
+    let member = dishonest_member(directory, &mut nodes).await;
     for key in directory.remaining_keys() {
         holders_refuse_rivals(directory, &member, *key, slot).await;
         holders_repeat(directory, &member, *key, slot).await;
@@ -104,6 +101,15 @@ async fn opens_whole(directory: &Directory) {
     member.stop().await;
 
     signs_above_the_floors(directory).await;
+}
+
+/// Takes the place of the last node, because an honest one refuses a rival before any holder sees it.
+pub async fn dishonest_member(directory: &Directory, nodes: &mut Vec<Process>) -> DishonestMember {
+    drop(nodes.pop());
+    let config = directory.path("cluster/node4/consigner.yaml");
+    DishonestMember::start(Path::new(binary()), &config)
+        .await
+        .unwrap()
 }
 
 /// Reads the stopped nodes, because the floor after their start would hide a lost history.
@@ -158,8 +164,8 @@ async fn resume_if_paused(directory: &Directory, slot: Slot) {
     succeeds(&["cluster", "status", "--dir", &cluster, "--wait=2min"]);
 }
 
-async fn holders_remember_the_deletion(directory: &Directory) {
-    let admin = directory.client("admin", HOSTS[0]);
+pub async fn holders_remember_the_deletion(directory: &Directory) {
+    let admin = directory.client("admin", directory.hosts[0]);
     let holders = admin.holders().unwrap().unwrap();
     for report in holders
         .inspect(&[directory.deleted_key()], false)
@@ -177,7 +183,7 @@ fn attempt(directory: &Directory, duty: &Duty) -> Attempt {
 }
 
 /// The reasons show that the watermarks refuse, and not a floor.
-async fn holders_refuse_rivals(
+pub async fn holders_refuse_rivals(
     directory: &Directory,
     member: &DishonestMember,
     key: PublicKey,
