@@ -18,8 +18,9 @@ pub(super) async fn init(
     let dir = home.join(super::CLUSTER_DIR);
     let cli = Cli::new(binary, &dir);
 
-    // `init` takes only an odd number of hosts.
-    let (first, last) = ports.split_at(ports.len() - usize::from(ports.len().is_multiple_of(2)));
+    // For whole keys, `init` takes only an odd number of hosts.
+    let is_one_too_many = !setup.has_shares && ports.len().is_multiple_of(2);
+    let (first, last) = ports.split_at(ports.len() - usize::from(is_one_too_many));
     let hosts: Vec<String> = first.iter().copied().map(host).collect();
     let mut flags = vec![
         format!("--to={}", dir.display()),
@@ -34,6 +35,7 @@ pub(super) async fn init(
         format!("--admin={ADMIN}"),
     ];
     flags.extend((!setup.mode.has_policy).then(|| "--no-policy".to_owned()));
+    flags.extend(setup.has_shares.then(|| "--threshold".to_owned()));
 
     let arguments: Vec<&str> = flags.iter().map(String::as_str).collect();
     let output = cli.plainly(&[&["init"], &arguments[..]].concat()).await;

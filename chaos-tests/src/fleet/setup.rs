@@ -22,6 +22,7 @@ pub struct Setup {
     pub(super) spares: u16,
     /// The interop validators that are imported, numbered from 0.
     pub(super) validators: u64,
+    pub(super) has_shares: bool,
     pub(super) environment: Vec<(String, String)>,
     pub(super) mode: Mode,
     /// Why the mode is not that of `init`.
@@ -37,6 +38,7 @@ impl Setup {
             founders,
             spares: 0,
             validators,
+            has_shares: false,
             environment: Vec::new(),
             mode: Mode::OF_INIT,
             reasons: Vec::new(),
@@ -49,6 +51,13 @@ impl Setup {
     #[must_use]
     pub const fn with_spares(mut self, spares: u16) -> Self {
         self.spares = spares;
+        self
+    }
+
+    /// Splits the keys among the founders, as after `init --threshold`.
+    #[must_use]
+    pub const fn with_shares(mut self) -> Self {
+        self.has_shares = true;
         self
     }
 

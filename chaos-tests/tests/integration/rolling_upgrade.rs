@@ -5,6 +5,7 @@
 use crate::common::harness::{ATTACKED, Harness, NODES, PERFORMING, goes_on, key, longest, nodes};
 use crate::common::outcast;
 use consigner_chaos::binary;
+use consigner_chaos::fleet::Setup;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
 use consigner_chaos::storm::Duties;
@@ -94,6 +95,17 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
 #[tokio::test]
 #[ignore = "needs a build of the last release"]
 async fn the_last_release_and_this_version_sign_together_whichever_leads() {
+    upgrades_from_the_last_release(nodes(3), 0).await;
+}
+
+/// While two holders are old and two are new, each signature needs both versions.
+#[tokio::test]
+#[ignore = "needs a build of the last release"]
+async fn the_last_release_and_this_version_combine_their_shares_whichever_leads() {
+    upgrades_from_the_last_release(nodes(4).with_shares(), 3).await;
+}
+
+async fn upgrades_from_the_last_release(setup: Setup, shares_needed: u64) {
     let previous = std::env::var_os("CONSIGNER_PREVIOUS_BIN").map(PathBuf::from);
     let previous = need::require(
         "previous-release",
@@ -102,28 +114,28 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
     );
 
     // The last release writes the directory and forms the cluster.
-    let mut harness = Harness::idle_with(&previous, nodes(3)).await.watched();
+    let mut harness = Harness::idle_with(&previous, setup).await.watched();
     harness.form(|config| config).await;
     harness.until_floors_pass(1).await;
     let load = harness.duties();
 
-    // The key needs both kinds of record. With only one, 0.2.0 exports the other's floor one too high.
     let mut signed = vec![harness.next_vote(), harness.next_block()];
     for duty in &signed {
         assert_eq!(harness.verdict(1, *duty, 1).await, 200);
     }
 
     harness.fleet.upgrade(&binary::under_test().unwrap());
-    for upgraded in NODES {
+    let members = harness.fleet.founders();
+    for &upgraded in &members {
         roll(&harness, &load, upgraded).await;
 
-        // Node 1 is upgraded first and node 3 last, so each version leads each mixture.
-        for leader in [1, 3] {
+        // The first and the last to be upgraded, so each version leads each mixture.
+        for leader in [1, members.len() as u64] {
             make_leader(&harness, leader).await;
             let vote = harness.next_vote();
             signed.push(vote);
 
-            for node in NODES {
+            for &node in &members {
                 assert_eq!(
                     harness.verdict(node, vote, 1).await,
                     200,
@@ -140,12 +152,14 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
         }
     }
 
+    let threshold = harness.metric(1, "consigner_holder_threshold").await;
+    assert_eq!(threshold, shares_needed);
     judged(harness, load).await;
 }
 
 async fn make_leader(harness: &Harness, id: u64) {
     let deadline = Deadline::default();
-    while harness.leader(&NODES).await != id {
+    while harness.leader(&harness.fleet.founders()).await != id {
         let output = harness
             .fleet
             .cli(&NODES)
@@ -163,7 +177,7 @@ async fn roll(harness: &Harness, load: &Duties, id: u64) {
     harness.stop(id).await;
     goes_on(load).await;
     harness.start(id);
-    harness.until_ready(&NODES).await;
+    harness.until_ready(&harness.fleet.founders()).await;
     harness.fleet.check_mode(&[id]).await.unwrap();
     goes_on(load).await;
 }
@@ -224,8 +238,9 @@ async fn judged(harness: Harness, load: Duties) {
         "a duty took {longest:?}: longer than an election on a loaded machine"
     );
 
-    harness.until_level(&NODES).await;
-    let (to, nodes) = (harness.now() + Duration::from_secs(1), NODES.to_vec());
+    let nodes = harness.fleet.founders();
+    harness.until_level(&nodes).await;
+    let to = harness.now() + Duration::from_secs(1);
     let evidence = harness.evidence(nodes.clone()).await;
     let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
     assert!(
