@@ -1,4 +1,4 @@
-//! Parsers of untrusted input, for the fuzz targets in `api/fuzz`. Each returns whether its input
+//! Parsers of untrusted input, for the fuzz targets in `fuzz/`. Each returns whether its input
 //! parsed.
 
 use crate::admin::policy::{apply, check, tokens};

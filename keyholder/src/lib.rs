@@ -35,6 +35,8 @@ pub mod testing;
 pub mod tls;
 mod watermarks;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use holder::fuzzing;
 #[cfg(target_os = "linux")]
 pub use server::{Resources, serve};
 pub use settings::Settings;

@@ -1,4 +1,4 @@
-//! The entry points of `net/fuzz`: every parser of untrusted bytes, without the file or socket
+//! The entry points of `fuzz/`: every parser of untrusted bytes, without the file or socket
 //! around it.
 //!
 //! Each function must return quickly for any input. Programs are built without the feature

@@ -1,6 +1,8 @@
 //! The keyholder as a holder of shares. It unseals them, and signs with them by the rules of
 //! [`consigner_rules::threshold::holder`].
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod orders;
 #[cfg(test)]
 mod tests;

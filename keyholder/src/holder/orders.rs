@@ -67,7 +67,7 @@ impl ShareHolder {
     }
 
     /// Changes the record and the open share together.
-    fn commit(&self, key: PublicKey, record: Record, share: Option<Share>) {
+    pub(super) fn commit(&self, key: PublicKey, record: Record, share: Option<Share>) {
         let Watermarks { file, shares, .. } = &*self.watermarks;
         let mut open = self.open.lock();
         match record.share.zip(share) {

@@ -392,3 +392,14 @@ async fn the_largest_record_fits_its_slot() {
         record
     );
 }
+
+/// The fuzz target checks only what is signed, so it would pass if nothing were.
+#[test]
+fn the_holder_of_the_fuzz_target_signs_and_refuses() {
+    let me = ShareHolder::new(Arc::default()).me(&HOST);
+    let [first, rival, next] =
+        [block(1, 1), block(1, 2), block(2, 1)].map(|it| Site::question(it).messages[0]);
+
+    let signed = fuzzing::signed(&me, KEY, vec![first, rival, next]);
+    assert_eq!(signed, [first, next]);
+}
