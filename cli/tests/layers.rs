@@ -1,5 +1,5 @@
-//! Checks the crate layers with `cargo metadata`: imports point down, and each heavy dependency has
-//! one owner.
+//! Checks the crate layers with `cargo metadata`: imports point down. `deny.toml` says who may use
+//! which dependency.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -89,35 +89,6 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
         8,
         &["testkit", "base", "rules", "net", "keys"],
     ),
-];
-
-/// Heavy dependency and the crates that may name it, in tests too.
-const OWNERS: &[(&str, &[&str])] = &[
-    ("tokio-rustls", &["net", "keyholder"]),
-    // The clients of key services and of Postgres set up TLS themselves.
-    ("rustls", &["net", "key-services", "keyholder", "storage"]),
-    ("tokio-postgres", &["storage"]),
-    ("tokio-postgres-rustls", &["storage"]),
-    // storage: Postgres servers are judged by the rules of libpq.
-    ("x509-parser", &["net", "storage"]),
-    // The oracle verifies signatures by other means than the code that it judges.
-    ("blst", &["crypto", "keys", "chaos-tests"]),
-    ("aes-gcm", &["keys"]),
-    ("aes", &["keys"]),
-    ("scrypt", &["keys"]),
-    ("pbkdf2", &["crypto"]),
-    ("bip39", &["keys"]),
-    ("aws-config", &["key-services"]),
-    ("aws-sdk-kms", &["key-services"]),
-    ("aws-sdk-secretsmanager", &["key-services"]),
-    ("vaultrs", &["key-services"]),
-    ("reqwest", &["key-services"]),
-    ("rustify", &["key-services"]),
-    ("sled", &["storage"]),
-    ("openraft", &["raft"]),
-    ("axum", &["api"]),
-    ("clap", &["cli", "chaos-tests"]),
-    ("hdrhistogram", &["dev"]),
 ];
 
 /// Process-wide facilities, and the crate that installs each. Tests of other crates may use them to
@@ -223,36 +194,6 @@ fn the_table_itself_points_down() {
         for other in *may {
             assert!(layer(other).1 < *level, "{name} -> {other}");
         }
-    }
-}
-
-#[test]
-fn a_heavy_dependency_has_one_owner() {
-    let metadata = metadata();
-    for (name, package) in crates(&metadata) {
-        for dependency in &package.dependencies {
-            if let Some((_, owners)) = OWNERS.iter().find(|(heavy, _)| *heavy == dependency.name) {
-                assert!(
-                    owners.contains(&name.as_str()),
-                    "{name} names {}, which belongs to {owners:?}",
-                    dependency.name
-                );
-            }
-        }
-    }
-
-    for (heavy, owners) in OWNERS {
-        let named = crates(&metadata).into_iter().any(|(name, package)| {
-            owners.contains(&name.as_str())
-                && package
-                    .dependencies
-                    .iter()
-                    .any(|dependency| dependency.name == *heavy)
-        });
-        assert!(
-            named,
-            "{heavy} has no owner any more: remove it from the table"
-        );
     }
 }
 
