@@ -3,7 +3,7 @@
 default:
     @just --list
 
-# The read-only gate: format, lock file, style, dependencies, clippy, layers.
+# The read-only gate: format, style, dependencies, clippy, rustdoc, layers.
 verify *PARTS:
     .ci/verify {{PARTS}}
 
@@ -11,6 +11,7 @@ verify *PARTS:
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
+    cargo fmt --manifest-path fuzz/Cargo.toml
 
 # The quick suite.
 test *ARGS:
@@ -36,6 +37,6 @@ tour *ARGS:
 ci *ARGS:
     .ci/run {{ARGS}}
 
-# All three tiers of CI.
-everything:
-    .ci/everything
+# All three tiers of CI, from where they last stopped.
+everything *ARGS:
+    .ci/everything {{ARGS}}
