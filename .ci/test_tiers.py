@@ -54,6 +54,10 @@ class Faults(unittest.TestCase):
         self.assert_one(tiers.faults_against_tests(TABLE, TESTS[:-1]), "api::page::* in the group api places no")
         self.assert_one(tiers.faults_against_tests(TABLE, TESTS[1:]), "raft::disk::* in the group always places no")
 
+    def test_an_excuse_for_a_test_that_is_gone(self):
+        table = tiers.parse(EXAMPLE + '[[excuses]]\ntests = ["api::page::b"]\nlacks = "a browser"\nwhen = "true"')
+        self.assert_one(tiers.faults_against_tests(table, TESTS), "api::page::b excuses no")
+
     def test_a_table_of_the_wrong_form(self):
         for right, wrong, text in [
             ("api::page::*", "*", "write * as"),
@@ -156,9 +160,14 @@ class ProjectTable(unittest.TestCase):
         self.assertEqual({need for group in tiers.read().groups for need in group.needs} - set(known), set())
 
     def test_scheduled_runs_every_part_that_it_has(self):
-        script = (HERE / "scheduled").read_text()
-        listed = re.search(r"^PARTS=\((.*)\)", script, re.MULTILINE)[1].split()
-        self.assertCountEqual(listed, re.findall(r"^part_(\S+)\(\)", script, re.MULTILINE))
+        listed = subprocess.check_output([HERE / "scheduled", "--list"], text=True).split()
+        functions = re.findall(r"^part_(\S+)\(\)", (HERE / "scheduled").read_text(), re.MULTILINE)
+        self.assertCountEqual({part.split("/")[0] for part in listed}, functions)
+
+        # The part `upgrade` runs the group `last-release`.
+        suites = [part.removeprefix("suites/") for part in listed if part.startswith("suites/")]
+        groups = [group.name for group in tiers.read().groups if group.tier == "scheduled" and group.tests]
+        self.assertCountEqual([*suites, "last-release"], ["quick", "commit", "changed", *groups])
 
     def test_a_change_to_the_core_asks_for_everything(self):
         for file in ["safety/src/lib.rs", "raft/src/lib.rs", "storage/src/log/mod.rs"]:

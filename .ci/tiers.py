@@ -29,11 +29,19 @@ class Group:
 
 
 @dataclass(frozen=True)
+class Excuse:
+    tests: list[str]
+    lacks: str
+    when: str
+
+
+@dataclass(frozen=True)
 class Table:
     shared: list[str]
     plain: list[str]
     reminders: dict[str, list[str]]
     groups: list[Group]
+    excuses: list[Excuse]
 
     def place(self, test: str) -> tuple[Group, str] | None:
         """The group of a test, and the pattern that puts it there: its name, else its innermost module."""
@@ -44,7 +52,8 @@ class Table:
 def parse(text: str) -> Table:
     content = tomllib.loads(text)
     groups = [Group(name, **fields) for name, fields in content.pop("groups").items()]
-    return Table(**content, groups=groups)
+    excuses = [Excuse(**fields) for fields in content.pop("excuses", [])]
+    return Table(**content, groups=groups, excuses=excuses)
 
 
 def read() -> Table:
@@ -96,6 +105,10 @@ def faults_against_tests(table: Table, tests: list[str]) -> Iterator[str]:
         for pattern in group.tests:
             if pattern not in used:
                 yield f"{pattern} in the group {group.name} places no ignored test; correct or remove it"
+
+    for pattern in (pattern for excuse in table.excuses for pattern in excuse.tests):
+        if not any(fnmatchcase(test, pattern) for test in tests):
+            yield f"{pattern} excuses no ignored test; correct or remove it"
 
 
 def faults_against_files(table: Table, files: list[str], scheduled_script: str) -> Iterator[str]:

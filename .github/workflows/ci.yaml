@@ -29,16 +29,18 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Together with platforms.yaml, the first two scripts are .ci/everything.
+        # With platforms.yaml and devnet.yaml, the first list is .ci/everything, but for the virtual machine.
         script: >-
           ${{ fromJSON((inputs.everything || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
-          && '["run --up-to changed", "scheduled --except systemd kubernetes"]' || '["run"]') }}
+          && '["run --up-to changed", "scheduled fuzz mutants", "scheduled planted",
+          "scheduled --except fuzz mutants planted systemd kubernetes suites/prysm suites/virtual-machine"]'
+          || '["run"]') }}
     timeout-minutes: ${{ startsWith(matrix.script, 'run') && 90 || 300 }}
     env:
       CONSIGNER_CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       # No public repository holds these vectors; .ci/install downloads all others at their pinned commits. The job
       # `manifests` has Helm and Compose.
-      CONSIGNER_ALLOW_MISSING: vectors/bls/* vectors/signing-kat vectors/clients/lodestar vectors/prysm-requests vectors/web3signer-answers helm Compose actionlint
+      CONSIGNER_ALLOW_MISSING: unpublished-vectors helm Compose actionlint
     steps:
       - uses: actions/checkout@v5
         with:
@@ -91,6 +93,7 @@ jobs:
       - run: .ci/check-chart
       - run: docker compose --file deploy/compose/compose.yaml --profile tools config --quiet
 
+  # .ci/run makes the other checks of cargo-deny.
   dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -100,4 +103,4 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - run: cargo install cargo-deny --version 0.20.2 --locked
-      - run: cargo deny --locked check advisories bans licenses sources
+      - run: cargo deny --locked check advisories

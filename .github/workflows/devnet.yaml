@@ -28,7 +28,6 @@ jobs:
           persist-credentials: false
       - name: Make room, as nodes stop signing on a disk that is 95 % full
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-      # The test skips without these programs, so this step fails unless each of them runs.
       - name: Download the releases of Prysm and geth
         env:
           GH_TOKEN: ${{ github.token }}
@@ -48,4 +47,5 @@ jobs:
           --env CI --env CONSIGNER_BIN=/source/target/release/consigner
           --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
           sh -c 'git config --global safe.directory /source && export PATH="$PATH:/opt/clients"
-          && .ci/install haproxy iproute2 jq postgres prometheus && cargo build --release --locked && ${{ matrix.run }}'
+          && .ci/install cargo-nextest haproxy iproute2 jq postgres prometheus
+          && cargo build --release --locked && ${{ matrix.run }}'

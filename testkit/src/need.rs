@@ -1,8 +1,7 @@
 //! Prerequisites of the full suite: root, other programs, and the official vectors.
 //!
 //! A test that has one is marked `#[ignore = "needs ..."]` and asks for it here. If it is missing,
-//! the test fails with a line that `.ci/full-suite` recognizes and reports as the reason for
-//! ignoring it. It never passes.
+//! the test fails and says how to get it. `.ci/tiers.toml` names the few that CI may go without.
 
 use crate::is_full_suite;
 use std::fmt::Display;
@@ -16,7 +15,7 @@ const BAO: &str = "CONSIGNER_BAO";
 /// Where several clones can share one copy of the vectors.
 const SHARED_VECTORS: &str = "../shared/vectors";
 
-/// Ends the test for lack of a prerequisite. `name` is one word, by which CI can allow its absence.
+/// Ends the test for lack of a prerequisite.
 #[track_caller]
 pub fn missing(name: &str, advice: impl Display) -> ! {
     assert_full_suite(name);

@@ -47,7 +47,7 @@ async fn proved(way: ConnectionMode, troubles: &[DatabaseFault]) -> ArchiveRepor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Postgres and PgBouncer; heavy load"]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
     let troubles = [
         DatabaseFault::Kill,
@@ -61,7 +61,7 @@ async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Postgres and PgBouncer; heavy load"]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn every_decision_is_archived_once_through_a_pooler() {
     let troubles = [
         DatabaseFault::EndSessions,

@@ -4,7 +4,7 @@ use crate::common::scenario::storm;
 use consigner_chaos::scenario::Scenario;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn healthy_nodes_answer_every_request_and_sign_one_of_the_rivals() {
     let report = storm(Scenario::Conflicts).await;
     assert!(

@@ -45,7 +45,7 @@ fn column(list: &Value, field: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq; runs alone"]
+#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq"]
 async fn lodestar_finalizes_its_chain_through_every_fault() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = devnet(dir.path());
@@ -93,7 +93,7 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
 }
 
 #[tokio::test]
-#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq; runs alone"]
+#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq"]
 async fn a_standby_performs_the_duties_of_a_killed_client() {
     let dir = tempfile::tempdir().unwrap();
     let arguments = "--client lodestar --standby --faults none,kill-preferred,none";
@@ -109,7 +109,7 @@ async fn a_standby_performs_the_duties_of_a_killed_client() {
 }
 
 #[tokio::test]
-#[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres, Prometheus, curl and jq; runs alone; takes half an hour"]
+#[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres, Prometheus, curl and jq"]
 async fn two_prysm_clients_cost_each_other_no_duty() {
     let client = Client::detect().await.unwrap();
     if client == Client::Lodestar {

@@ -11,7 +11,7 @@ use std::time::Duration;
 const FREEZE: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn leaders_come_and_go_and_no_conflict_leaves() {
     let options = FailoverOptions {
         binary: binary::under_test().unwrap(),

@@ -27,7 +27,7 @@ const ROUNDS_PER_SECOND: u32 = 15;
 const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; runs alone"]
+#[ignore = "slow"]
 async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_back() {
     let setup = nodes(3).with_settings(&format!("{REDIRECTS}{LONG_LEASE}"));
     let harness = Harness::found(setup).await.watched();

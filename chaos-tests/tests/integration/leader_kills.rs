@@ -4,7 +4,7 @@ use crate::common::scenario::storm;
 use consigner_chaos::scenario::Scenario;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn no_conflict_and_nothing_forgotten_over_five_leader_kills() {
     let report = storm(Scenario::LeaderKills).await;
     assert_eq!(report.faults.len(), 5);

@@ -28,7 +28,7 @@ const ROUNDS_PER_SECOND: u32 = 2;
 const REPLACE: &str = "consigner cluster replace";
 
 #[tokio::test]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn a_life_from_one_node_to_a_disaster_and_back() {
     let begun = Instant::now();
     let setup = nodes(1)

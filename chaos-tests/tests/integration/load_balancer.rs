@@ -40,7 +40,7 @@ async fn cluster(follower_requests: &str, validators: u64) -> Harness {
 /// The shipped health checks give a node 500 ms, which one that shares its processor with other
 /// clusters misses.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs HAProxy and nginx; runs alone"]
+#[ignore = "needs HAProxy and nginx"]
 async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
     let shipped = [HAPROXY, HAPROXY_LEADER, NGINX];
     let harness = cluster("forward", CLIENTS * shipped.len() as u64).await;

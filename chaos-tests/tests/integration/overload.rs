@@ -17,7 +17,7 @@ const LONG_TIMEOUTS: &str = "raft: {lease: 3s, leader-wait: 8s}\n";
 const FLOOD: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; runs alone"]
+#[ignore = "slow"]
 async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_serves() {
     let settings = format!("api: {{sign-requests-max: {SERVED_AT_ONCE}}}\n{LONG_TIMEOUTS}");
     let harness = Harness::found(nodes(3).with_settings(&settings)).await;

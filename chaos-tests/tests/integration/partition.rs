@@ -67,7 +67,7 @@ async fn holds_with(flags: &str, faults: &str) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "needs root and iproute2; runs alone"]
+#[ignore = "needs root and iproute2"]
 async fn a_connected_quorum_signs_in_every_topology() {
     let report = holds(
         5,
@@ -91,7 +91,7 @@ async fn a_connected_quorum_signs_in_every_topology() {
 }
 
 #[tokio::test]
-#[ignore = "needs root and iproute2; heavy load"]
+#[ignore = "needs root and iproute2"]
 async fn broken_machines_and_worst_days_sign_nothing_twice() {
     tokio::join!(
         holds(
@@ -109,7 +109,7 @@ async fn disks_that_are_put_back_sign_nothing_twice() {
 }
 
 #[tokio::test]
-#[ignore = "needs root and iproute2; runs alone"]
+#[ignore = "needs root and iproute2"]
 async fn threshold_keys_sign_while_enough_holders_can_and_never_twice() {
     let faults = "split,star,clock,kill-keyholder,put-back,rewind,wipe";
 

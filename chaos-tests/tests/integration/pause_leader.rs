@@ -5,7 +5,7 @@ use crate::common::scenario::storm;
 use consigner_chaos::scenario::Scenario;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn a_thawed_leader_signs_nothing_that_the_others_refused() {
     let report = storm(Scenario::PauseLeader).await;
     // Each pause and each thaw is a fault of its own.

@@ -52,7 +52,7 @@ enum Frozen {
 }
 
 #[tokio::test]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
     let harness = Harness::found(Setup::new(3, 6)).await;
     let mut inside = vec!["vc-stays", "vc-1", "vc-2", "vc-3", "vc-4"];

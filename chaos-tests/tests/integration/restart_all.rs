@@ -5,7 +5,7 @@ use crate::common::scenario::storm;
 use consigner_chaos::scenario::Scenario;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 async fn what_was_acknowledged_survives_the_death_of_all_nodes() {
     let report = storm(Scenario::RestartAll).await;
     assert_eq!(report.faults.len(), 2);

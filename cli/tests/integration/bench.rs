@@ -171,7 +171,7 @@ fn columns_against(dir: &Path, prelude: &str, flags: &[&str]) -> [Value; 2] {
 
 /// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.
 #[test]
-#[ignore = "needs Postgres; heavy load"]
+#[ignore = "needs Postgres"]
 fn one_command_compares_with_postgres_and_leaves_nothing() {
     let empty = tempfile::tempdir().unwrap();
     let arguments = [
@@ -292,7 +292,7 @@ fn a_real_slot_is_counted_once_for_a_cluster_with_the_time_between_its_duties() 
 }
 
 #[test]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
@@ -355,7 +355,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 }
 
 #[test]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
@@ -476,7 +476,7 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
 }
 
 #[test]
-#[ignore = "heavy load"]
+#[ignore = "slow"]
 fn threshold_keys_are_compared_with_whole_keys_in_keyholders() {
     let dir = tempfile::tempdir().unwrap();
     let flags = "--threshold --validators 32 --slots 2 --connections 2 --kills 1 --json";

@@ -52,7 +52,7 @@ fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn tables_sign_as_blst_with_ten_thousand_random_keys() {
     assert_tables_sign_as_blst(&(0..10_000).map(interop_secret).collect::<Vec<_>>());
 }

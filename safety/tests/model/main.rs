@@ -366,7 +366,7 @@ fn four_voters_neither_sign_twice_nor_fall_silent() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn four_voters_survive_longer_runs() {
     RESTORED_DISKS.on_four_nodes().within(4, 2, 1).holds();
     MACHINES.on_four_nodes().within(3, 2, 1).holds();
@@ -413,7 +413,7 @@ fn several_faults_neither_sign_twice_nor_silence_the_key() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn every_limit_is_needed() {
     let signing = &[Command::Sign];
     let replacing = Scenario {
@@ -449,7 +449,7 @@ fn every_limit_is_needed() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn each_old_rule_signs_twice() {
     let without_gap_rule = Scenario {
         old: &[OldRule::NoGapRule],

@@ -451,7 +451,7 @@ fn a_deletion_that_only_lost_holders_knew_of_signs_twice() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn partial_signatures_may_be_collected_across_commands_with_any_lists() {
     for scenario in [TWO_IMPORTS, IMPORT_AND_DELETION, DELETION_AND_IMPORT] {
         scenario.among(ANY_OF_SIX).one_by_one().holds();
@@ -460,7 +460,7 @@ fn partial_signatures_may_be_collected_across_commands_with_any_lists() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn commands_may_overlap_while_epochs_pass() {
     let passing = Scenario {
         plans: &[TAKE_IN, DELETE],
@@ -498,7 +498,7 @@ fn commands_may_overlap_while_epochs_pass() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn a_key_in_use_survives_commands_with_any_lists() {
     WANDERING.holds();
     for scenario in IN_USE {

@@ -76,7 +76,7 @@ fn while_a_client_signs(commands: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs root, iproute2, HAProxy, Postgres, openssl and curl; runs alone"]
+#[ignore = "needs root, iproute2, HAProxy, Postgres, openssl and curl"]
 fn the_runbooks_lose_no_duty() {
     let machines = Machines::new();
     need::program("openssl");
@@ -149,7 +149,7 @@ fn the_runbooks_lose_no_duty() {
 }
 
 #[test]
-#[ignore = "needs root, iproute2, HAProxy and curl; runs alone"]
+#[ignore = "needs root, iproute2, HAProxy and curl"]
 fn holders_are_installed_replaced_added_and_removed() {
     let machines = Machines::new();
     let curl = curl_for_a_signature();

@@ -154,7 +154,7 @@ fn play(network: Network) -> Option<u64> {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
     // Many networks come down to the same calls.
     let mut played = BTreeMap::new();
@@ -202,7 +202,7 @@ fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
 
 /// Worse than TCP has it for long: a request arrives, and its answer never does.
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn messages_that_pass_one_way_only_change_nothing() {
     let stride = if std::env::var_os("CONSIGNER_ALL_NETWORKS").is_some() {
         1

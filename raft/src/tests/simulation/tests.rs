@@ -71,7 +71,7 @@ fn every_simulated_day_is_safe_and_live() {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn ten_thousand_simulated_days_are_safe_and_live() {
     play_all(1..=10_000);
 }

@@ -244,7 +244,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-#[ignore = "slow computation"]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_nothing_wrong_appears() {
     if let Some(seed) = std::env::var("CONSIGNER_STORAGE_SEED")
         .ok()
