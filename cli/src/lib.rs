@@ -1,4 +1,5 @@
 //! The `consigner` command line: parses the arguments and runs the command.
+#![allow(rustdoc::bare_urls, reason = "clap prints the doc comments as help")]
 
 pub mod access;
 pub mod archive;

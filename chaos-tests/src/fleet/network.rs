@@ -47,7 +47,7 @@ pub(super) fn file() -> String {
     )
 }
 
-/// The chain of [`file`] that began at this time.
+/// The chain of [`file()`] that began at this time.
 pub(super) fn chain(genesis_time: u64) -> Option<Chain> {
     let network = Network::from_yaml(&file(), "chaos").ok()?;
     Chain::new(

@@ -3,7 +3,7 @@
 //! "After the acknowledgement" needs a definition across sockets that one program reads. An
 //! acknowledgement is timestamped a few reactor turns after its last byte is read, so anything that
 //! was in another socket by then has an earlier timestamp. On a single-threaded runtime this is
-//! exact under any load. The cost is that a signature less than [`TURNS`] x [`TURN`] late goes
+//! exact under any load. The cost is that a signature less than `TURNS` x `TURN` late goes
 //! unnoticed.
 
 use super::observation::Marks;

@@ -1,7 +1,7 @@
 //! `consigner doctor`: compares a configuration or a running cluster with the security guidelines,
 //! check by check.
 //!
-//! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A check that
+//! `offline` examines a configuration, `local` the machine, `live` a cluster. A check that
 //! cannot be made is reported as SKIP with the reason, never as a pass. Nothing is changed.
 
 pub(crate) mod catalog;

@@ -169,7 +169,7 @@ impl FromStr for SecretKey {
     }
 }
 
-/// `blst_scalar` erases itself when dropped; [`tests`] checks that.
+/// `blst_scalar` erases itself when dropped; a test checks that.
 impl ZeroizeOnDrop for SecretKey {}
 
 impl fmt::Debug for SecretKey {

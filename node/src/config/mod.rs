@@ -1,8 +1,8 @@
 //! The configuration of one node: from a YAML file, variables and flags to one checked [`Config`].
 //!
 //! Each setting is declared in [`keys::TABLE`]. [`Settings`] holds the text and origin of each;
-//! [`resolve`] parses them, checks how they fit together, and reports every problem at once. To add
-//! a setting, add a row to `keys/table.rs` and read it into a field.
+//! [`resolve()`] parses them, checks how they fit together, and reports every problem at once. To
+//! add a setting, add a row to `keys/table.rs` and read it into a field.
 
 mod access;
 pub mod archive;

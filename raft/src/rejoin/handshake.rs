@@ -50,7 +50,7 @@ pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a sole voter waits for incoming calls before it takes part. If its disk is from before
 /// the cluster grew, the current leader's heartbeats arrive in this time and reveal that (see
-/// [`Refusal::Outgrown`]).
+/// `Refusal::Outgrown`).
 const SOLE_VOTER_DELAY: Duration = Duration::from_millis(500);
 
 /// How long a sole voter waits for silent learners: one of them may have become a voter.

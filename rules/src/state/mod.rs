@@ -1,5 +1,5 @@
-//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes and
-//! changes.
+//! The replicated state. Applying a committed [`crate::CommandBatch`] yields [`Applied`]: outcomes
+//! and changes.
 //!
 //! This is the only place where slashing verdicts are reached. It uses no I/O, clocks, randomness
 //! or logging, so the same state and batch give the same result on every node.

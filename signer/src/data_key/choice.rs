@@ -9,7 +9,7 @@ use crate::keys::describe::BEING_OPENED;
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
 
-/// The prefix of [`consigner_keys::Keyholder::trouble`].
+/// The prefix of [`consigner_keys::Keyholder::unavailable_reason`].
 const NO_KEYHOLDER: &str = "no keyholder";
 
 /// A data key of the cluster.

@@ -1,6 +1,6 @@
 //! Reads rows and gaps back, in log order and in whole entries.
 //!
-//! Each call is one read-only transaction on one snapshot. Only [`super::verify`] proves that
+//! Each call is one read-only transaction on one snapshot. Only [`super::verify()`] proves that
 //! nothing is missing.
 
 use consigner_rules::archive::ArchiveRow;

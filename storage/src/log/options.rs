@@ -26,7 +26,7 @@ pub enum IndexRule {
 /// Settings of one log.
 #[derive(Clone)]
 pub struct WalOptions {
-    /// Size of a new segment file, bytes. Small values are for tests; see [`MIN_SEGMENT_BYTES`].
+    /// Size of a new segment file, bytes. Small values are for tests; see `MIN_SEGMENT_BYTES`.
     pub segment_bytes: u64,
     /// Payload bytes of recent entries kept in memory; older ones are read back from their segment.
     pub cache_bytes: usize,

@@ -183,8 +183,8 @@ impl SourceState {
             .collect()
     }
 
-    /// Records a reading of everything that was not [settled](Self::settled), and schedules the
-    /// next one.
+    /// Records a reading of everything that was not [settled](Self::settled_origins), and
+    /// schedules the next one.
     pub(super) fn record(&mut self, reading: Reading) {
         let mut keys = std::mem::take(&mut self.reading.keys);
         if reading.unreadable.is_none() {
