@@ -10,7 +10,8 @@ from pathlib import Path
 SCHEDULED = """#!/bin/sh
 [ "$1" != --list ] || exec echo a/1 a/2 b
 echo "ran $1"
-[ "$1" != a/1 ] || eval "$IN_A1"
+[ "$1" != a/1 ] || eval "$IN_A1" || exit
+[ "$1" != b ] || eval "$IN_B"
 """
 ALL = ["run", "a/1", "a/2", "b"]
 
@@ -20,7 +21,8 @@ class Everything(unittest.TestCase):
         self.state = self.enterContext(tempfile.TemporaryDirectory())
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.root / ".ci").mkdir()
-        shutil.copy(Path(__file__).with_name("everything"), self.root / ".ci")
+        for name in ["everything", "tiers.py"]:
+            shutil.copy(Path(__file__).with_name(name), self.root / ".ci")
         for name, text in [("run", "#!/bin/sh\necho ran run\n"), ("scheduled", SCHEDULED)]:
             (self.root / ".ci" / name).write_text(text)
             (self.root / ".ci" / name).chmod(0o755)
@@ -31,9 +33,9 @@ class Everything(unittest.TestCase):
         for arguments in [["init"], ["add", "--all"], ["commit", "--message", "more"]]:
             subprocess.run([*git, *arguments], cwd=self.root, check=True, capture_output=True)
 
-    def everything(self, *arguments, in_a1="true"):
+    def everything(self, *arguments, in_a1="true", in_b="true"):
         """The exit code, and the parts that ran."""
-        environment = os.environ | {"XDG_STATE_HOME": self.state, "IN_A1": in_a1}
+        environment = os.environ | {"XDG_STATE_HOME": self.state, "IN_A1": in_a1, "IN_B": in_b}
         command = [self.root / ".ci/everything", *arguments]
         result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return result.returncode, [line[4:] for line in result.stdout.splitlines() if line.startswith("ran ")]
@@ -45,9 +47,21 @@ class Everything(unittest.TestCase):
         self.assertEqual(self.everything(), (0, []))
         self.assertEqual(self.everything("--status"), (0, []))
 
-    def test_a_failed_part_is_repeated_after_the_others(self):
-        for code, part in [(0, "run"), (1, "a/1"), (0, "a/2"), (0, "b"), (1, "a/1")]:
-            self.assertEqual(self.everything("--next", in_a1="false"), (code, [part]))
+    def test_failed_parts_are_repeated_in_turn_after_the_others(self):
+        for code, part in [(0, "run"), (1, "a/1"), (0, "a/2"), (1, "b"), (1, "a/1"), (1, "b")]:
+            self.assertEqual(self.everything("--next", in_a1="false", in_b="false"), (code, [part]))
+
+    def test_a_failed_part_keeps_its_seed_even_after_an_edit(self):
+        fails = 'echo "ran $CONSIGNER_TEST_SEED"; false'
+        _, (_, seed) = self.everything("b", in_b=fails)
+        (self.root / "file").write_text("mended")
+        self.assertTrue(seed.isdigit())
+        self.assertEqual(self.everything("b", in_b=fails), (1, ["b", seed]))
+
+    def test_an_excused_part_fails_nothing_and_is_tried_again(self):
+        self.assertEqual(self.everything(in_b="exit 77"), (0, ALL))
+        self.assertEqual(self.everything("--status"), (0, []))
+        self.assertEqual(self.everything(), (0, ["b"]))
 
     def test_a_later_failure_takes_a_pass_back(self):
         self.everything()

@@ -53,7 +53,7 @@ class FullSuite(unittest.TestCase):
         self.assert_ends("--tier commit", 0, "1 test run: 1 passed", VAULT_TOKEN="secret")
 
     def test_a_failure_is_not_retried(self):
-        self.assert_ends("good fails_at_first", 1, "1 passed, 1 failed")
+        self.assert_ends("good fails_at_first", 1, "1 passed, 1 failed", NEXTEST_RETRIES="2")
 
     def test_a_computation_runs_at_the_lowest_priority_and_can_fail(self):
         self.assert_ends("good sum", 1, 'stdout: "19')
@@ -61,7 +61,7 @@ class FullSuite(unittest.TestCase):
     def test_an_excuse_holds_only_while_the_prerequisite_is_missing(self):
         self.assert_ends("--groups short", 0, "leaves out lab::needy, which needs a service")
         self.assert_ends("--groups short", 1, "1 passed, 1 failed", LAB_SERVICE="there")
-        self.assert_ends("needy", 1, "none of the chosen tests can run")
+        self.assert_ends("needy", 77, "none of the chosen tests can run")
 
     def test_a_test_without_a_tier_fails(self):
         self.write("src/lib.rs", TESTS + '#[test] #[ignore = "slow"] fn new() {}')

@@ -14,6 +14,9 @@ from pathlib import Path
 TABLE = Path(__file__).resolve().with_name("tiers.toml")
 TIERS = ["commit", "changed", "scheduled"]
 
+# The exit code when all chosen tests are excused. Automake and Meson use it for a skipped test.
+CANNOT_RUN = 77
+
 # No pattern takes a whole crate, so that somebody chooses the tier of each new module.
 TEST_PATTERN = re.compile(r"[\w-]+(::\w+)+(::\*)?")
 

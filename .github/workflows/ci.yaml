@@ -33,7 +33,7 @@ jobs:
         script: >-
           ${{ fromJSON((inputs.everything || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
           && '["run --up-to changed", "scheduled fuzz mutants", "scheduled planted",
-          "scheduled --except fuzz mutants planted systemd kubernetes suites/prysm suites/virtual-machine"]'
+          "scheduled --except fuzz mutants planted systemd kubernetes"]'
           || '["run"]') }}
     timeout-minutes: ${{ startsWith(matrix.script, 'run') && 90 || 300 }}
     env:
