@@ -1,6 +1,6 @@
 //! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is
 //! rolled back. No duty fails, no node applies rules that another member does not know, and no
-//! signatures conflict.
+//! signatures conflict. Clusters of the last release are upgraded in the same way.
 
 use crate::common::harness::{ATTACKED, Harness, NODES, PERFORMING, goes_on, key, longest, nodes};
 use crate::common::outcast;

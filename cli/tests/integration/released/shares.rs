@@ -2,6 +2,8 @@
 //!
 //! Four keys signed a block and an attestation in the slot that the file `signed-slot` names, and
 //! the last of them was deleted. The archive has no whole key.
+//!
+//! The archive of `45e3510c` was written in another way, and `init_directory` tests it.
 
 use super::directory::{
     Directory, GENESIS_ROOT, has_the_remaining_keys, signs_above_the_floors, succeeds,
@@ -26,7 +28,7 @@ use http::StatusCode;
 use std::fs;
 use std::path::Path;
 
-/// The first is a candidate for 0.3.0. The release's own archive has the form of `init_directory`.
+/// The first is a candidate for 0.3.0.
 const RELEASES: [&str; 1] = ["da69325b"];
 const SUFFIX: &str = ".shares.tar.xz";
 
