@@ -419,6 +419,9 @@ impl Appends {
             .check(log, &stored, is_overtaken)
             .map_err(|conflict| match conflict {
                 Conflict::Deposed(last) => Refusal::Deposed { term, node, last },
+                Conflict::LostOwnEntry(committed) if is_overtaken => {
+                    Refusal::LateAppend { committed }
+                }
                 Conflict::LostOwnEntry(here) => Refusal::LostLog {
                     term,
                     theirs: append.leader_last,

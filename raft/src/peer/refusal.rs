@@ -152,6 +152,10 @@ pub enum Refusal {
         /// Last position here.
         here: LogPosition,
     },
+    /// Usually it was only delayed, but its sender may have been rolled back with its memory. The
+    /// sender finds out which, and stops if it was.
+    #[error("this append was overtaken, and predates the committed entry {committed:?}")]
+    LateAppend { committed: LogPosition },
 }
 
 impl Refusal {
@@ -173,9 +177,10 @@ impl Refusal {
             | Self::Rewritten { is_ours: false, .. }
             | Self::RolledBack { .. } => StatusCode::GONE,
             Self::TwoStarts { .. } | Self::Starting(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::LostLog { .. } | Self::Deposed { .. } | Self::AgreedIsLost { .. } => {
-                StatusCode::CONFLICT
-            }
+            Self::LostLog { .. }
+            | Self::LateAppend { .. }
+            | Self::Deposed { .. }
+            | Self::AgreedIsLost { .. } => StatusCode::CONFLICT,
             Self::Header(_)
             | Self::Protocol { .. }
             | Self::OtherCluster { .. }

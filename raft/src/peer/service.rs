@@ -501,7 +501,11 @@ impl PeerService {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
 
-        tracing::error!(node = from.node, %refusal, "append refused");
+        if let Refusal::LateAppend { .. } = refusal {
+            tracing::warn!(node = from.node, %refusal, "append refused");
+        } else {
+            tracing::error!(node = from.node, %refusal, "append refused");
+        }
         ErrorResponse(refusal.status(), refusal.to_string())
     }
 

@@ -841,11 +841,15 @@ fn an_overtaken_append_must_still_come_from_a_log_that_holds_what_was_agreed() {
 
     assert!(ends_at("900", 2).is_ok());
     assert!(ends_at("8", 1).is_ok());
+
+    // A machine that was put back with its memory, or a delay. This status makes the sender check
+    // its log, and only a certain loss raises the alert.
     let refusal = ends_at("9", 0).unwrap_err();
-    assert!(
-        matches!(refusal, Refusal::LostLog { .. }),
-        "a machine that was put back with its memory: {refusal}"
-    );
+    assert!(matches!(refusal, Refusal::LateAppend { .. }), "{refusal}");
+    assert_eq!(refusal.status(), StatusCode::CONFLICT);
+
+    let refusal = ends_at("901", 0).unwrap_err();
+    assert!(matches!(refusal, Refusal::LostLog { .. }), "{refusal}");
 }
 
 #[test]
