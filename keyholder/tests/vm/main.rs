@@ -19,6 +19,7 @@ mod guest;
 mod machine;
 
 use consigner_keyholder::attestation::Expected;
+use consigner_keyholder::connection::ConnectError;
 use consigner_keyholder::testing::nsm::TestRoot;
 use consigner_keyholder::tls::TlsKey;
 use consigner_keyholder::{Settings, connection};
@@ -30,6 +31,7 @@ use consigner_keys::{LocalSealer, MasterKey, SignPriority};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signable, SignedObject};
 use consigner_testkit::need;
+use consigner_testkit::wait::Deadline;
 use machine::{Machine, Tools};
 use tokio::net::UnixStream;
 
@@ -78,10 +80,18 @@ async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
         pcr8: None,
     };
     let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
-    let stream = UnixStream::connect(machine.bridge()).await.unwrap();
-    let (stream, identity) = connection::secure_and_attest(stream, &node_key, Some(&expected))
-        .await
-        .unwrap();
+    let bridge = machine.bridge();
+
+    // The enclave generates its keys after the heartbeat, which under emulation can outlast an
+    // attempt. So connect again, as a node does.
+    let deadline = Deadline::default();
+    let (stream, identity) = loop {
+        let stream = UnixStream::connect(&bridge).await.unwrap();
+        match connection::secure_and_attest(stream, &node_key, Some(&expected)).await {
+            Err(ConnectError::Failed(error)) => deadline.pause(error).await,
+            result => break result.unwrap(),
+        }
+    };
 
     let keyholder = Keyholder::new();
     tokio::select! {
