@@ -179,7 +179,7 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
     let signed = ["votes", "blocks"]
         .iter()
         .flat_map(|kind| expected[kind].as_array().unwrap());
-    let histories = by_key(&expected["history"]);
+    let histories = by_key(&exported);
     for entry in signed {
         let public_key: PublicKey = serde_json::from_value(entry[0].clone()).unwrap();
         let duty = |body: &Value| Duty {
@@ -216,11 +216,9 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             "{public_key}: {rival:?}"
         );
 
-        // A later history that was imported has no signing roots.
-        if histories[entry[0].as_str().unwrap()]
-            .to_string()
-            .contains("signing_root")
-        {
+        // A later history that was imported has no signing roots, which an export gives as zeros.
+        let last_vote = &histories[entry[0].as_str().unwrap()]["signed_attestations"][0];
+        if last_vote["signing_root"] != format!("0x{}", "00".repeat(32)) {
             let Signed::Signature(signature) = again else {
                 panic!("{public_key}: {again:?}")
             };
