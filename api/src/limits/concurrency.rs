@@ -235,6 +235,10 @@ mod tests {
             .count();
         assert_eq!(blocks, 2);
         assert_eq!(SigningType::Attestation.priority(), Priority::Attestations);
-        assert_eq!(SigningType::AggregateAndProof.priority(), Priority::Others);
+        assert_eq!(
+            SigningType::AggregateAndProof.priority(),
+            Priority::Attestations
+        );
+        assert_eq!(SigningType::AggregationSlot.priority(), Priority::Others);
     }
 }

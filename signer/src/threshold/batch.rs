@@ -23,7 +23,11 @@ const HOLD_TIME: Duration = Duration::from_millis(100);
 const FEW: Range<usize> = 2..32;
 const GATHER_TIME: Duration = Duration::from_millis(5);
 
-pub(crate) struct Batcher([Lane; 3]);
+/// Duties of low priority, such as selection proofs, must not wait for a backlog of registrations.
+const LOW_DUTIES_LANE: usize = 3;
+
+/// One lane for each priority, and [`LOW_DUTIES_LANE`].
+pub(crate) struct Batcher([Lane; 4]);
 
 struct Lane {
     /// Bounded by `asked`.
@@ -35,11 +39,12 @@ struct Lane {
 
 impl Batcher {
     pub(super) fn start(holders: &Arc<Holders>) -> Self {
-        // A message of low priority has a root of its own, and costs five times as much as a vote.
+        // A registration has a root of its own, and costs five times as much as a vote.
         let lanes = [
             (SignPriority::High, QUESTIONS_MAX),
             (SignPriority::Middle, 4 * QUESTIONS_MAX),
             (SignPriority::Low, QUESTIONS_MAX / 4),
+            (SignPriority::Low, QUESTIONS_MAX),
         ];
         Self(lanes.map(|(priority, asked_max)| {
             let (jobs, queue) = mpsc::unbounded_channel();
@@ -55,11 +60,10 @@ impl Batcher {
     /// Call this only for a permit. Otherwise rival messages would divide the holders, and neither
     /// would be signed.
     pub(crate) async fn sign(&self, request: SignRequest) -> Result<Signature, HoldersError> {
-        let priority = match (request.priority, request.signable.purpose()) {
-            (SignPriority::Low, Purpose::Duty) => SignPriority::Middle,
-            (priority, _) => priority,
+        let lane = match (request.priority, request.signable.purpose()) {
+            (SignPriority::Low, Purpose::Duty) => &self.0[LOW_DUTIES_LANE],
+            (priority, _) => &self.0[priority as usize],
         };
-        let lane = &self.0[priority as usize];
         let unavailable = |reason: &str| HoldersError::Unavailable(reason.to_owned());
 
         let Ok(_waiting) = lane.waiting.try_acquire() else {

@@ -92,30 +92,30 @@ signing_types! {
     agreed {
         Block = "BLOCK" => block::read, DUTY.with_priority(Priority::Blocks);
         BlockV2 = "BLOCK_V2" => block::read_v2, DUTY.with_priority(Priority::Blocks);
-        Attestation = "ATTESTATION" => attestation::read, DUTY.with_priority(Priority::Attestations).batchable();
+        Attestation = "ATTESTATION" => attestation::read, VOTE.batchable();
         VoluntaryExit = "VOLUNTARY_EXIT" => voluntary_exit::read, NOT_A_DUTY;
     }
     // Not slashable: signed by the node that is asked.
     local {
         AggregationSlot = "AGGREGATION_SLOT" => aggregation_slot::read, DUTY.batchable();
-        AggregateAndProof = "AGGREGATE_AND_PROOF" => aggregate::read, DUTY;
-        AggregateAndProofV2 = "AGGREGATE_AND_PROOF_V2" => aggregate::read, DUTY;
+        AggregateAndProof = "AGGREGATE_AND_PROOF" => aggregate::read, VOTE;
+        AggregateAndProofV2 = "AGGREGATE_AND_PROOF_V2" => aggregate::read, VOTE;
         RandaoReveal = "RANDAO_REVEAL" => randao_reveal::read, DUTY.with_priority(Priority::Proposals).batchable();
         Deposit = "DEPOSIT" => deposit::read, NOT_A_DUTY;
-        SyncCommitteeMessage = "SYNC_COMMITTEE_MESSAGE" => sync_committee::read_message, DUTY.batchable();
+        SyncCommitteeMessage = "SYNC_COMMITTEE_MESSAGE" => sync_committee::read_message, VOTE.batchable();
         SyncCommitteeSelectionProof = "SYNC_COMMITTEE_SELECTION_PROOF"
             => sync_committee::read_selection_proof, DUTY.batchable();
         SyncCommitteeContributionAndProof = "SYNC_COMMITTEE_CONTRIBUTION_AND_PROOF"
-            => sync_committee::read_contribution, DUTY;
+            => sync_committee::read_contribution, VOTE;
         ValidatorRegistration = "VALIDATOR_REGISTRATION" => validator_registration::read, NOT_A_DUTY.with_fee_recipient();
         ExecutionPayloadBid = "EXECUTION_PAYLOAD_BID" => execution_payload_bid::read, DUTY;
         ExecutionPayloadEnvelope = "EXECUTION_PAYLOAD_ENVELOPE"
             => execution_payload_envelope::read, DUTY.with_priority(Priority::Proposals);
         PayloadAttestationMessage = "PAYLOAD_ATTESTATION_MESSAGE" | "PAYLOAD_ATTESTATION" | "PAYLOAD_ATTESTATION_DATA"
-            => payload_attestation::read, DUTY.batchable();
+            => payload_attestation::read, VOTE.batchable();
         ProposerPreferences = "PROPOSER_PREFERENCES" => proposer_preferences::read, DUTY.with_fee_recipient();
         BuilderRequestAuth = "BUILDER_REQUEST_AUTH" | "REQUEST_AUTH" => builder_request_auth::read, DUTY;
-        InclusionList = "INCLUSION_LIST" => inclusion_list::read, DUTY;
+        InclusionList = "INCLUSION_LIST" => inclusion_list::read, VOTE;
         CommitBoost = "COMMIT_BOOST" => commit_boost::read, NOT_A_DUTY;
     }
 }
@@ -137,7 +137,7 @@ pub enum Priority {
     /// Messages that a proposal depends on: the RANDAO reveal before the block, the payload
     /// envelope after it.
     Proposals,
-    /// Attestations.
+    /// Attestations, and the other votes and aggregates that are due within their slot.
     Attestations,
     /// Everything else.
     Others,
@@ -158,6 +158,7 @@ const DUTY: Traits = Traits {
     names_fee_recipient: false,
     priority: Priority::Others,
 };
+const VOTE: Traits = DUTY.with_priority(Priority::Attestations);
 const NOT_A_DUTY: Traits = Traits {
     is_duty: false,
     ..DUTY
