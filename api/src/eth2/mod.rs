@@ -10,4 +10,5 @@ pub(crate) mod sign;
 mod standing;
 mod steps;
 pub(crate) mod trace;
+mod turn;
 pub(crate) mod unsigned;

@@ -8,8 +8,8 @@
 //! one that differs from the preferred client's waits until the aggregators have collected that.
 
 use super::standing::Standing;
+use super::turn::{Turn, corrected_ms};
 use consigner_base::time::now_ms;
-use consigner_net::wire::WAIT_MAX;
 use consigner_raft::Cluster;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::message::{SignPath, SignedObject};
@@ -18,7 +18,6 @@ use consigner_rules::{ParsedRequest, PublicKey, Root, SignRequest, SigningType, 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The seats of a sync committee.
 const SYNC_MESSAGES_MAX: usize = 512;
@@ -68,26 +67,33 @@ impl PreferredClient {
         requests: &[ParsedRequest],
     ) -> Option<u64> {
         let (first, now_ms) = (requests.first()?, now_ms());
+        let chain_ms = || corrected_ms(now_ms, cluster.clock_offsets_ms());
         if first.signing_type == SigningType::SyncCommitteeMessage {
-            return self.sync_wait_ms(caller, requests, now_ms);
+            return self.sync_wait_ms(caller, requests, chain_ms());
         }
         if caller == self.name {
             return None;
         }
 
-        let turn_ends_ms = turn_ends_ms(&first.signable.object, self.clock)?;
-        let wait_ms = wait_until(turn_ends_ms, now_ms)?;
+        let (turn, slot) = match first.signable.object {
+            SignedObject::Block { slot, .. } => (Turn::Block, slot),
+            SignedObject::Attestation { slot, .. } => (Turn::Attestation, slot),
+            SignedObject::Exit { .. }
+            | SignedObject::Other(_)
+            | SignedObject::Registration { .. } => return None,
+        };
+        let wait_ms = turn.wait_ms(self.clock, slot, first.particulars.fork, chain_ms())?;
 
         let is_awaited = |state: &State| {
             requests
                 .iter()
                 .any(|request| self.may_yet_ask(state, request))
         };
-        (cluster.read(is_awaited) && self.is_alive(turn_ends_ms, now_ms)).then_some(wait_ms)
+        (cluster.read(is_awaited) && self.is_alive(now_ms + wait_ms, now_ms)).then_some(wait_ms)
     }
 
     /// Notes the sync committee messages of the preferred client, or says how long those of another
-    /// client have to wait. Aggregators collect them at two thirds of the slot.
+    /// client have to wait.
     fn sync_wait_ms(&self, caller: &str, requests: &[ParsedRequest], now_ms: u64) -> Option<u64> {
         let slot = self.clock.slot_at(now_ms);
         let (noted_slot, roots) = &mut *self.sync_messages.lock();
@@ -106,8 +112,10 @@ impl PreferredClient {
             let preferred = roots.get(&request.public_key);
             preferred.is_some_and(|root| *root != request.signing_root)
         });
-        let turn_ends_ms = self.clock.slot_start_ms(slot) + self.clock.slot_duration_ms() / 10 * 7;
-        wait_until(turn_ends_ms, now_ms).filter(|_| differs)
+        let fork = requests.first()?.particulars.fork;
+        Turn::SyncMessage
+            .wait_ms(self.clock, slot, fork, now_ms)
+            .filter(|_| differs)
     }
 
     /// Whether the duty is still open, and its key is not another client's alone.
@@ -151,29 +159,6 @@ impl PreferredClient {
         }
         !is_gone
     }
-}
-
-/// The wait until a turn ends. `None` if it has ended, or if a client would not wait so long, as for
-/// a duty of a later slot.
-fn wait_until(turn_ends_ms: u64, now_ms: u64) -> Option<u64> {
-    let wait_ms = turn_ends_ms.checked_sub(now_ms)?;
-    (Duration::from_millis(wait_ms) <= WAIT_MAX).then_some(wait_ms)
-}
-
-/// When the preferred client's turn for a block or a vote ends.
-///
-/// A client that sees no block votes at a third of the slot, and votes are collected at two thirds.
-/// A block must have spread by the time of the votes.
-fn turn_ends_ms(object: &SignedObject, clock: SlotClock) -> Option<u64> {
-    let (slot, fifths) = match *object {
-        SignedObject::Block { slot, .. } => (slot, 1),
-        SignedObject::Attestation { slot, .. } => (slot, 2),
-        SignedObject::Exit { .. } | SignedObject::Other(_) | SignedObject::Registration { .. } => {
-            return None;
-        }
-    };
-    let turn_ms = clock.slot_duration_ms() / 5 * fifths;
-    clock.slot_start_ms(slot).checked_add(turn_ms)
 }
 
 /// Whether the preferred client is alive. Silence alone proves nothing, because a client with few

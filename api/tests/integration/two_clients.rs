@@ -109,6 +109,17 @@ async fn only_open_blocks_and_votes_that_the_preferred_client_may_sign_wait_for_
         );
     }
 
+    // Mainnet has no date for Gloas in this release, so only the request can tell.
+    let mut in_gloas = vote(1);
+    in_gloas["fork_info"]["fork"]["current_version"] = json!("0x07000000");
+    let [earliest, latest] = told_to_wait(&node, "vc-b", || sign(1, &in_gloas))
+        .await
+        .unwrap();
+    assert!(
+        (earliest..=latest).contains(&3_600),
+        "{earliest} to {latest}"
+    );
+
     let both = || batch(&[key(0), key(1)], &vote(1));
     assert!(told_to_wait(&node, "vc-b", both).await.is_some());
 
@@ -170,7 +181,7 @@ async fn a_silent_client_gets_one_turn_and_is_seen_again_through_another_node() 
     assert_eq!(held.status, 200, "{}", held.body);
     assert!(now_ms() >= slot_start + 4_800);
 
-    // A request may come early, so each of these has a window of 5 s.
+    // A request may come early, so each of these has a window of almost 5 s.
     sleep_until(12_000 - 2_500).await;
     assert_eq!(as_sidecar(SLOT + 1).through(&api).await.status, 200);
 

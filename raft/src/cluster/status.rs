@@ -38,6 +38,13 @@ impl Cluster {
         self.liveness.stability.is_stable()
     }
 
+    /// How far each peer's clock has just been seen to be ahead of this node's. The delay of a
+    /// message makes a clock seem slower than it is.
+    #[must_use]
+    pub fn clock_offsets_ms(&self) -> Vec<i64> {
+        self.peers.links.clocks.offsets_ms().into_values().collect()
+    }
+
     /// This node's own status.
     #[must_use]
     pub fn status(&self) -> NodeStatus {

@@ -1,6 +1,7 @@
 //! Request details that are checked on admission. The slashing rule does not use them.
 
 use crate::clock::is_dated_ahead;
+use crate::network::Fork;
 use crate::primitives::{Address, Epoch, Slot};
 
 /// Details checked on admission, besides the request's type and key.
@@ -12,6 +13,8 @@ pub struct RequestDetails {
     pub moment: Option<Moment>,
     /// The date of a registration, in seconds since the Unix epoch.
     pub timestamp: Option<u64>,
+    /// The fork under which the message is signed, if it has one that the network knows.
+    pub fork: Option<Fork>,
 }
 
 impl RequestDetails {

@@ -111,9 +111,10 @@ impl SignRequest {
         let Message {
             signable,
             genesis_validators_root,
-            particulars,
-            ..
+            mut particulars,
+            fork_version,
         } = message;
+        particulars.fork = fork_version.and_then(|version| network.fork_of_version(version));
         Ok(Self {
             public_key,
             signing_type,
