@@ -50,7 +50,7 @@ pub struct Timing {
     /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up
     /// at 3 s).
     pub leader_wait: Duration,
-    /// Timeout for one attempt to forward an intent.
+    /// How long a forwarded intent waits before it is sent again, if its connection is dead.
     pub forward_try: Duration,
 }
 

@@ -23,8 +23,9 @@ const DETOUR_MIN: Duration = Duration::from_secs(2);
 /// After a call times out, its connection is dropped only if it has been silent for at least this
 /// long and for twice as long as usual. On a busy machine, calls with deadlines of a few
 /// milliseconds must not cost a TLS handshake each, and a peer on another continent is always
-/// silent for a while.
-const SILENCE_MIN: Duration = Duration::from_millis(200);
+/// silent for a while. This exceeds the longest supported round trip, so that a link which has just
+/// turned slow keeps its connection.
+const SILENCE_MIN: Duration = Duration::from_millis(400);
 /// The upper bound of the threshold described at [`SILENCE_MIN`].
 const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
@@ -115,6 +116,8 @@ struct LinkState {
     phase: Phase,
     /// Why the newest connection was retired, if it was.
     retire_reason: Option<RetireReason>,
+    /// How many connections were retired because they fell silent.
+    silences: u64,
     failures: u32,
     /// The last failure, and when the next attempt may begin.
     last_failure: Option<(ChannelError, Instant)>,
@@ -206,8 +209,13 @@ impl Link {
         let mut state = self.state.lock();
         if matches!(&state.phase, Phase::Up(current) if std::ptr::eq(&**current, conn)) {
             state.retire_reason = Some(retire_reason);
+            state.silences += u64::from(retire_reason == RetireReason::Silent);
             state.phase = Phase::Down;
         }
+    }
+
+    pub(super) fn silences(&self) -> u64 {
+        self.state.lock().silences
     }
 
     fn use_or_start_attempt(self: &Arc<Self>) -> Step {

@@ -157,6 +157,12 @@ impl PeerChannel {
         self.link.fell_silent()
     }
 
+    /// How many connections were given up because no answers came. Calls that were sent on such a
+    /// connection go on until their deadline.
+    pub fn silences(&self) -> u64 {
+        self.link.silences()
+    }
+
     /// Sends `POST path` and returns the status and body of the response, whatever the status.
     ///
     /// Dropping the future resets only this request. After an error,

@@ -217,7 +217,7 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
     .await;
 
     let before = server.counters.accepted.get();
-    let long = Duration::from_millis(300);
+    let long = SILENCE * 3 / 2;
 
     channel
         .call("/never", &[], Bytes::new(), long, LIMIT)
@@ -227,6 +227,7 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
 
     call(&channel, b"fresh").await.unwrap();
     assert!(!channel.fell_silent());
+    assert_eq!(channel.silences(), 1);
     assert_eq!(
         server.counters.accepted.get(),
         before + 1,
@@ -235,7 +236,7 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
 }
 
 /// A silence of less than this is no reason to give a connection up.
-const SILENCE: Duration = Duration::from_millis(200);
+const SILENCE: Duration = Duration::from_millis(400);
 
 /// Runs an attempt that must keep the connection unless it was silent for long. An attempt during
 /// which the machine itself stalled that long proves nothing and is repeated.

@@ -25,6 +25,9 @@ const READ_BYTES_MAX: usize = usize::MAX;
 /// The position that durable snapshots cover. A purge waits for it.
 pub type DurableSnapshot = watch::Receiver<Option<LogPosition>>;
 
+/// The end of this node's log on its disk.
+pub type Flushed = watch::Receiver<Option<LogPosition>>;
+
 /// The log as openraft sees it.
 #[derive(Clone)]
 pub struct LogStore {
@@ -49,7 +52,7 @@ impl LogStore {
     }
 
     /// The last entry known to be on disk, set from the next write on. The log may hold newer ones.
-    pub fn flushed(&self) -> watch::Receiver<Option<LogPosition>> {
+    pub fn flushed(&self) -> Flushed {
         self.flushed.subscribe()
     }
 

@@ -28,6 +28,7 @@ pub struct Consensus {
     pub node_id: u64,
     pub raft: Raft,
     pub wal: Arc<Wal>,
+    pub flushed: log_store::Flushed,
     pub applied: Arc<SharedState>,
 }
 

@@ -129,11 +129,12 @@ impl Cluster {
         let log = LogStore::new(Arc::clone(&wal), Some(durable_snapshot))
             .with_past(Arc::clone(&recovered.past))
             .with_clocks(clocks);
+        let flushed = log.flushed();
         let network = Network::new(
             Arc::clone(&links),
             Arc::clone(&wal),
             Arc::clone(&rejoin.acked),
-            log.flushed(),
+            flushed.clone(),
         );
 
         Phase::Replay.begin(Some(recovered.entries_to_replay()));
@@ -156,6 +157,7 @@ impl Cluster {
             node_id: options.node_id,
             raft,
             wal,
+            flushed,
             applied: shared,
         };
         let liveness = Arc::new(Liveness::new(options.node_id, options.timing, is_stable));

@@ -22,8 +22,6 @@ pub enum Work {
     None,
     /// It writes to its disk.
     Write,
-    /// As leader, it waits for a quorum's disk writes.
-    Agree,
 }
 
 impl Work {
@@ -33,7 +31,6 @@ impl Work {
         match path {
             wire::PING | wire::PRE_VOTE | wire::VOTED | wire::LOG_STATUS => Some(Self::None),
             wire::VOTE => Some(Self::Write),
-            wire::AUTHORIZE => Some(Self::Agree),
             _ => None,
         }
     }
@@ -48,6 +45,9 @@ pub fn batch_hold_time(round_trip: Duration) -> Duration {
 /// See [`batch_hold_time`]; longer than a commit takes between nearby nodes.
 const HOLD_TIME_MIN: Duration = Duration::from_millis(10);
 
+/// The slowest supported write. A single longer one was a stall, and says little about the next.
+const WRITE_TIME_MAX: Duration = Duration::from_millis(300);
+
 /// The measured latencies of all peers.
 #[derive(Debug, Default)]
 pub struct Latencies(Mutex<BTreeMap<(u64, Work), Latency>>);
@@ -57,12 +57,14 @@ pub struct Latencies(Mutex<BTreeMap<(u64, Work), Latency>>);
 struct Latency {
     mean: Duration,
     deviation: Duration,
+    last: Duration,
 }
 
 impl Latency {
     fn record(&mut self, sample: Duration) {
         self.deviation = self.deviation * 3 / 4 + self.mean.abs_diff(sample) / 4;
         self.mean = self.mean * 7 / 8 + sample / 8;
+        self.last = sample;
     }
 }
 
@@ -72,6 +74,7 @@ impl Latencies {
         let first_sample = Latency {
             mean: elapsed,
             deviation: elapsed / 2,
+            last: elapsed,
         };
         self.0
             .lock()
@@ -123,6 +126,20 @@ impl Latencies {
         usize::try_from(network_share_in_eighths)
             .unwrap_or(AHEAD_MAX)
             .min(AHEAD_MAX)
+    }
+
+    /// How long the nearest quorum takes to answer, writes to its disks and this one included.
+    pub fn quorum_latency(&self, metrics: &Metrics) -> Duration {
+        self.round_trip_to_quorum(metrics) + self.next_write(metrics.id) * 2
+    }
+
+    /// How long a node's next write may take. The mean alone would need many writes to follow a disk
+    /// that has turned slow.
+    fn next_write(&self, node: u64) -> Duration {
+        let latency = self.0.lock().get(&(node, Work::Write)).copied();
+        latency.map_or(Duration::ZERO, |it| {
+            it.mean.max(it.last.min(WRITE_TIME_MAX))
+        })
     }
 
     /// The round trip to the nearest quorum of Raft's current membership.
@@ -193,5 +210,14 @@ mod tests {
             CALL_TIMEOUT_MAX,
             "it may vote on such a disk, too"
         );
+    }
+
+    #[test]
+    fn one_write_shows_that_a_disk_has_turned_slow() {
+        let latencies = Latencies::default();
+        for (write, expected) in [(0, 0), (280, 280), (0, 30), (1_000, 300)] {
+            latencies.record(1, Work::Write, ms(write));
+            assert_eq!(latencies.next_write(1).as_millis(), expected);
+        }
     }
 }

@@ -136,6 +136,14 @@ impl Links {
             .is_some_and(|(_, channel)| channel.fell_silent())
     }
 
+    /// How many connections to the peer this node has given up because no answers came.
+    pub fn silences(&self, node: u64) -> u64 {
+        let channels = self.channels.lock();
+        channels
+            .get(&node)
+            .map_or(0, |(_, channel)| channel.silences())
+    }
+
     /// The other members with an open connection. A sole voter also has a connection to itself,
     /// which is left out.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {

@@ -22,7 +22,6 @@ pub mod wire;
 
 use crate::consensus::Consensus;
 use crate::peer::guard::PeerGuard;
-use crate::peer::latency::Work;
 use crate::peer::link::Links;
 use crate::peer::probe::Quality;
 use std::collections::BTreeMap;
@@ -40,13 +39,8 @@ pub struct Peers {
 impl Peers {
     /// How long the nearest quorum takes to answer, writes to its disks and this one included.
     pub fn quorum_latency(&self, consensus: &Consensus) -> Duration {
-        let latencies = &self.links.latencies;
-        let disk = latencies
-            .mean_latency(consensus.node_id, Work::Write)
-            .unwrap_or_default();
         let metrics = consensus.raft.metrics();
-        let trip = latencies.round_trip_to_quorum(&metrics.borrow());
-        trip + disk * 2
+        self.links.latencies.quorum_latency(&metrics.borrow())
     }
 
     /// The link to each other member.

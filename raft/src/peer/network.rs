@@ -4,7 +4,7 @@
 //! round trip each. While an answer is pending, this module pipelines the entries written since;
 //! when openraft asks to send those, their call is already in flight.
 
-use crate::consensus::log_store::{self, APPEND_BYTES_MAX};
+use crate::consensus::log_store::{self, APPEND_BYTES_MAX, Flushed};
 use crate::consensus::raft_types::{
     self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote,
     VoteRequest, VoteResponse,
@@ -31,7 +31,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -42,8 +41,9 @@ const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
 /// Minimum timeout for a follower to report what its disk holds.
 const LOG_STATUS_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 
-/// Minimum timeout for an append or a vote: a busy machine is not a dead one.
-pub const CALL_TIMEOUT_MIN: Duration = Duration::from_millis(250);
+/// Minimum timeout for an append or a vote: a busy machine is not a dead one, nor is one whose link
+/// or disk has just turned as slow as is supported.
+pub const CALL_TIMEOUT_MIN: Duration = Duration::from_millis(400);
 
 /// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a
 /// slow disk needs large ones.
@@ -57,9 +57,6 @@ const AHEAD_BYTES_MAX: usize = APPEND_BYTES_MAX / 2;
 #[derive(Debug, thiserror::Error)]
 #[error("this node was deposed")]
 struct Deposed;
-
-/// The end of this node's log on its disk.
-pub type Flushed = watch::Receiver<Option<LogPosition>>;
 
 /// Makes a network client per peer; all share the pooled connections of [`Links`].
 pub struct Network {

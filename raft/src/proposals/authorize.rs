@@ -4,7 +4,6 @@ use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
 use crate::liveness::Liveness;
 use crate::peer::Peers;
-use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::name_bytes_max;
@@ -47,11 +46,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// How often a request is readmitted because the policy changed while it was in flight.
 const STALE_ATTEMPTS_MAX: u32 = 5;
-
-/// The timeout of a forwarded attempt is multiplied by the number of groups of this many intents. A
-/// large call needs longer, and if it is abandoned too early and retried, its intents are logged
-/// twice.
-const INTENTS_PER_TIMEOUT: usize = 256;
 
 /// Longest client name kept with a record; names come from certificates that the operator's CA
 /// signed.
@@ -110,7 +104,6 @@ impl Authorizer {
         self.disk.check_room_for_proposals()?;
 
         let mut last_reason = None;
-        let mut min_timeout = self.liveness.timing.forward_try;
         let mut stale_retries = 0;
         let mut leader_changes = self.liveness.elections.watch_leader();
 
@@ -125,16 +118,11 @@ impl Authorizer {
 
             let intents = self.build_intents(group, screened);
             let response = self
-                .submit_once(intents.clone(), group.routing, min_timeout, remaining)
+                .submit_once(intents.clone(), group.routing, remaining)
                 .await?;
             let retry = match response {
-                Some(Ok(verdicts)) => apply_verdicts(screened, &intents, verdicts),
-                Some(Err(failure)) => Some(RetryReason::Failed(failure)),
-                None => {
-                    // The leader did not answer in time, so give the next attempt longer.
-                    min_timeout = min_timeout.saturating_mul(2);
-                    Some(RetryReason::Failed(Failure::Unknown))
-                }
+                Ok(verdicts) => apply_verdicts(screened, &intents, verdicts),
+                Err(failure) => Some(RetryReason::Failed(failure)),
             };
 
             let reason = match retry {
@@ -168,22 +156,22 @@ impl Authorizer {
         Ok(())
     }
 
-    /// Hands intents to the leader, wherever it is; `None` if it does not answer in time.
+    /// Hands intents to the leader, wherever it is.
     async fn submit_once(
         &self,
         intents: Vec<SignIntent>,
         routing: Routing,
-        min_timeout: Duration,
         remaining: Duration,
-    ) -> Result<Option<Result<wire::Authorized, Failure>>, AuthorizeError> {
+    ) -> Result<Result<wire::Authorized, Failure>, AuthorizeError> {
         if self.orderer.accepts_intents() {
             let record = Span::child("record", Kind::Internal)
                 .around(self.orderer.submit(intents), trace::record_attempt);
-            return Ok(tokio::time::timeout(remaining, record).await.ok());
+            let response = tokio::time::timeout(remaining, record).await;
+            return Ok(response.unwrap_or(Err(Failure::Unknown)));
         }
 
         let Leadership::Other { id, member } = self.liveness.leadership(&self.consensus) else {
-            return Ok(Some(Err(Failure::Unreachable(NO_LEADER.to_owned()))));
+            return Ok(Err(Failure::Unreachable(NO_LEADER.to_owned())));
         };
         if routing == Routing::Redirect && !member.api_url.is_empty() && self.can_redirect_to(id) {
             return Err(AuthorizeError::Redirect {
@@ -191,31 +179,25 @@ impl Authorizer {
             });
         }
 
-        let timeout_multiplier =
-            u32::try_from(intents.len().div_ceil(INTENTS_PER_TIMEOUT)).unwrap_or(1);
-        let time_limit = self
-            .peers
-            .links
-            .latencies
-            .time_limit(
-                id,
-                Work::Agree,
-                min_timeout.saturating_mul(timeout_multiplier),
-            )
-            .min(remaining);
-
+        // A slow leader is not asked again: that would add to its work, and start the wait anew.
         let forward = self
             .proposals
             .forwarder
-            .forward((id, member), intents, time_limit);
-        let response =
-            tokio::time::timeout(time_limit, self.consensus.unless_deposed(id, forward)).await;
-        Ok(match response {
-            Ok(Some(verdicts)) => Some(verdicts),
-            // The leader changed during the call.
-            Ok(None) => Some(Err(Failure::Unknown)),
-            Err(_timed_out) => None,
-        })
+            .forward((id, member), intents, remaining);
+        let response = tokio::select! {
+            response = self.consensus.unless_deposed(id, forward) => response,
+            () = self.until_connection_is_lost(id) => None,
+            () = tokio::time::sleep(remaining) => None,
+        };
+        Ok(response.unwrap_or(Err(Failure::Unknown)))
+    }
+
+    /// Returns once other calls, such as the lease's pings, have found the connection to be dead.
+    async fn until_connection_is_lost(&self, leader: u64) {
+        let silences = self.peers.links.silences(leader);
+        while self.peers.links.silences(leader) == silences {
+            tokio::time::sleep(self.liveness.timing.forward_try).await;
+        }
     }
 
     /// Pauses between two attempts. Returns early when the leader changes.

@@ -5,10 +5,12 @@
 //! for the disks. Callers retry; the batcher does not. Commands that are submitted together share
 //! an entry.
 
+use crate::consensus::Consensus;
+use crate::consensus::log_store::Flushed;
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;
 use crate::liveness::Liveness;
-use crate::peer::latency::{Work, batch_hold_time};
+use crate::peer::latency::batch_hold_time;
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::proposals::entry_time::EntryClock;
@@ -50,6 +52,9 @@ const INTENT_BYTES: usize = 176;
 
 /// How long an entry may take to commit before its outcome is reported as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// From this round trip to the quorum on, an entry may be proposed before the last is committed.
+const DISTANT_FROM: Duration = Duration::from_millis(20);
 
 /// The outcomes of commands that were submitted together, in order.
 pub type Agreed = Result<Logged<Vec<Outcome>>, Failure>;
@@ -117,8 +122,7 @@ pub struct Batcher {
 
 impl Batcher {
     pub fn start(
-        raft: Raft,
-        shared: Arc<SharedState>,
+        consensus: &Consensus,
         links: Arc<Links>,
         liveness: Arc<Liveness>,
         clock: EntryClock,
@@ -129,8 +133,9 @@ impl Batcher {
             "batcher",
             on_fatal,
             Worker {
-                raft,
-                shared,
+                raft: consensus.raft.clone(),
+                shared: Arc::clone(&consensus.applied),
+                flushed: consensus.flushed.clone(),
                 links,
                 liveness,
                 clock,
@@ -240,9 +245,8 @@ pub struct Batch {
     pub commands: Vec<Command>,
     pub replies: Replies,
     /// The single permit that holds back the next entry. It is released when this entry is
-    /// committed, or once the disk writes should have finished, since any further wait is network
-    /// latency. With a second permit, entries would only be smaller: a burst would cost more, and
-    /// finish no sooner.
+    /// committed, or after [`until_only_distance_remains`]. With a second permit, entries would only
+    /// be smaller: a burst would cost more, and finish no sooner.
     pub gate_permit: OwnedSemaphorePermit,
     /// One of [`SLOTS`].
     pub slot: OwnedSemaphorePermit,
@@ -302,6 +306,7 @@ impl Queue {
 struct Worker {
     raft: Raft,
     shared: Arc<SharedState>,
+    flushed: Flushed,
     links: Arc<Links>,
     liveness: Arc<Liveness>,
     clock: EntryClock,
@@ -325,19 +330,8 @@ impl Worker {
         // So use whichever acknowledgement is more recent.
         let silence =
             since_replication.map(|since| since.min(self.liveness.elections.quorum_silence()));
-        silence.is_some_and(|silence| silence > self.links.me().lease + self.hold_time())
-    }
-
-    /// The longest time for which an entry holds back the next one.
-    fn hold_time(&self) -> Duration {
-        let latencies = &self.links.latencies;
-        let metrics = self.raft.metrics();
-        let quorum_latency = latencies.round_trip_to_quorum(&metrics.borrow());
-        let disk_latency = latencies
-            .mean_latency(self.links.me().node_id, Work::Write)
-            .unwrap_or_default();
-        // An entry takes two disk writes in sequence: first on this node, then on the followers.
-        batch_hold_time(quorum_latency).max(disk_latency * 2)
+        let commit_time = self.links.latencies.quorum_latency(&metrics.borrow());
+        silence.is_some_and(|silence| silence > self.links.me().lease + commit_time)
     }
 
     /// Hands one entry to openraft and spawns a task to await the result. The hand-over itself
@@ -376,19 +370,28 @@ impl Worker {
             commands,
         };
 
+        let mut flushed = self.flushed.clone();
+        flushed.mark_unchanged();
+
         let started = Instant::now();
         match self.raft.client_write_ff(Proposal(Arc::new(batch))).await {
             Err(_) => answer_all(replies, &Failure::Stopping),
             Ok(written) => {
                 let raft = self.raft.clone();
-                let hold_time = self.hold_time();
+                let round_trip = self
+                    .links
+                    .latencies
+                    .round_trip_to_quorum(&raft.metrics().borrow());
                 tokio::spawn(async move {
                     let mut agreed = pin!(await_commit(&raft, written));
-                    let early_result = tokio::time::timeout(hold_time, &mut agreed).await;
+                    let early_result = tokio::select! {
+                        agreed = &mut agreed => Some(agreed),
+                        () = until_only_distance_remains(flushed, round_trip) => None,
+                    };
                     drop(gate_permit);
                     let agreed = match early_result {
-                        Ok(agreed) => agreed,
-                        Err(_) => agreed.await,
+                        Some(agreed) => agreed,
+                        None => agreed.await,
                     };
 
                     drop(slot);
@@ -409,6 +412,22 @@ impl Worker {
             }
         }
     }
+}
+
+/// Returns when an entry that has just been proposed waits for a long link rather than for disks.
+/// Between nearby nodes, that is never.
+///
+/// openraft does nothing else during a write. Entries that queue at a slow disk would each take a
+/// write of their own, and keep the leader from committing and from renewing its lease.
+async fn until_only_distance_remains(mut flushed: Flushed, round_trip: Duration) {
+    let proposed_at = Instant::now();
+    if round_trip < DISTANT_FROM || flushed.changed().await.is_err() {
+        return std::future::pending().await;
+    }
+
+    // The followers write next, perhaps to the same storage.
+    let write_time = proposed_at.elapsed();
+    tokio::time::sleep_until(proposed_at + batch_hold_time(round_trip).max(write_time * 2)).await;
 }
 
 /// Waits for openraft's answer, but not forever. openraft 0.9 never answers a write whose leader

@@ -24,8 +24,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 /// when it is answered, or after [`batch_hold_time`], since any further wait is network latency.
 const RECENT_CALLS_MAX: usize = 4;
 
-/// Calls in flight at once.
-const CALLS_IN_FLIGHT_MAX: usize = 32;
+/// Calls in flight at once: as many as can begin during a commit on slow disks, so that a block does
+/// not wait here for earlier votes.
+const CALLS_IN_FLIGHT_MAX: usize = 256;
 
 /// Limit on queued intents, above which requests are shed.
 const WAITING_MAX: usize = 16_384;

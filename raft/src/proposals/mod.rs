@@ -48,18 +48,10 @@ impl Proposals {
         time: TimeSettings,
         on_fatal: &OnFatal,
     ) -> Self {
-        let applied = Arc::clone(&consensus.applied);
         let clock = EntryClock::new(consensus.clone(), Arc::clone(links), network, time);
 
         Self {
-            batcher: Batcher::start(
-                consensus.raft.clone(),
-                applied,
-                Arc::clone(links),
-                liveness,
-                clock,
-                on_fatal,
-            ),
+            batcher: Batcher::start(consensus, Arc::clone(links), liveness, clock, on_fatal),
             forwarder: Forwarder::start(Arc::clone(links), on_fatal),
             barriers: SingleFlight::default(),
             confirmations: SingleFlight::default(),

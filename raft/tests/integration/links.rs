@@ -1,10 +1,12 @@
 //! Nodes far apart, and nodes that cannot be connected to: as long as a quorum can talk, every one
 //! of them signs.
 
-use crate::support::{DEADLINE, Lab, attestation, import, sign};
+use crate::support::{DEADLINE, Lab, attestation, import, sign, steady};
 use consigner_raft::{Change, Timing};
 use consigner_rules::{PublicKey, Root};
 use consigner_testkit::wait::until;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 async fn lab_with_roads() -> Lab {
@@ -50,6 +52,34 @@ async fn nodes_on_different_continents_sign_and_replace_their_leader() {
         trips().values().filter(|trip| **trip > 100_000).count() == 2
     });
     tokio::join!(all_sign(&lab, 20), trips_are_reported);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_turns_slow_gets_a_forwarded_request_once() {
+    let timing = Timing {
+        forward_try: Duration::from_millis(10),
+        ..steady()
+    };
+    let lab = lab_with_roads_and(timing).await;
+    all_sign(&lab, 2).await;
+
+    let follower = lab.cluster(lab.follower().await);
+    follower.barrier(DEADLINE).await.unwrap();
+    let logged = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&logged);
+    follower.watch_intents(Box::new(move |_| {
+        counter.fetch_add(1, Ordering::Relaxed);
+    }));
+
+    // Only the commit turns slow: the way to the leader stays quick.
+    let leader = lab.leader().await;
+    for id in lab.nodes.keys().filter(|id| **id != leader) {
+        lab.road(*id).delay(Duration::from_millis(100));
+    }
+    sign(follower, &attestation(1, 10, 1)).await.unwrap();
+
+    follower.barrier(DEADLINE).await.unwrap();
+    assert_eq!(logged.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

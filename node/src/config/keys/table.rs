@@ -572,7 +572,8 @@ section! {
         /// How long a request waits for a leader.
         leader_wait: Defaulted<Duration> =
             defaulted(duration(), time(Timing::default().leader_wait)),
-        /// Timeout of one attempt to forward a request to the leader.
+        /// Timeout of one attempt to forward a request to the leader. It starts again while the
+        /// connection to the leader works.
         forward_try: Defaulted<Duration> =
             defaulted(duration(), time(Timing::default().forward_try)),
         /// Whether this node becomes the leader whenever it can.

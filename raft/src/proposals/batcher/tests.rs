@@ -147,3 +147,29 @@ async fn what_is_submitted_together_shares_an_entry_and_gets_its_own_outcomes() 
     assert_eq!(three.await.unwrap(), Ok(Logged { index: 2, answer }));
     assert_eq!(batcher.intent_capacity.available_permits(), WAITING_MAX);
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_entry_queues_at_a_disk_however_slow_it_turns() {
+    let ms = Duration::from_millis;
+    for (round_trip, write, held) in [
+        (1, 1, None),
+        (1, 280, None),
+        (200, 1, Some(50)),
+        (200, 280, Some(560)),
+        (200, 5_000, None),
+    ] {
+        let (disk, flushed) = tokio::sync::watch::channel(None);
+        let began = Instant::now();
+        let gate = async {
+            until_only_distance_remains(flushed, ms(round_trip)).await;
+            began.elapsed()
+        };
+        let flush = async {
+            tokio::time::sleep(ms(write)).await;
+            disk.send_replace(None);
+        };
+
+        let (opened, ()) = tokio::join!(tokio::time::timeout(COMMIT_TIMEOUT, gate), flush);
+        assert_eq!(opened.ok(), held.map(ms), "{round_trip} and {write} ms");
+    }
+}
