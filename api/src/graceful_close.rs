@@ -12,6 +12,7 @@ use futures::TryFutureExt as _;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use std::sync::Arc;
+use tokio_util::task::TaskTracker;
 use tower::{Service as _, service_fn};
 
 /// What decides whether a connection is closed after its answer.
@@ -20,6 +21,8 @@ pub struct GracefulClose {
     pub is_stopping: Box<dyn Fn() -> bool + Send + Sync>,
     /// Whether the node can serve, as reported by `/ready`. Only called after a 503.
     pub is_ready: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Tracks the requests in flight.
+    pub requests: TaskTracker,
 }
 
 impl GracefulClose {
@@ -29,8 +32,8 @@ impl GracefulClose {
         Handler::from(service_fn(move |request: Request<_>| {
             let close = Arc::clone(&self);
             let version = request.version();
-            routes
-                .call(request)
+            self.requests
+                .track_future(routes.call(request))
                 .map_ok(move |response| close.mark(version, response))
         }))
     }
@@ -55,6 +58,7 @@ mod tests {
         GracefulClose {
             is_stopping: Box::new(move || is_stopping),
             is_ready: Box::new(move || is_ready),
+            requests: TaskTracker::new(),
         }
     }
 

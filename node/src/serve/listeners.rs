@@ -17,6 +17,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 /// The connection limit of the admin and key manager listeners. Operators and their scripts need
 /// only a few.
@@ -30,6 +31,8 @@ const METRICS_CONNECTIONS_MAX: usize = 64;
 pub(super) struct Listeners {
     /// The listeners for clients and operators; they close first.
     pub clients: Vec<RunningListener>,
+    /// The requests in flight on the listeners that a balancer may serve.
+    pub requests: TaskTracker,
     pub peer: RunningListener,
     pub metrics: Option<RunningListener>,
 }
@@ -138,9 +141,11 @@ pub(super) async fn open_listeners(
     let cluster = app.cluster.clone();
     let node_ready = ready_check.clone();
     let readiness = readiness.clone();
+    let requests = TaskTracker::new();
     let graceful_close = Arc::new(consigner_api::GracefulClose {
         is_stopping: Box::new(move || readiness.is_stopping()),
         is_ready: Box::new(move || node_ready().is_ok() && cluster.ready().is_ok()),
+        requests: requests.clone(),
     });
 
     let routes = consigner_api::router_with_readiness(app.clone(), ready_check.clone());
@@ -201,6 +206,7 @@ pub(super) async fn open_listeners(
 
     Ok(Listeners {
         clients,
+        requests,
         peer,
         metrics,
     })

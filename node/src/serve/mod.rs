@@ -60,6 +60,7 @@ use tasks::{
     start_key_and_oauth_tasks,
 };
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use traces::Traces;
 
 pub use parts::OnFatal;
@@ -73,6 +74,9 @@ const CLUSTER_STOP_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// transfer and the drain delay; what remains is for requests in flight. Together with
 /// [`FINAL_ANCHOR_TIMEOUT`] and [`CLUSTER_STOP_TIMEOUT`] it stays within the shutdown deadline.
 const LISTENERS_CLOSED_BY: Duration = Duration::from_secs(6);
+
+/// Until this time after the start of a shutdown, requests in flight keep the listeners open.
+const LISTENERS_OPEN_UNTIL: Duration = Duration::from_millis(5_500);
 
 /// How long a stopping leader tries to transfer leadership while still serving; it usually takes
 /// about 20 ms.
@@ -88,6 +92,7 @@ pub struct Node {
     readiness: Readiness,
     /// The listeners for clients and operators.
     clients: Vec<RunningListener>,
+    requests: TaskTracker,
     peer: RunningListener,
     metrics: Option<RunningListener>,
     reload: Arc<Reload>,
@@ -195,6 +200,7 @@ impl Node {
 
         let Listeners {
             clients,
+            requests,
             peer,
             metrics,
         } = listeners;
@@ -224,6 +230,7 @@ impl Node {
             keys: parts.keys,
             readiness,
             clients,
+            requests,
             peer,
             metrics,
             reload,
@@ -261,6 +268,11 @@ impl Node {
         self.cluster.step_aside(LEADER_TRANSFER_TIMEOUT).await;
         // Keep serving while balancers see `/ready` fail and send clients elsewhere.
         tokio::time::sleep(self.drain_delay).await;
+
+        // A balancer cuts the connections of a node that no longer answers its checks.
+        self.requests.close();
+        let time_left = LISTENERS_OPEN_UNTIL.saturating_sub(started.elapsed());
+        let _still_busy = tokio::time::timeout(time_left, self.requests.wait()).await;
 
         // Concurrently, since each may wait for its requests in flight.
         let listeners =

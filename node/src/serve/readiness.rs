@@ -67,6 +67,7 @@ impl Readiness {
 
     pub(super) fn not_ready_reason(&self) -> Option<&'static str> {
         if self.is_stopping() {
+            // Installed HAProxy files look for these words.
             Some("the node is stopping")
         } else if self.0.importing.load(Ordering::Acquire) {
             Some("keys are being imported")
