@@ -324,6 +324,7 @@ impl Link {
 
                 *state = LinkState {
                     phase: Phase::Up(conn.clone()),
+                    silences: state.silences,
                     ..LinkState::default()
                 };
                 Ok(conn)
