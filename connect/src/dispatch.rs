@@ -6,7 +6,9 @@
 use super::nodes::{Nodes, Server};
 use super::options::ConnectOptions;
 use super::pin::SeenInstance;
-use super::plan::{NextStep, Plan};
+use super::plan::{Attempt, NextStep, Plan};
+use super::queue::{Class, Place};
+use super::retry_budget::RetryBudget;
 use super::surface::AllowedRequest;
 use super::telemetry;
 use bytes::Bytes;
@@ -20,29 +22,26 @@ use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
-
-/// Idle connections kept per node, so that a large client's burst at the start of a slot needs no
-/// new handshakes.
-const IDLE_PER_NODE_MAX: usize = 64;
-
-/// The most concurrent hedged attempts. A node that is slow under load must not get the same load
-/// twice. When a node is frozen, the first hedges wait for the election and the rest follow within
-/// milliseconds.
-const HEDGES_AT_ONCE_MAX: usize = 64;
 
 /// Sends requests to the nodes.
 pub(super) struct Dispatcher {
     pub(super) nodes: Nodes,
     /// Replaced as a whole when the certificates are read again.
-    http: watch::Receiver<HttpsClient>,
+    http: watch::Receiver<Pools>,
     try_timeout: Duration,
     follow_any: bool,
     may_be_admin: bool,
-    hedges: Semaphore,
+}
+
+/// The connections to the nodes. A storm has its own, or it would take all that are open, and leave a
+/// block to wait behind its handshakes.
+struct Pools {
+    urgent: HttpsClient,
+    bulk: HttpsClient,
 }
 
 /// A client's request, ready to be forwarded.
@@ -81,9 +80,8 @@ impl Dispatcher {
 
         let tls = options.tls.clone();
         let files = vec![tls.cert.clone(), tls.key.clone(), tls.ca.clone()];
-        let (handle, http) = TlsHandle::follow(files, move || make_client(&tls))?;
+        let (handle, http) = TlsHandle::follow(files, move || make_pools(&tls))?;
 
-        let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
         Ok((
             Arc::new(Self {
                 nodes,
@@ -91,7 +89,6 @@ impl Dispatcher {
                 try_timeout,
                 follow_any,
                 may_be_admin,
-                hedges,
             }),
             handle,
         ))
@@ -106,7 +103,7 @@ impl Dispatcher {
     ) -> Result<StatusCode, ClientError> {
         let url = format!("{}{path}", self.nodes.url(node));
         let response = self
-            .http()
+            .http(None)
             .request(Method::GET, &url, &[], Bytes::new(), deadline)
             .await;
 
@@ -124,6 +121,7 @@ impl Dispatcher {
     pub(super) async fn ask(
         &self,
         request: &Request,
+        place: Option<&Place<'_>>,
         deadline: Instant,
     ) -> Result<Response, String> {
         if !self.nodes.pin().wait_until_all_probed(deadline).await {
@@ -136,6 +134,7 @@ impl Dispatcher {
             dispatcher: self,
             request,
             deadline,
+            preferred: self.nodes.preferred(),
             extra_servers: Vec::new(),
             last_error_response: None,
             reasons: BTreeMap::new(),
@@ -149,57 +148,66 @@ impl Dispatcher {
             deadline,
         );
 
+        let budget = place.map(|place| place.retries);
+        let mut retries = budget.map(RetryBudget::for_request);
+        let (mut first_node, mut first_began) = (0, Instant::now());
         let mut attempts = FuturesUnordered::new();
         loop {
-            match plan.next(Instant::now()) {
-                NextStep::Try { node, hedge } => {
-                    if plan.is_last_resort() {
-                        // An error can be ignored: a bad URL also fails the attempt itself.
-                        drop(self.http().forget_idle(&dispatch.base_url(node)));
-                    }
-                    attempts.push(self.attempt(
-                        node,
-                        dispatch.base_url(node),
-                        request,
-                        deadline,
-                        hedge,
-                    ))
-                }
-                NextStep::Wait(until) => tokio::select! {
-                    Some((node, hedge, result)) = attempts.next() => {
-                        let answer = dispatch.record_attempt(&mut plan, node, hedge, result);
-                        if let Some(answer) = answer {
-                            return Ok(answer);
-                        }
-                    }
-                    () = sleep_until(until.into()) => {}
-                },
+            let step = plan.next(Instant::now());
+            let until = match step {
+                NextStep::Try { .. } => deadline,
+                NextStep::Wait(until) => until,
                 NextStep::GiveUp => return dispatch.give_up(&plan),
+            };
+            let may_try = async {
+                if let (NextStep::Try { is_retry: true }, Some(retries)) = (step, &mut retries) {
+                    retries.pay().await;
+                }
+            };
+
+            let (attempt, result) = tokio::select! {
+                biased;
+                Some(ended) = attempts.next() => ended,
+                () = sleep_until(until.into()) => continue,
+                () = may_try, if matches!(step, NextStep::Try { .. }) => {
+                    let attempt = plan.begin(self.nodes.order(), Instant::now());
+                    if !attempt.is_retry {
+                        (first_node, first_began) = (attempt.node, Instant::now());
+                    }
+                    let base = dispatch.base_url(attempt.node);
+                    attempts.push(self.attempt(self.http(place), attempt, base, request));
+                    continue;
+                }
+            };
+
+            if let Some(answer) = dispatch.record_attempt(&mut plan, attempt, result) {
+                let late = Some(first_began.elapsed()).filter(|took| *took >= self.try_timeout);
+                match budget {
+                    Some(budget) if attempt.is_retry => {
+                        budget.record_successful_retry(attempt.node, first_node)
+                    }
+                    Some(budget) => budget.record_answer(attempt.node, late),
+                    None => {}
+                }
+                return Ok(answer);
             }
         }
     }
 
     async fn attempt(
         &self,
-        node: usize,
+        http: HttpsClient,
+        attempt: Attempt,
         base: String,
         request: &Request,
-        deadline: Instant,
-        hedge: bool,
-    ) -> (usize, bool, AttemptResult) {
+    ) -> (Attempt, AttemptResult) {
+        let Attempt { node, deadline, .. } = attempt;
         if self.nodes.pin().is_foreign(node) {
-            return (node, hedge, AttemptResult::Foreign);
+            return (attempt, AttemptResult::Foreign);
         }
 
         let mut attempt_counter = AttemptCounter("dropped");
-        // The semaphore is never closed.
-        let _hedge_permit = if hedge {
-            self.hedges.acquire().await.ok()
-        } else {
-            None
-        };
-
-        if hedge {
+        if attempt.is_hedge {
             telemetry::count_hedge("begun");
         }
 
@@ -212,8 +220,8 @@ impl Dispatcher {
         }
 
         let method = request.allowed.method.clone();
-        let result = match self
-            .http()
+        let result = match http
+            .reuse_connections(!attempt.needs_new_connection)
             .request(method, &url, &headers, request.body.clone(), remaining)
             .await
         {
@@ -228,7 +236,7 @@ impl Dispatcher {
             AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
         };
 
-        (node, hedge, result)
+        (attempt, result)
     }
 
     /// Records which cluster the node belongs to, and classifies its response. A signature from
@@ -249,8 +257,12 @@ impl Dispatcher {
         }
     }
 
-    fn http(&self) -> HttpsClient {
-        self.http.borrow().clone()
+    fn http(&self, place: Option<&Place<'_>>) -> HttpsClient {
+        let pools = self.http.borrow();
+        match place.map(|place| place.class) {
+            Some(Class::Proposals | Class::Votes) | None => pools.urgent.clone(),
+            Some(Class::OtherDuties | Class::Rest) => pools.bulk.clone(),
+        }
     }
 }
 
@@ -268,6 +280,8 @@ struct Dispatch<'r> {
     dispatcher: &'r Dispatcher,
     request: &'r Request,
     deadline: Instant,
+    /// The preferred node when the request began.
+    preferred: usize,
     /// Redirect targets that are not configured endpoints. Their indices continue after those of
     /// the configured nodes.
     extra_servers: Vec<Server>,
@@ -282,11 +296,10 @@ impl Dispatch<'_> {
     fn record_attempt(
         &mut self,
         plan: &mut Plan,
-        node: usize,
-        hedge: bool,
+        attempt: Attempt,
         result: AttemptResult,
     ) -> Option<Response> {
-        let now = Instant::now();
+        let (node, now) = (attempt.node, Instant::now());
         let nodes = &self.dispatcher.nodes;
 
         match result {
@@ -299,14 +312,15 @@ impl Dispatch<'_> {
                 }
 
                 nodes.set_down(node, false);
-                if nodes.prefer(node) {
+                // A late answer must not undo what other requests have found out meanwhile.
+                if node != self.preferred && nodes.prefer(node) {
                     tracing::info!(
                         node = nodes.url(node),
                         "preferring this node: it served the last request"
                     );
                 }
 
-                if hedge {
+                if attempt.is_hedge {
                     telemetry::count_hedge("won");
                 }
                 return Some(response);
@@ -315,7 +329,7 @@ impl Dispatch<'_> {
                 let target = self.register_redirect_target(&server);
                 let followed = target.is_some_and(|target| plan.record_redirect(node, target, now));
                 if target.is_none() {
-                    plan.record_failure(node, now);
+                    plan.record_miss(node, now);
                 }
 
                 if !followed {
@@ -344,11 +358,15 @@ impl Dispatch<'_> {
                     self.base_url(node)
                 );
                 self.reasons.insert(node, reason);
-                plan.record_failure(node, now);
+                plan.record_miss(node, now);
             }
             AttemptResult::Failed(reason) => {
                 self.reasons.insert(node, reason);
-                plan.record_failure(node, now);
+                if now < attempt.deadline {
+                    plan.record_miss(node, now);
+                } else {
+                    plan.record_failure(node, now);
+                }
                 self.mark_down(node);
             }
         }
@@ -466,12 +484,17 @@ fn redirect_target(response: &Response, path: &str) -> Option<Server> {
     Server::of(&location).filter(|_| is_same_path)
 }
 
-fn make_client(files: &ClientTls) -> Result<(HttpsClient, Vec<Expiry>), Error> {
+fn make_pools(files: &ClientTls) -> Result<(Pools, Vec<Expiry>), Error> {
     let tls = LoadedClient::with_certificate(files, ALPN_API)
         .context("cannot use the client certificate")?;
-    // `Plan` handles redirects, so the client follows none.
-    Ok((
-        HttpsClient::new(tls.config, IDLE_PER_NODE_MAX),
-        tls.expiries,
-    ))
+    // `Plan` handles redirects, so the client follows none. It keeps a connection for every place,
+    // so that a burst needs no new handshakes.
+    let pool = |classes: [Class; 2]| {
+        HttpsClient::new(tls.config.clone(), classes.map(Class::places).iter().sum())
+    };
+    let pools = Pools {
+        urgent: pool([Class::Proposals, Class::Votes]),
+        bulk: pool([Class::OtherDuties, Class::Rest]),
+    };
+    Ok((pools, tls.expiries))
 }

@@ -11,6 +11,8 @@
 //! | `options`, `listen`, `unix` | the settings, and the listeners without TLS |
 //! | `surface` | which requests are forwarded |
 //! | `service` | HTTP towards the client, limits |
+//! | `queue` | the order of priority, and how many requests may wait or be at the nodes |
+//! | `retry_budget` | how many requests may be repeated |
 //! | `plan` | which node to ask next and when: retries, hedges, redirects; pure |
 //! | `dispatch` | sends the attempts and classifies the answers |
 //! | `keymanager`, `credential` | calls of the key manager API, which are never repeated |
@@ -31,6 +33,8 @@ mod options;
 mod pin;
 mod ping;
 mod plan;
+mod queue;
+mod retry_budget;
 mod service;
 mod surface;
 mod telemetry;
@@ -44,11 +48,12 @@ pub use options::{ConnectError, ConnectOptions, KeyManagerOptions};
 
 use consigner_base::error::{Context as _, Error};
 use consigner_net::tls::TlsHandle;
-use consigner_net::{TlsWatcher, prometheus};
+use consigner_net::{ListenerLimits, TlsWatcher, prometheus};
 use dispatch::Dispatcher;
 use keymanager::KeyManager;
 use listen::{Bound, bind_tcp};
 use nodes::Nodes;
+use queue::Queues;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
@@ -107,8 +112,9 @@ impl Sidecar {
             telemetry::count_reload(reload.result.is_ok())
         });
 
+        let metrics_limits = ListenerLimits::one_caller(METRICS_CONNECTIONS_MAX);
         let metrics_listener = match options.metrics {
-            Some(addr) => Some(bind_tcp("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
+            Some(addr) => Some(bind_tcp("metrics", addr, &metrics_limits, deadline).await?),
             None => None,
         };
 
@@ -118,10 +124,11 @@ impl Sidecar {
         } else {
             deadline
         };
-        let signing_listener = Bound::new("connect", listen, signing_deadline).await?;
+        let limits = limits::for_client();
+        let signing_listener = Bound::new("connect", listen, &limits, signing_deadline).await?;
         let key_manager_listener = match key_manager_addr {
             Some(address) if !shares_listener => {
-                Some(Bound::new("keymanager", address, longest_deadline).await?)
+                Some(Bound::new("keymanager", address, &limits, longest_deadline).await?)
             }
             _ => None,
         };
@@ -145,7 +152,15 @@ impl Sidecar {
         let mut listeners = JoinSet::new();
         let mut spawn_listener = |listener: Bound, signing, key_manager| {
             let hosts = matches!(listener, Bound::Tcp(_)).then(|| hosts.clone());
-            let service = service::new(dispatcher.clone(), signing, key_manager, hosts, deadline);
+            let queues = Queues::new(limits.connections_max, stop.clone());
+            let service = service::new(
+                dispatcher.clone(),
+                queues,
+                signing,
+                key_manager,
+                hosts,
+                deadline,
+            );
             listeners.spawn(listener.serve(service, stop.clone()));
         };
 

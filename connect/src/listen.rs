@@ -1,6 +1,5 @@
 //! Where the sidecar listens: a loopback address or a Unix socket.
 
-use crate::limits::CONNECTIONS_MAX;
 use crate::unix;
 use consigner_base::error::{Context as _, Result};
 use consigner_net::{HttpListener, HttpService, ListenerLimits, ListenerOptions};
@@ -53,21 +52,28 @@ pub(crate) enum Bound {
     Tcp(Box<HttpListener>),
     Unix {
         socket: unix::Socket,
+        connections_max: usize,
         drain: Duration,
     },
 }
 
 impl Bound {
-    pub(crate) async fn new(name: &str, listen: Listen, deadline: Duration) -> Result<Self> {
+    pub(crate) async fn new(
+        name: &str,
+        listen: Listen,
+        limits: &ListenerLimits,
+        deadline: Duration,
+    ) -> Result<Self> {
         match listen {
             Listen::Tcp(addr) => Ok(Self::Tcp(Box::new(
-                bind_tcp(name, addr, CONNECTIONS_MAX, deadline).await?,
+                bind_tcp(name, addr, limits, deadline).await?,
             ))),
             Listen::Unix(ref path) => {
                 let socket = unix::Socket::bind(path)
                     .with_context(|| format!("cannot listen on {listen}"))?;
                 Ok(Self::Unix {
                     socket,
+                    connections_max: limits.connections_max,
                     drain: deadline + DRAIN_MARGIN,
                 })
             }
@@ -84,7 +90,11 @@ impl Bound {
     pub(crate) async fn serve(self, service: impl HttpService, stop: CancellationToken) -> usize {
         match self {
             Self::Tcp(listener) => listener.serve(service, stop).await,
-            Self::Unix { socket, drain } => socket.serve(service, stop, drain).await,
+            Self::Unix {
+                socket,
+                connections_max,
+                drain,
+            } => socket.serve(service, connections_max, stop, drain).await,
         }
     }
 }
@@ -93,18 +103,16 @@ impl Bound {
 pub(crate) async fn bind_tcp(
     name: &str,
     addr: SocketAddr,
-    connections_max: usize,
+    limits: &ListenerLimits,
     deadline: Duration,
 ) -> Result<HttpListener> {
-    let defaults = ListenerLimits::one_caller(connections_max);
     let drain_timeout = deadline + DRAIN_MARGIN;
-    let stall_timeout = defaults.stall_timeout.max(drain_timeout);
-    let mut limits = ListenerLimits {
+    let stall_timeout = limits.stall_timeout.max(drain_timeout);
+    let limits = ListenerLimits {
         drain_timeout,
         stall_timeout,
-        ..defaults
+        ..*limits
     };
-    ListenerLimits::fit_open_files(&mut [&mut limits]);
 
     Ok(HttpListener::bind(ListenerOptions {
         name: name.to_owned(),

@@ -2,15 +2,15 @@
 //! response.
 //!
 //! ```text
-//! head -> surface -> room -> body -> slot -> dispatch -> answer
-//!          403/404/405  503    413/408   503     (a node's)
+//! head -> surface -> body -> queue -> dispatch -> answer
+//!     403/404/405  413/408   503       503      (a node's)
 //! ```
 //!
 //! Only method, path, body and a few headers pass in either direction.
 
 use super::dispatch::{Dispatcher, Request};
 use super::keymanager::{self, KeyManager, KeyManagerError};
-use super::limits::ADMITTED_MAX;
+use super::queue::{Admitted, Class, Queues};
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
@@ -18,7 +18,9 @@ use consigner_net::wire::{CAN_WAIT_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body,
 use consigner_net::{
     BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response,
 };
-use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
+use http::header::{
+    ACCEPT, ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -44,9 +46,6 @@ const KEY_CALLS_MAX: usize = 4;
 /// Memory budget shared by all request bodies: enough for many small ones and a few blocks.
 const BODIES_BYTES_MAX: usize = 256 << 20;
 
-/// Requests in flight to the nodes; the rest queue within their own deadlines.
-const IN_FLIGHT_MAX: usize = 256;
-
 /// The request headers that are forwarded. `Authorization` is left out because the sidecar has its
 /// own credential. `User-Agent` is left out because a follower uses it to decide whether to
 /// redirect, and for the sidecar it should hold the request through an election instead.
@@ -70,8 +69,7 @@ struct Shared {
     key_calls: Semaphore,
     hosts: Option<HostAllowlist>,
     deadline: Duration,
-    admitted: Semaphore,
-    slots: Semaphore,
+    queues: Queues,
     body_bytes: Budget,
     log_throttle: LogThrottle,
 }
@@ -92,9 +90,10 @@ enum Denied {
 }
 
 /// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing
-/// request as a whole.
+/// request, from when it leaves its queue.
 pub(super) fn new(
     dispatcher: Arc<Dispatcher>,
+    queues: Queues,
     signing: bool,
     key_manager: Option<Arc<KeyManager>>,
     hosts: Option<HostAllowlist>,
@@ -110,8 +109,7 @@ pub(super) fn new(
         key_calls: Semaphore::new(KEY_CALLS_MAX),
         hosts,
         deadline,
-        admitted: Semaphore::new(ADMITTED_MAX),
-        slots: Semaphore::new(IN_FLIGHT_MAX),
+        queues,
         body_bytes: Budget::new(BODIES_BYTES_MAX),
         log_throttle: LogThrottle::default(),
     });
@@ -147,15 +145,14 @@ impl Shared {
             return self.manage_keys(allowed, &head.headers, body).await;
         }
 
-        let _admission_permit = self
-            .admitted
-            .try_acquire()
-            .map_err(|_full| Denied::Overloaded)?;
-
         let body = self
             .body_reader(BODY_BYTES_MAX, deadline, false)
             .read(body)
             .await?;
+        let admitted = self
+            .queues
+            .admit(Class::of(&body))
+            .ok_or(Denied::Overloaded)?;
         let mut request = Request {
             headers: forwarded_headers(&head.headers),
             allowed,
@@ -164,7 +161,7 @@ impl Shared {
 
         let can_wait = (CAN_WAIT_HEADER, HeaderValue::from_static("1"));
         request.headers.push(can_wait);
-        let response = self.ask(&request, started).await?;
+        let response = self.ask(&request, &admitted, started).await?;
         let Some(wait) = wait_for_preferred_client(&response) else {
             return Ok(response);
         };
@@ -172,24 +169,26 @@ impl Shared {
         // Without the header, no node can ask for a second wait.
         request.headers.pop();
         tokio::time::sleep(wait).await;
-        self.ask(&request, Instant::now()).await
+        self.ask(&request, &admitted, Instant::now()).await
     }
 
-    /// Asks the nodes until the deadline, which runs from `started`.
-    async fn ask(&self, request: &Request, started: Instant) -> Result<Response, Denied> {
-        let deadline = started + self.deadline;
-
+    /// Waits for a place, and asks the nodes. The deadline is for their failures, so it leaves out
+    /// the time in the queue.
+    async fn ask(
+        &self,
+        request: &Request,
+        admitted: &Admitted<'_>,
+        started: Instant,
+    ) -> Result<Response, Denied> {
         // Health checks skip the queue, so that they do not fail just because the client is signing
         // a lot.
-        let _in_flight_permit = match request.allowed.retry {
+        let place = match request.allowed.retry {
             RetryPolicy::OneRound => None,
-            RetryPolicy::UntilDeadline => {
-                let slot = timeout_at(deadline.into(), self.slots.acquire()).await;
-                Some(slot.map_err(|_elapsed| Denied::Overloaded)?)
-            }
+            RetryPolicy::UntilDeadline => Some(admitted.place().await.ok_or(Denied::Overloaded)?),
         };
 
-        let result = self.dispatcher.ask(request, deadline).await;
+        let deadline = Instant::now() + self.deadline;
+        let result = self.dispatcher.ask(request, place.as_ref(), deadline).await;
         telemetry::record_duration(started.elapsed());
         result.map_err(|reasons| Denied::NoAnswer {
             deadline: self.deadline,
@@ -279,6 +278,10 @@ impl Denied {
     fn response(&self) -> http::Response<Full<Bytes>> {
         let mut response = error_response(self.status(), &self.to_string());
         let headers = response.headers_mut();
+        if matches!(self, Self::Overloaded) {
+            // The remaining connections are for more urgent requests.
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         match self {
             Self::Surface(RouteError::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));

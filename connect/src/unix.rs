@@ -3,7 +3,6 @@
 //! It needs none of a TCP listener's defences: anyone who can open this file can also read the
 //! sidecar's memory.
 
-use crate::limits::CONNECTIONS_MAX;
 use consigner_net::HttpService;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -59,11 +58,12 @@ impl Socket {
     pub(super) async fn serve(
         self,
         service: impl HttpService,
+        connections_max: usize,
         stop: CancellationToken,
         drain: Duration,
     ) -> usize {
         let tasks = TaskTracker::new();
-        let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let slots = Arc::new(Semaphore::new(connections_max));
 
         loop {
             let accept_next = async {

@@ -28,13 +28,18 @@ impl Case {
         self.start + Duration::from_millis(ms)
     }
 
-    fn tries(&mut self, ms: u64, node: usize, hedge: bool) {
+    fn tries(&mut self, ms: u64, node: usize, hedge: bool) -> Attempt {
         let now = self.at(ms);
+        let step = self.plan.next(now);
+        assert!(matches!(step, NextStep::Try { .. }), "{step:?} at {ms} ms");
+
+        let attempt = self.plan.begin(self.plan.order.clone(), now);
         assert_eq!(
-            self.plan.next(now),
-            NextStep::Try { node, hedge },
+            (attempt.node, attempt.is_hedge),
+            (node, hedge),
             "at {ms} ms"
         );
+        attempt
     }
 
     fn waits(&mut self, ms: u64, until: u64) {
@@ -179,7 +184,10 @@ fn rounds_go_on_with_growing_pauses_until_the_deadline() {
 
     loop {
         match case.plan.next(now) {
-            NextStep::Try { node, .. } => case.plan.record_failure(node, now),
+            NextStep::Try { .. } => {
+                let node = case.plan.begin(vec![0], now).node;
+                case.plan.record_failure(node, now);
+            }
             NextStep::Wait(until) => {
                 pauses.push((until - now).as_millis());
                 now = until;
@@ -197,10 +205,62 @@ fn the_only_node_gets_a_second_connection_when_silent() {
     let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 0, true);
-    case.waits(2 * TRY, DEADLINE);
 
     case.fails(2 * TRY + 1, 0);
     // Not at once: it refuses.
     case.waits(2 * TRY + 1, 2 * TRY + 51);
     case.tries(2 * TRY + 51, 0, true);
+}
+
+#[test]
+fn the_only_node_is_tried_on_new_connections_until_the_deadline() {
+    let mut case = Case::new(1, RetryPolicy::UntilDeadline);
+    case.plan.deadline = case.at(20 * TRY);
+    assert!(!case.tries(0, 0, false).needs_new_connection);
+
+    for (number, ends) in (1..).zip([20, 20, 7, 8, 9, 10]) {
+        let attempt = case.tries(number * TRY, 0, true);
+        assert!(attempt.needs_new_connection);
+        assert_eq!(attempt.deadline, case.at(ends * TRY));
+    }
+}
+
+#[test]
+fn only_an_attempt_that_adds_load_needs_the_budget() {
+    let mut case = Case::new(5, RetryPolicy::UntilDeadline);
+    assert!(!case.tries(0, 0, false).is_retry);
+    case.plan.record_miss(0, case.at(0));
+    assert!(!case.tries(0, 1, false).is_retry);
+    assert!(case.redirects(0, 1, 2));
+    assert!(!case.tries(0, 2, false).is_retry);
+
+    case.fails(0, 2);
+    assert_eq!(case.plan.next(case.at(0)), NextStep::Try { is_retry: true });
+    case.tries(0, 3, false);
+    assert_eq!(
+        case.plan.next(case.at(TRY)),
+        NextStep::Try { is_retry: true }
+    );
+}
+
+#[test]
+fn a_retry_goes_where_others_have_succeeded_meanwhile() {
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
+    case.tries(0, 0, false);
+    assert_eq!(case.plan.begin(vec![2, 0, 1], case.at(2 * TRY)).node, 2);
+}
+
+#[test]
+fn connections_that_keep_failing_need_the_budget_too() {
+    let mut case = Case::new(1, RetryPolicy::UntilDeadline);
+    for (at, next_at, is_retry) in [
+        (0, 50, false),
+        (50, 150, false),
+        (150, 350, false),
+        (350, 750, true),
+    ] {
+        assert_eq!(case.tries(at, 0, false).is_retry, is_retry);
+        case.plan.record_miss(0, case.at(at));
+        case.waits(at, next_at);
+    }
 }

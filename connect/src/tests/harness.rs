@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 /// Far beyond what a loaded machine needs.
@@ -47,6 +47,8 @@ pub enum Manner {
     Defers(Duration),
     /// Answers `signed` once it is told to.
     Held(Arc<Notify>),
+    /// Signs once it gets a permit, which it uses up.
+    Gated(Arc<Semaphore>),
 }
 
 pub const SIGNED: Manner = Manner::Answer(200, "application/json", r#"{"signature":"0x01"}"#);
@@ -185,6 +187,10 @@ impl FakeNode {
                 go.notified().await;
                 return response(200, "text/plain", "signed");
             }
+            Manner::Gated(gate) => {
+                gate.acquire().await.unwrap().forget();
+                return response(200, "application/json", r#"{"signature":"0x01"}"#);
+            }
             Manner::Redirect(base) => format!("{base}{path}"),
             Manner::RedirectTo(url) => url,
         };
@@ -215,6 +221,11 @@ impl FakeNode {
 
     pub fn count(&self) -> usize {
         self.seen.lock().unwrap().len()
+    }
+
+    /// The connections on which requests below `/api` have come.
+    pub fn connections(&self) -> usize {
+        self.known.lock().unwrap().len()
     }
 
     /// Waits for a request below `/api`.
@@ -327,10 +338,19 @@ impl World {
 
     /// A request to sign on a task of its own.
     pub fn send_later(&self, sidecar: &Sidecar) -> tokio::task::JoinHandle<Response> {
+        self.send_type_later(sidecar, "ATTESTATION")
+    }
+
+    pub fn send_type_later(
+        &self,
+        sidecar: &Sidecar,
+        kind: &str,
+    ) -> tokio::task::JoinHandle<Response> {
+        let body = Bytes::from(format!(r#"{{"type": "{kind}"}}"#));
         let (client, url) = (self.client.clone(), format!("{}{SIGN}", sidecar.listen));
         tokio::spawn(async move {
             client
-                .request(Method::POST, &url, &[], Bytes::from("{}"), PATIENCE)
+                .request(Method::POST, &url, &[], body, PATIENCE)
                 .await
                 .unwrap()
         })

@@ -6,4 +6,5 @@ mod instances;
 mod keymanager;
 mod limits;
 mod routing;
+mod storms;
 mod unix;

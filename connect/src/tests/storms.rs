@@ -1,0 +1,159 @@
+//! Many requests at once: their order, their connections and their retries.
+
+use super::harness::{FakeNode, Manner, NOT_NOW, SIGNED, World, is_signed};
+use crate::queue::Class;
+use crate::{ConnectOptions, Sidecar};
+use consigner_net::Response;
+use consigner_testkit::wait::until;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+const REGISTRATION: &str = "VALIDATOR_REGISTRATION";
+
+fn storm(world: &World, sidecar: &Sidecar, kind: &str, count: usize) -> Vec<JoinHandle<Response>> {
+    (0..count)
+        .map(|_| world.send_type_later(sidecar, kind))
+        .collect()
+}
+
+async fn count_signed(requests: Vec<JoinHandle<Response>>) -> usize {
+    let answers = futures::future::try_join_all(requests).await.unwrap();
+    answers.into_iter().filter(is_signed).count()
+}
+
+async fn gated_node(world: &World) -> (FakeNode, Arc<Semaphore>) {
+    let gate = Arc::new(Semaphore::new(0));
+    (
+        FakeNode::start(world, Manner::Gated(gate.clone())).await,
+        gate,
+    )
+}
+
+async fn until_asked(node: &FakeNode, count: usize) {
+    until("the requests to reach the node", async || {
+        node.count() >= count
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_class_passes_the_backlog_of_all_less_urgent_ones() {
+    let world = World::new();
+    let (node, gate) = gated_node(&world).await;
+    let sidecar = world.sidecar(&[&node]).await;
+
+    let mut requests = Vec::new();
+    let mut at_node = 0;
+    for (kind, class) in [
+        (REGISTRATION, Class::Rest),
+        ("AGGREGATION_SLOT", Class::OtherDuties),
+        ("ATTESTATION", Class::Votes),
+        ("BLOCK_V2", Class::Proposals),
+    ] {
+        requests.extend(storm(&world, &sidecar, kind, class.places() + 10));
+        at_node += class.places();
+        until_asked(&node, at_node).await;
+    }
+    assert_eq!(node.count(), at_node);
+
+    let count = requests.len();
+    gate.add_permits(count);
+    assert_eq!(count_signed(requests).await, count);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_time_in_the_queue_does_not_count_against_the_deadline() {
+    let world = World::new();
+    let node = FakeNode::start(&world, Manner::Frozen).await;
+    let deadline = Duration::from_secs(1);
+    let sidecar = Sidecar::start(world.impatient_options(&[&node.url], deadline))
+        .await
+        .unwrap();
+
+    let began = std::time::Instant::now();
+    let backlog = storm(&world, &sidecar, REGISTRATION, 3 * Class::Rest.places());
+    assert_eq!(count_signed(backlog).await, 0);
+    assert!(
+        began.elapsed() >= 3 * deadline,
+        "each had its whole deadline"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_ends_when_its_client_gives_up() {
+    let world = World::new();
+    let node = FakeNode::start(&world, Manner::Frozen).await;
+    let options = world.impatient_options(&[&node.url], Duration::from_secs(3_600));
+    let sidecar = Sidecar::start(options).await.unwrap();
+
+    let abandoned = storm(&world, &sidecar, REGISTRATION, 2 * Class::Rest.places());
+    until_asked(&node, Class::Rest.places()).await;
+    node.behave(SIGNED);
+    abandoned.iter().for_each(JoinHandle::abort);
+
+    assert_eq!(
+        count_signed(storm(&world, &sidecar, REGISTRATION, 1)).await,
+        1
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warm_sidecar_makes_no_handshake_for_a_burst() {
+    let world = World::new();
+    let (node, gate) = gated_node(&world).await;
+    let sidecar = world.sidecar(&[&node]).await;
+    let places = Class::Votes.places();
+
+    let mut connections = Vec::new();
+    for round in 1..=2 {
+        let burst = storm(&world, &sidecar, "ATTESTATION", places);
+        until_asked(&node, round * places).await;
+        gate.add_permits(places);
+        assert_eq!(count_signed(burst).await, places);
+        connections.push(node.connections());
+    }
+
+    // The sidecar's probes share the pool, and close a connection on which they time out.
+    assert!(connections[1] <= connections[0] + 4, "{connections:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
+    const BURST: usize = 200;
+    for manner in [Manner::Frozen, NOT_NOW] {
+        let world = World::new();
+        let first = FakeNode::start(&world, manner.clone()).await;
+        let second = FakeNode::start(&world, manner).await;
+        let options = ConnectOptions {
+            try_timeout: Duration::from_millis(400),
+            deadline: Duration::from_millis(2_800),
+            ..world.options(&[&first.url, &second.url])
+        };
+        let sidecar = Sidecar::start(options).await.unwrap();
+
+        assert_eq!(
+            count_signed(storm(&world, &sidecar, "ATTESTATION", BURST)).await,
+            0
+        );
+        let asked = first.count() + second.count();
+        assert!(asked < BURST * 3 / 2, "{asked}");
+    }
+}
+
+/// One request in each interval would not get this many signed before the deadline.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_is_signed_once_the_only_endpoint_recovers_although_the_budget_is_spent() {
+    let places = Class::Votes.places();
+    for manner in [Manner::Frozen, NOT_NOW] {
+        let world = World::new();
+        let node = FakeNode::start(&world, manner).await;
+        let sidecar = world.hedging_sidecar(&[&node]).await;
+
+        let burst = storm(&world, &sidecar, "ATTESTATION", places);
+        until_asked(&node, places + places / 8 + 2).await;
+        node.behave(SIGNED);
+        assert_eq!(count_signed(burst).await, places);
+    }
+}
