@@ -7,16 +7,22 @@
 use crate::common::balancer;
 use crate::common::balancer::{Balancer, HAPROXY, HAPROXY_LEADER, NGINX, Shipped};
 use crate::common::harness::{Harness, LONG_LEASE, NODES, key, until_signed};
+use crate::common::keyholder;
 use consigner_chaos::fleet::Setup;
 use consigner_chaos::oracle::recorder::Address;
 use consigner_chaos::oracle::{Exchange, RequestRecorder};
+use consigner_chaos::perimeter::caller::{CALL_DEADLINE, Caller};
+use consigner_chaos::perimeter::relay::{Relay, Route};
 use consigner_chaos::storm::Steady;
+use consigner_net::HttpsClient;
 use consigner_rules::PublicKey;
-use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::{Deadline, until};
+use http::Method;
 use rustix::process::Signal;
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Clients of each balancer, each with a key of its own and one request under way at most.
 const CLIENTS: u64 = 4;
@@ -113,6 +119,102 @@ async fn until_only_the_leader_answers(harness: &Harness, balancer: &Balancer) {
             deadline.pause("connections miss the leader").await;
         }
     }
+}
+
+/// A client's pooled connection through HAProxy to one node.
+struct Pooled {
+    client: HttpsClient,
+    /// Shows whether the connection is open.
+    relay: Relay,
+    _balancer: Balancer,
+}
+
+impl Pooled {
+    /// Also starts the cluster. The node is a follower, which a balancer that spreads soon chooses.
+    async fn to_a_follower() -> (Harness, u64, Self) {
+        let program = HAPROXY.need();
+        let settings = format!(
+            "api: {{balancers: [{}]}}\n{LONG_LEASE}",
+            balancer::HAPROXY_SOURCE
+        );
+        let harness = Harness::found(Setup::new(3, 1).with_settings(&settings)).await;
+        let follower = harness.follower(&NODES).await;
+        let nodes = NODES.map(|node| harness.api(node));
+        let balancer = Balancer::start(nodes, &harness.fleet.health_checker(), HAPROXY, &program);
+        let route = Route {
+            to: balancer.address(),
+            from: Ipv4Addr::LOCALHOST,
+            on_behalf_of: None,
+        };
+
+        let deadline = Deadline::default();
+        loop {
+            let relay = Relay::start(route).await.unwrap();
+            let client = Caller::new(&harness.fleet.signer()).unwrap().keeping(1);
+            let url = format!("https://{}/leader", relay.address());
+            let answer = client
+                .request(Method::GET, &url, &[], "".into(), CALL_DEADLINE)
+                .await;
+            let body = answer.map(|answer| answer.body).unwrap_or_default();
+            if serde_json::from_slice(&body)
+                .is_ok_and(|body: serde_json::Value| body["node"] == follower)
+            {
+                return (
+                    harness,
+                    follower,
+                    Self {
+                        client,
+                        relay,
+                        _balancer: balancer,
+                    },
+                );
+            }
+            deadline.pause("no connection reaches the follower").await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy"]
+async fn a_pooled_connection_to_a_node_that_hangs_is_closed() {
+    let (harness, node, pooled) = Pooled::to_a_follower().await;
+    harness.signal(node, Signal::STOP);
+
+    // HAProxy ends any idle connection after twice this time.
+    let closed = until("the connection to close", async || pooled.relay.open() == 0);
+    tokio::time::timeout(Duration::from_secs(60), closed)
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy"]
+async fn an_orderly_stop_cuts_no_slow_request() {
+    let (harness, node, pooled) = Pooled::to_a_follower().await;
+    let child = keyholder::child(&harness, node).await;
+    let vote = harness
+        .chain
+        .message(key(0), harness.next_vote(), 1)
+        .unwrap();
+    let url = format!(
+        "https://{}/api/v1/eth2/sign/{}",
+        pooled.relay.address(),
+        key(0)
+    );
+
+    keyholder::signal(&harness, child, Signal::STOP);
+    harness.signal(node, Signal::TERM);
+    let release = async {
+        // Longer than the drain delay and two health checks.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        keyholder::signal(&harness, child, Signal::CONT);
+    };
+    let request = pooled
+        .client
+        .request(Method::POST, &url, &[], vote.body, CALL_DEADLINE);
+
+    let (answer, ()) = tokio::join!(request, release);
+    assert_eq!(answer.unwrap().status, 200);
 }
 
 /// A balancer under load.

@@ -104,9 +104,19 @@ pub(super) fn regenerate_files(
 
     let mut edited = 0;
     for (file, new_text) in derived_texts(plan, batch)? {
-        let is_generated = batch
-            .read(&file)
-            .is_ok_and(|text| former.has(&file, &text) || *text == new_text);
+        let text = batch.read(&file);
+        // Any command of `init` may be the one that replaces it.
+        if text
+            .as_ref()
+            .is_ok_and(|text| former.is_released_balancer(&file, text))
+        {
+            output::stderr_line(&format!(
+                "note: {} is new in this version. Install it again and reload HAProxy: with the \
+                 former file, clients keep asking a node that is down",
+                batch.path(&file).display()
+            ));
+        }
+        let is_generated = text.is_ok_and(|text| former.has(&file, &text) || *text == new_text);
 
         if is_generated || !batch.path(&file).exists() {
             batch.replace(&file, new_text, PUBLIC);
@@ -137,13 +147,15 @@ pub(super) fn regenerate_files(
 pub(super) struct Generated {
     current: BTreeMap<String, String>,
     released: BTreeMap<String, String>,
+    released_balancers: Vec<String>,
 }
 
 impl Generated {
     pub(super) fn new(plan: &Plan, batch: &Batch) -> Result<Self> {
         Ok(Self {
             current: derived_texts(plan, batch)?,
-            released: released::texts(plan, batch.dir())?,
+            released: released::node_configs(plan)?,
+            released_balancers: released::haproxy_configs(plan, batch.dir()),
         })
     }
 
@@ -174,6 +186,11 @@ impl Generated {
         [&self.current, &self.released]
             .into_iter()
             .any(|texts| texts.get(file).is_some_and(|known| known == text))
+            || self.is_released_balancer(file, text)
+    }
+
+    fn is_released_balancer(&self, file: &str, text: &str) -> bool {
+        file == texts::HAPROXY_FILE && self.released_balancers.iter().any(|known| known == text)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The generated files as released versions wrote them, where today's differ. Such a file must not
 //! be taken for one that the operator has edited.
 
+use super::holder::api_name;
 use super::overlay::Overlay;
 use super::plan::{Node, Plan};
 use super::shared::SETTINGS_FILE;
@@ -11,16 +12,38 @@ use consigner_node::config::tree::{Tree, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The contents that 0.2.0 generated from a plan, keyed by their paths in the directory.
-pub(super) fn texts(plan: &Plan, dir: &Path) -> Result<BTreeMap<String, String>> {
-    let haproxy = texts::adapted_haproxy_example(&texts::TO_ANY_NODE, plan, dir)
+/// The balancer's file as 0.2.0 generated it, and as 0.3.0 did for threshold keys and for whole keys.
+pub(super) fn haproxy_configs(plan: &Plan, dir: &Path) -> Vec<String> {
+    let adapt = |example| {
+        let mut config = texts::adapted_haproxy_example(example, plan, dir);
+        for node in &plan.nodes {
+            config = config.replace(&format!(" check-sni {}\n", api_name(node)), "\n");
+        }
+        config
+    };
+
+    let to_any_node = adapt(include_str!("released/haproxy-any-node.cfg"));
+    let of_0_2_0 = to_any_node
         .replace(
             &format!("{} verifyhost", texts::HAPROXY_ACK_TIMEOUT),
             "verifyhost",
         )
         .replace(texts::HAPROXY_HOLD, "");
-    let mut released = BTreeMap::from([(texts::HAPROXY_FILE.to_owned(), haproxy)]);
 
+    let mut to_leader = adapt(include_str!("released/haproxy-leader.cfg"))
+        .replace("routes to any", "routes to the leader or else any");
+    if plan.nodes.iter().any(|node| node.host.address().is_none()) {
+        let rule = |suffix| {
+            format!("    use-server node%[var(proc.leader)]{suffix} if {{ be_conn le 512 }}\n")
+        };
+        to_leader = to_leader.replace(&rule(""), &(rule("") + &rule("-fixed")));
+    }
+    vec![of_0_2_0, to_any_node, to_leader]
+}
+
+/// The nodes' configurations as 0.2.0 generated them, keyed by their paths in the directory.
+pub(super) fn node_configs(plan: &Plan) -> Result<BTreeMap<String, String>> {
+    let mut released = BTreeMap::new();
     let mut shared = Tree::parse(&plan.shared_settings)?;
     drop_empty_values(&mut shared, "");
     for node in &plan.nodes {

@@ -430,7 +430,7 @@ impl Steps<'_> {
             self.join_commands(node, replaces),
         );
         self.print_new_holders();
-        self.print_deploy_balancer("Give HAProxy its new configuration", "reload");
+        self.print_update_balancer();
     }
 
     /// Prints what threshold keys need after a change of members.
@@ -695,6 +695,10 @@ impl Steps<'_> {
             ),
             format!("ssh root@{} sh {name}/install.sh{flags}", node.host.name),
         ]
+    }
+
+    pub fn print_update_balancer(&self) {
+        self.print_deploy_balancer("Give HAProxy its new configuration", "reload");
     }
 
     /// Prints how to copy the balancer's whole folder, and then `restart` or `reload` HAProxy.

@@ -11,21 +11,8 @@ use std::path::Path;
 pub(super) const POLICY_FILE: &str = "admin/policy.yaml";
 pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 
-/// An example in `deploy/haproxy`. Those are the only source of the balancer's timeouts and checks.
-pub(super) struct HaproxyExample {
-    routes_to: &'static str,
-    text: &'static str,
-}
-
-pub(super) const TO_ANY_NODE: HaproxyExample = HaproxyExample {
-    routes_to: "any ready node",
-    text: include_str!("../../../deploy/haproxy/haproxy.cfg"),
-};
-
-const TO_THE_LEADER: HaproxyExample = HaproxyExample {
-    routes_to: "the leader or else any ready node",
-    text: include_str!("../../../deploy/haproxy/leader-only.cfg"),
-};
+/// The example is the only source of the balancer's timeouts and checks.
+const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
 
 /// Where the example expects the balancer's certificates.
 const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
@@ -307,18 +294,11 @@ pub(super) fn policy(plan: &Plan) -> String {
 }
 
 pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
-    // Threshold keys trust no single host, so none may draw the clients to itself by claiming to
-    // lead.
-    let example = if plan.has_threshold_keys {
-        TO_ANY_NODE
-    } else {
-        TO_THE_LEADER
-    };
-    adapted_haproxy_example(&example, plan, dir)
+    adapted_haproxy_example(HAPROXY_EXAMPLE, plan, dir)
 }
 
 /// An example HAProxy configuration, adapted to this cluster's addresses.
-pub(super) fn adapted_haproxy_example(example: &HaproxyExample, plan: &Plan, dir: &Path) -> String {
+pub(super) fn adapted_haproxy_example(example: &str, plan: &Plan, dir: &Path) -> String {
     let balancer = &plan.balancer;
     let bind = match balancer.listen_ip() {
         Some(address) => SocketAddr::new(address, balancer.port()).to_string(),
@@ -355,26 +335,18 @@ pub(super) fn adapted_haproxy_example(example: &HaproxyExample, plan: &Plan, dir
         ["default-server", "send-proxy-v2", ..] if plan.proxy_from.is_none() => {
             Some(line.replace(" send-proxy-v2 check-send-proxy", ""))
         }
-        ["use-server", server, ..] if has_names => {
-            let to_backup = line.replace(server, &format!("{server}-fixed"));
-            Some(format!("{line}\n{to_backup}"))
-        }
         ["server", ..] => None,
         _ => Some(line.replace(HAPROXY_CERTIFICATES, &certificates)),
     };
 
-    let head = format!(
-        "# Layer-4 HAProxy for a Consigner cluster: routes to {}, and passes TLS through untouched.",
-        example.routes_to
-    );
+    let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
     let body = example
-        .text
         .lines()
         .skip_while(|line| line.starts_with('#'))
         .filter_map(adapt_line);
     let resolvers = has_names.then(|| [HAPROXY_RESOLVERS, HAPROXY_HOLD].concat());
 
-    let lines = [head]
+    let lines = [head.to_owned()]
         .into_iter()
         .chain(body)
         .chain(plan.nodes.iter().map(haproxy_server_lines))
@@ -386,12 +358,13 @@ fn haproxy_server_lines(node: &Node) -> String {
     let host = &node.host;
     match host.address() {
         // HAProxy cannot match an IP address in a certificate, so verify the common name instead.
+        // It verifies the SNI if there is one, and from 3.3 on the check's `Host` is the default SNI.
         Some(address) => {
             format!(
-                "    server {} {} {HAPROXY_ACK_TIMEOUT} verifyhost {}",
+                "    server {} {} {HAPROXY_ACK_TIMEOUT} verifyhost {name} check-sni {name}",
                 node.name(),
                 SocketAddr::new(address, host.port()),
-                api_name(node)
+                name = api_name(node)
             )
         }
         None => {

@@ -4,6 +4,7 @@
 use super::holder::Holder;
 use super::plan::{Node, Plan};
 use super::steps::Steps;
+use super::texts::HAPROXY_FILE;
 use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
@@ -98,6 +99,8 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
         hand_out::mark_restart_needed(&plan, &mut batch);
     }
 
+    let read_balancer = || std::fs::read(dir.join(HAPROXY_FILE)).ok();
+    let old_balancer = read_balancer();
     let edited_count = derive::regenerate_files(Some(&old_plan), &plan, &mut batch)?;
     batch.write()?;
 
@@ -114,6 +117,10 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
         return Ok(Exit::Partly);
     }
 
+    // The steps of a removal include this one.
+    if args.remove.is_empty() && read_balancer() != old_balancer {
+        steps.print_update_balancer();
+    }
     print_next_steps(args, &old_plan, &steps);
     Ok(Exit::Done)
 }

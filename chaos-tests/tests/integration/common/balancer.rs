@@ -41,11 +41,11 @@ pub const HAPROXY: Shipped = Shipped {
     lost_by_a_stop: 0,
 };
 
-/// The leader, and any node while there is none.
+/// The file of 0.3.0, which may still be installed: the leader, and any node while there is none.
 pub const HAPROXY_LEADER: Shipped = Shipped {
     name: "haproxy, leader only",
     program: "haproxy",
-    file: "haproxy/leader-only.cfg",
+    file: "../cli/src/init/released/haproxy-leader.cfg",
     lost_by_a_stop: 0,
 };
 

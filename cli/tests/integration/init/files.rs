@@ -85,8 +85,7 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
             "node1.example init-addr libc,none backup",
             "tcp-ut 2s verifyhost node1.example",
             "\nresolvers dns\n",
-            "use-server node%[var(proc.leader)] if",
-            "use-server node%[var(proc.leader)]-fixed if",
+            "on-marked-down shutdown-sessions",
         ],
     );
 }

@@ -194,25 +194,57 @@ fn files_as_0_2_0_wrote_them_count_as_generated_and_keep_their_form() {
         let body = serde_saphyr::to_string(&tree).unwrap();
         site.write(&file, &format!("# Node {id}, {head}\n{body}"));
     }
-    let balancer = site.read("cluster/haproxy/haproxy.cfg");
-    let (without_hold, hold) = balancer.split_once("    # While DNS fails").unwrap();
-    assert_says(
-        hold,
-        &["hold timeout", "hold refused", "hold nx", "hold other"],
-    );
-    let start = without_hold.find("    # Each ready node tells").unwrap();
-    let end = without_hold.find("    # Out after two").unwrap();
-    let to_any_node = without_hold
-        .replace(&without_hold[start..end], "")
-        .replace("tcp-ut 2s verifyhost", "verifyhost")
-        .replace("the leader or else ", "");
-    site.write("cluster/haproxy/haproxy.cfg", &to_any_node);
 
     site.ends(0, UPDATE);
 
-    assert_eq!(site.read("cluster/haproxy/haproxy.cfg"), balancer);
     let changed = changed_lines(&site, &shared.replace("json", "text"));
     assert_eq!(changed, [["  format: json"], ["  format: text"]]);
+}
+
+#[test]
+fn a_released_balancer_file_is_replaced_and_must_be_installed_again() {
+    const FILE: &str = "cluster/haproxy/haproxy.cfg";
+    let site = Site::new();
+    site.ends(0, "init --to cluster --network hoodi --host a,b,10.0.0.3");
+    let current = site.read(FILE);
+    assert_says(
+        &current,
+        &[
+            "verifyhost node3-api check-sni node3-api",
+            "hold timeout",
+            "hold refused",
+            "hold nx",
+            "hold other",
+        ],
+    );
+    assert!(!current.contains("use-server"));
+
+    let plan: serde_json::Value = serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
+    let for_whole_keys = include_str!("../../released/45e3510c.haproxy.cfg")
+        .replace("CLUSTER_ID", plan["cluster_id"].as_str().unwrap());
+    let start = for_whole_keys.find("    # Each ready node tells").unwrap();
+    let end = for_whole_keys.find("    # Out after two").unwrap();
+    let for_shares = for_whole_keys
+        .replace(&for_whole_keys[start..end], "")
+        .replace("the leader or else ", "");
+    let (without_hold, _) = for_shares.split_once("    # While DNS fails").unwrap();
+    let of_0_2_0 = without_hold.replace("tcp-ut 2s verifyhost", "verifyhost");
+
+    for released in [&for_whole_keys, &for_shares, &of_0_2_0] {
+        site.write(FILE, released);
+        assert_says(
+            &site.ends(0, UPDATE),
+            &["Install it again", "systemctl reload haproxy"],
+        );
+        assert_eq!(site.read(FILE), current);
+    }
+    assert!(!site.ends(0, UPDATE).contains("HAProxy"));
+
+    site.write(FILE, &for_whole_keys);
+    assert_says(
+        &site.ends(0, "init client --dir cluster teku"),
+        &["Install it again"],
+    );
 }
 
 #[test]
