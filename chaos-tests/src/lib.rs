@@ -13,6 +13,7 @@ pub mod archive;
 pub mod binary;
 pub mod cli;
 pub mod devnet;
+pub mod duties;
 pub mod failover;
 pub mod faults;
 pub mod fleet;

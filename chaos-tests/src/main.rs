@@ -18,7 +18,7 @@ use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
 use consigner_chaos::turn::Turn;
-use consigner_chaos::{binary, namespaces};
+use consigner_chaos::{binary, duties, namespaces};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -68,6 +68,21 @@ enum Measure {
     /// Runs Prysm or Lodestar on a chain of its own with all keys in a cluster, injects faults, and counts
     /// the duties (needs root)
     Devnet(Devnet),
+    /// Counts the duties that each fault or storm costs a client behind the sidecar or HAProxy (needs
+    /// root)
+    Duties(Duties),
+}
+
+#[derive(Debug, clap::Args)]
+struct Duties {
+    #[command(flatten)]
+    options: duties::Options,
+    /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// The directory of the run, when this program starts itself in its namespaces
+    #[arg(long, hide = true)]
+    inside: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -237,6 +252,7 @@ const EXAMPLES: &str = "Examples:
   consigner-chaos partition --seed 7 --minutes 30
   consigner-chaos partition --faults ring,delay+bridge+kill
   consigner-chaos partition --threshold --faults kill-keyholder,wipe
+  consigner-chaos duties --events frozen,slow-disk --keys whole
   consigner-chaos devnet --minutes 60
   consigner-chaos devnet --client prysm --standby --faults kill-leader,split,kill-preferred
   consigner-chaos archive --decisions 100000 --seed 7
@@ -301,6 +317,17 @@ async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::e
             run_devnet(
                 Devnet {
                     html,
+                    binary,
+                    ..subcommand
+                },
+                json,
+            )
+            .await
+        }
+        Some(Measure::Duties(subcommand)) => {
+            let binary = subcommand.binary.or(args.binary);
+            count_duties(
+                Duties {
                     binary,
                     ..subcommand
                 },
@@ -460,6 +487,17 @@ async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::e
         Ok(devnet::run(&options, &dir).await?)
     })
     .await
+}
+
+async fn count_duties(args: Duties, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    let binary = binary::absolute(args.binary.map_or_else(binary::beside, Ok)?)?;
+    let Some(dir) = args.inside else {
+        duties::check_host().await?;
+        return Ok(repeat_in_namespaces().await?);
+    };
+
+    let report = duties::run(&args.options, &binary, &dir, |line| eprintln!("{line}")).await?;
+    Ok(print(&text(&report, json), report.is_good()))
 }
 
 async fn repeat_in_namespaces() -> std::io::Result<ExitCode> {

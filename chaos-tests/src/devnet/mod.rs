@@ -39,7 +39,6 @@ pub use software::Client;
 use crate::fleet;
 use crate::host_load::HostLoad;
 use crate::namespaces;
-use consigner_testkit::need::find_program;
 use faults::Period;
 use judge::Observations;
 use prometheus::NAMED_ALERTS;
@@ -202,8 +201,7 @@ pub async fn check_host(client: Client) -> Result<(), Error> {
 }
 
 fn haproxy() -> Result<PathBuf, Error> {
-    find_program("haproxy")
-        .ok_or_else(|| Error::Skipped("`haproxy` is not in PATH; install haproxy".to_owned()))
+    namespaces::process::find_haproxy().map_err(Error::Skipped)
 }
 
 /// Plays a run inside the namespaces that [`namespaces::enter`] made.

@@ -13,10 +13,9 @@ use crate::archive::ConnectionMode;
 use crate::archive::database::Database;
 use crate::archive::rows::Row;
 use crate::namespaces::network::{self, CLIENTS};
-use crate::namespaces::process::{run, spawn};
+use crate::namespaces::process::{installed_haproxy, spawn};
 use crate::oracle::{Content, Exchange};
 use consigner_rules::Epoch;
-use consigner_testkit::process::async_command;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
@@ -149,16 +148,7 @@ impl Site {
 
     /// Starts HAProxy, or reloads it.
     pub async fn start_balancer(&mut self) -> Result<(), Error> {
-        // The file of `init` names its certificates there. Only this run sees the mount.
-        let mut mount = async_command("mount");
-        run(mount
-            .arg("--bind")
-            .arg(self.dir.join("cluster/haproxy"))
-            .arg("/etc/haproxy"))
-        .await?;
-
-        let mut balancer = async_command(haproxy()?);
-        balancer.args(["-f", "/etc/haproxy/haproxy.cfg"]);
+        let mut balancer = installed_haproxy(&haproxy()?, &self.dir.join("cluster")).await?;
         if let Some(previous) = self.balancer {
             balancer.args(["-sf", &previous.to_string()]);
         }

@@ -17,6 +17,7 @@ mod setup;
 pub use mode::Mode;
 pub(crate) use node::tail;
 pub use node::{Node, NodeError};
+pub(crate) use node_config::Host;
 pub use node_config::NodeConfig;
 pub use setup::{KEY_MANAGER, REDIRECTS, Setup};
 
@@ -106,8 +107,8 @@ pub struct Fleet {
     nodes: Mutex<BTreeMap<u64, Arc<Node>>>,
     binary: PathBuf,
     setup: Setup,
-    /// The API port of each machine. Node `id` runs on machine `id`, counted from 1.
-    ports: Vec<u16>,
+    /// Node `id` runs on machine `id`, counted from 1.
+    hosts: Vec<Host>,
     chain: Chain,
     recorder: Arc<RequestRecorder>,
     dir: PathBuf,
@@ -131,10 +132,16 @@ impl Fleet {
     pub async fn new(binary: &Path, setup: Setup) -> Result<Self, FleetError> {
         let machines = setup.founders + setup.spares;
         let base = ports::reserve_nodes(machines);
-        let ports: Vec<u16> = (0..machines)
-            .map(|index| base + index * PORTS_PER_NODE)
-            .collect();
+        let hosts = (0..machines).map(|index| Host::on_loopback(base + index * PORTS_PER_NODE));
+        Self::on_hosts(binary, setup, hosts.collect()).await
+    }
 
+    /// Like [`Self::new`], on machines that the caller has made.
+    pub(crate) async fn on_hosts(
+        binary: &Path,
+        setup: Setup,
+        hosts: Vec<Host>,
+    ) -> Result<Self, FleetError> {
         // Processes are recognized by the paths on their command lines.
         let home = std::env::temp_dir()
             .canonicalize()
@@ -143,15 +150,15 @@ impl Fleet {
         let dir = home.path().join(CLUSTER_DIR);
 
         let genesis_time = network::genesis_time();
-        let founders = &ports[..setup.founders.into()];
+        let founders = &hosts[..setup.founders.into()];
         operator::init(binary, home.path(), &setup, founders, genesis_time).await?;
 
-        let recorder = recorder(&ports, &dir, &signer(&dir), Vec::new())?;
+        let recorder = recorder(&hosts, &dir, &signer(&dir), Vec::new())?;
         let fleet = Self {
             nodes: Mutex::default(),
             binary: binary.to_owned(),
             setup,
-            ports,
+            hosts,
             chain: network::chain(genesis_time).ok_or(FleetError::Network)?,
             recorder: Arc::new(recorder),
             dir,
@@ -215,9 +222,12 @@ impl Fleet {
     #[must_use]
     pub fn node_config(&self, id: u64) -> NodeConfig {
         let dir = self.dir.join(format!("node{id}"));
+        let host = self.hosts[id as usize - 1].clone();
         NodeConfig {
             node: id,
-            port: self.ports[id as usize - 1],
+            port: host.port,
+            host: host.name,
+            launcher: host.launcher,
             file: dir.join(CONFIG_FILE),
             dir,
             flags: self.setup.flags(),
@@ -327,7 +337,7 @@ impl Fleet {
         signer: &ClientTls,
         further: Vec<Address>,
     ) -> Result<RequestRecorder, FleetError> {
-        recorder(&self.ports, &self.dir, signer, further)
+        recorder(&self.hosts, &self.dir, signer, further)
     }
 
     /// A command line that uses these nodes as endpoints.
@@ -342,14 +352,14 @@ impl Fleet {
 }
 
 fn recorder(
-    ports: &[u16],
+    hosts: &[Host],
     dir: &Path,
     signer: &ClientTls,
     further: Vec<Address>,
 ) -> Result<RequestRecorder, FleetError> {
-    let machines = (1..).zip(ports).map(|(node, port)| Address {
+    let machines = (1..).zip(hosts).map(|(node, host)| Address {
         node,
-        url: node_config::api_url(*port),
+        url: host.api_url(),
     });
 
     Ok(RequestRecorder::to(

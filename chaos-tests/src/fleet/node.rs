@@ -77,8 +77,11 @@ impl Node {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
 
-        let mut command = async_command(binary);
+        let launcher = config.launcher.iter().map(Path::new);
+        let words = Vec::from_iter(launcher.chain([binary]));
+        let mut command = async_command(words[0]);
         command
+            .args(&words[1..])
             .arg("run")
             .arg("--config")
             .arg(&config.file)

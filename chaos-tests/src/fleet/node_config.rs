@@ -4,8 +4,43 @@ use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-/// The name under which every machine is called.
-pub(super) const HOST: &str = "localhost";
+/// The name under which every machine on loopback is called.
+const LOCALHOST: &str = "localhost";
+
+/// Where a node runs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Host {
+    /// Its name or address.
+    pub name: String,
+    /// Port of the API.
+    pub port: u16,
+    /// The words in front of a command that make it run there.
+    pub launcher: Vec<String>,
+}
+
+impl Host {
+    pub(super) fn on_loopback(port: u16) -> Self {
+        Self {
+            name: LOCALHOST.to_owned(),
+            port,
+            launcher: Vec::new(),
+        }
+    }
+
+    pub(super) fn api_url(&self) -> String {
+        format!("https://{}:{}", self.name, self.port)
+    }
+
+    /// As `init` takes it.
+    pub(super) fn for_init(&self) -> String {
+        let listens_on = if self.name == LOCALHOST {
+            "=127.0.0.1"
+        } else {
+            ""
+        };
+        format!("{}:{}{listens_on}", self.name, self.port)
+    }
+}
 
 /// The file that `consigner init` has written for a node, and the flags that override it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +52,8 @@ pub struct NodeConfig {
     pub file: PathBuf,
     /// The folder of its data directory and its log.
     pub dir: PathBuf,
+    pub(super) host: String,
+    pub(super) launcher: Vec<String>,
     pub(super) flags: Vec<String>,
 }
 
@@ -29,7 +66,7 @@ impl NodeConfig {
         self
     }
 
-    /// The address of the listener whose port is this far above the API's.
+    /// The loopback address of the listener whose port is this far above the API's.
     #[must_use]
     pub fn listener(&self, offset: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port + offset).into()
@@ -38,7 +75,7 @@ impl NodeConfig {
     /// The URL of its API.
     #[must_use]
     pub fn api_url(&self) -> String {
-        api_url(self.port)
+        format!("https://{}:{}", self.host, self.port)
     }
 
     /// The URL of its metrics.
@@ -50,7 +87,7 @@ impl NodeConfig {
     /// Its peer address.
     #[must_use]
     pub fn peer_addr(&self) -> String {
-        format!("{HOST}:{}", self.port + 1)
+        format!("{}:{}", self.host, self.port + 1)
     }
 
     /// Its data directory.
@@ -64,8 +101,4 @@ impl NodeConfig {
     pub fn log_file(&self) -> PathBuf {
         self.dir.join("log")
     }
-}
-
-pub(super) fn api_url(port: u16) -> String {
-    format!("https://{HOST}:{port}")
 }

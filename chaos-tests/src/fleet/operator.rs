@@ -1,17 +1,17 @@
 //! The commands with which an operator writes a fleet's directory and forms its cluster.
 
-use super::node_config::HOST;
+use super::node_config::Host;
 use super::{Fleet, FleetError, NodeConfig, Setup, interop_key_files, network, system};
 use crate::cli::{Cli, CommandOutput};
 use crate::perimeter::credentials::{ADMIN, CLIENT, lay};
 use std::path::Path;
 
-/// Writes the directory `cluster` below `home`, for nodes with these ports.
+/// Writes the directory `cluster` below `home`, for nodes on these hosts.
 pub(super) async fn init(
     binary: &Path,
     home: &Path,
     setup: &Setup,
-    ports: &[u16],
+    hosts: &[Host],
     genesis_time: u64,
 ) -> Result<(), FleetError> {
     lay(home, &[("network.yaml".to_owned(), network::file())])?;
@@ -19,9 +19,9 @@ pub(super) async fn init(
     let cli = Cli::new(binary, &dir);
 
     // For whole keys, `init` takes only an odd number of hosts.
-    let is_one_too_many = !setup.has_shares && ports.len().is_multiple_of(2);
-    let (first, last) = ports.split_at(ports.len() - usize::from(is_one_too_many));
-    let hosts: Vec<String> = first.iter().copied().map(host).collect();
+    let is_one_too_many = !setup.has_shares && hosts.len().is_multiple_of(2);
+    let (first, last) = hosts.split_at(hosts.len() - usize::from(is_one_too_many));
+    let hosts: Vec<String> = first.iter().map(Host::for_init).collect();
     let mut flags = vec![
         format!("--to={}", dir.display()),
         format!("--host={}", hosts.join(",")),
@@ -41,9 +41,9 @@ pub(super) async fn init(
     let output = cli.plainly(&[&["init"], &arguments[..]].concat()).await;
     succeeded(&["init"], output)?;
 
-    for port in last {
+    for host in last {
         let command = ["init", "node"];
-        succeeded(&command, cli.run(&command, &[&host(*port)]).await)?;
+        succeeded(&command, cli.run(&command, &[&host.for_init()]).await)?;
     }
     Ok(())
 }
@@ -116,7 +116,7 @@ impl Fleet {
         replaces: Option<u64>,
     ) -> Result<NodeConfig, FleetError> {
         let config = self.node_config(id);
-        let mut flags = vec![host(config.port), format!("--id={id}")];
+        let mut flags = vec![self.hosts[id as usize - 1].for_init(), format!("--id={id}")];
         flags.extend(replaces.map(|old| format!("--replaces={old}")));
 
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -143,11 +143,6 @@ impl Fleet {
             ..config
         })
     }
-}
-
-/// A machine, as `init` takes it.
-fn host(port: u16) -> String {
-    format!("{HOST}:{port}=127.0.0.1")
 }
 
 fn succeeded(

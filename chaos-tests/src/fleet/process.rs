@@ -53,6 +53,15 @@ pub fn is_of(pid: u32, dir: &Path) -> bool {
     })
 }
 
+/// The child of a process that has exactly one, as a node has its keyholder.
+pub(crate) fn only_child(pid: u32) -> Option<u32> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).ok()?;
+    let children = threads
+        .flatten()
+        .flat_map(|thread| std::fs::read_to_string(thread.path().join("children")));
+    String::from_iter(children).trim().parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

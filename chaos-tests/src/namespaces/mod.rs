@@ -3,6 +3,7 @@
 
 pub(crate) mod network;
 pub(crate) mod process;
+pub(crate) mod switches;
 
 use crate::perimeter::outside::find;
 use process::run;

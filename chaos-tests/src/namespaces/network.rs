@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tappers::{Interface, Tun};
 use tokio::process::Command;
 
-/// The host of the clients and the operator. Its links are never disturbed.
+/// The host of the clients and the operator.
 pub(crate) const CLIENTS: u64 = 254;
 
 /// Where nodes listen for each other.
@@ -105,7 +105,7 @@ async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
     }
 
     let script = format!(
-        "ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} up",
+        "ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} txqueuelen {QUEUE_MAX} up",
         address(host)
     );
     run(dir

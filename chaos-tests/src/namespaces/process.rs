@@ -1,10 +1,12 @@
 //! Starts the programs of a run.
 
+use consigner_testkit::need::find_program;
+use consigner_testkit::process::async_command;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::iter::once;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::process::{Child, Command};
 
@@ -44,4 +46,22 @@ pub(crate) fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
         .stderr(log)
         .kill_on_drop(true)
         .spawn()
+}
+
+/// The command that runs HAProxy with the folder that `init` has written, installed as the manual
+/// says. Only this run sees the mount.
+pub(crate) async fn installed_haproxy(program: &Path, cluster_dir: &Path) -> io::Result<Command> {
+    run(async_command("mount")
+        .arg("--bind")
+        .arg(cluster_dir.join("haproxy"))
+        .arg("/etc/haproxy"))
+    .await?;
+
+    let mut command = async_command(program);
+    command.args(["-f", "/etc/haproxy/haproxy.cfg"]);
+    Ok(command)
+}
+
+pub(crate) fn find_haproxy() -> Result<PathBuf, String> {
+    find_program("haproxy").ok_or_else(|| "`haproxy` is not in PATH; install haproxy".to_owned())
 }

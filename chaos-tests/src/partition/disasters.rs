@@ -1,12 +1,13 @@
 //! Disasters: machines that are rolled back, and clusters that are lost or exist twice.
 
-use super::machine::{Machine, Switch};
+use super::machine::Machine;
 use super::quorum::MARGIN;
 use super::site::Site;
 use super::{Error, Kind};
 use crate::fleet::{self, FleetError};
 use crate::namespaces::network;
 use crate::namespaces::process::run;
+use crate::namespaces::switches::Switch;
 use rustix::process::Signal;
 use std::time::Duration;
 

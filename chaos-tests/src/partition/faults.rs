@@ -1,11 +1,12 @@
 //! Faults of links, processes and members. Each leaves its damage behind for the next one of the
 //! episode.
 
-use super::machine::{CONNECTIONS_MAX, Machine, Switch};
+use super::machine::{CONNECTIONS_MAX, Machine};
 use super::site::Site;
 use super::{Error, Kind, clients};
 use crate::fleet::FleetError;
 use crate::namespaces::network::Link;
+use crate::namespaces::switches::Switch;
 use crate::perimeter::credentials;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};

@@ -4,12 +4,12 @@ use super::Options;
 use crate::fleet::{disk, process};
 use crate::namespaces::network::{self, PEER_PORTS};
 use crate::namespaces::process::{run, spawn};
+use crate::namespaces::switches::{Switch, Switches};
 use crate::perimeter::credentials::{ADMIN, CLIENT};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::{Child, Command};
@@ -18,17 +18,6 @@ const END_MAX: Duration = Duration::from_secs(30);
 
 /// Few enough to be exhausted in a second or two.
 pub(super) const CONNECTIONS_MAX: usize = 512;
-
-/// The index of a value in the file that `preload.c` reads.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Switch {
-    Loaded,
-    /// In seconds.
-    ClockOffset,
-    FsyncFails,
-    /// Counts down.
-    KillAtFsync,
-}
 
 pub(super) struct Machine {
     pub number: u64,
@@ -50,7 +39,7 @@ pub(super) struct Machine {
     /// The node, or the CRIU that restored it and waits for it.
     child: Option<Child>,
     pid: u32,
-    switches: File,
+    switches: Switches,
 }
 
 impl Machine {
@@ -62,8 +51,7 @@ impl Machine {
             .arg(dir.join("disk")))
         .await?;
 
-        let switches = File::create_new(dir.join("switches"))?;
-        switches.set_len(4096)?;
+        let switches = Switches::create(&dir)?;
 
         Ok(Self {
             number,
@@ -88,15 +76,11 @@ impl Machine {
     /// failing fsync.
     pub async fn obeys_switches(&self) -> io::Result<bool> {
         run(self.consigner().arg("--version")).await?;
-        let mut loaded = [0; 8];
-        self.switches
-            .read_exact_at(&mut loaded, Switch::Loaded as u64 * 8)?;
-        Ok(loaded != [0; 8])
+        self.switches.are_obeyed()
     }
 
     pub fn switch(&self, switch: Switch, value: i64) -> io::Result<()> {
-        self.switches
-            .write_all_at(&value.to_ne_bytes(), switch as u64 * 8)
+        self.switches.set(switch, value)
     }
 
     pub fn url(&self) -> String {
@@ -259,11 +243,7 @@ raft: {{snapshot-every: 200}}
 
     /// The node's only child, unless it is just being replaced.
     pub fn keyholder(&self) -> Option<u32> {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid)).ok()?;
-        let children = threads
-            .flatten()
-            .flat_map(|thread| fs::read_to_string(thread.path().join("children")));
-        String::from_iter(children).trim().parse().ok()
+        process::only_child(self.pid)
     }
 
     pub fn keyholder_obeys_switches(&self) -> bool {

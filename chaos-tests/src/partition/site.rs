@@ -6,7 +6,7 @@ use super::{Error, Options, POLL, clients};
 use crate::fleet::{self, Mode, SEALING_KEY};
 use crate::invariants::l1;
 use crate::namespaces::network::{self, Links, Network};
-use crate::namespaces::process::run;
+use crate::namespaces::switches::compile_library;
 use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder, Step};
@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::sleep;
 
 /// The number under which `consigner connect` is asked like a node.
@@ -82,17 +82,8 @@ impl Site {
         let numbers = 1..=options.nodes + SPARES + 1;
         write_files(dir, numbers.clone(), options.uses_threshold)?;
 
-        let compile = [
-            "-shared",
-            "-fPIC",
-            "-O2",
-            "-o",
-            "preload.so",
-            "preload.c",
-            "-ldl",
-        ];
-        let compiled = run(Command::new("cc").args(compile).current_dir(dir)).await;
-        compiled
+        compile_library(dir)
+            .await
             .map_err(|error| Error::Skipped(format!("the C compiler does not work: {error}")))?;
 
         let mut machines = Vec::new();
@@ -465,6 +456,5 @@ fn write_files(
     files.extend(clients::files());
     files.push((SEALING_KEY.to_owned(), fleet::random_hex::<32>()?));
     files.push(("backup.pass".to_owned(), fleet::random_hex::<16>()?));
-    files.push(("preload.c".to_owned(), include_str!("preload.c").to_owned()));
     Ok(lay(dir, &files)?)
 }

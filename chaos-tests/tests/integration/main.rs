@@ -15,6 +15,7 @@ mod conflicts;
 mod cut_links;
 mod deletion;
 mod devnet;
+mod duties;
 mod elections;
 mod keyholder;
 mod leader_kills;

@@ -1,4 +1,4 @@
-// Preloaded into the nodes of a partition run: a wrong wall clock and an fsync that fails, switched through a file.
+// Preloaded into the nodes of a run: a wrong wall clock and an fsync that is slow or fails, switched through a file.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -12,9 +12,9 @@
 #include <time.h>
 #include <unistd.h>
 
-// In the order of `Switch` in machine.rs.
+// In the order of `Switch` in switches.rs.
 static volatile struct {
-    int64_t loaded, clock_offset, fsync_fails, kill_at_fsync;
+    int64_t loaded, clock_offset, fsync_fails, kill_at_fsync, fsync_delay_ms;
 } *switches;
 
 __attribute__((constructor)) static void load(void) {
@@ -41,7 +41,15 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
+static int64_t now_ms(void) {
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    return time.tv_sec * 1000 + time.tv_nsec / 1000000;
+}
+
 static int flush(long call, int file) {
+    // In steps, so that a stalled write ends when the disk is repaired.
+    for (int64_t began = now_ms(); now_ms() - began < switches->fsync_delay_ms;) usleep(5000);
     if (switches->kill_at_fsync && --switches->kill_at_fsync == 0) raise(SIGKILL);
     if (!switches->fsync_fails) return syscall(call, file);
     errno = EIO;

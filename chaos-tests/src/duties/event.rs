@@ -1,0 +1,90 @@
+//! What happens in a row of the report.
+
+use serde::Serialize;
+
+/// A fault or a storm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Event {
+    /// Nothing fails
+    None,
+    /// A node gets SIGKILL
+    Killed,
+    /// A node gets SIGTERM
+    Stopped,
+    /// A node gets SIGSTOP
+    Frozen,
+    /// No packet passes between a node and its peers
+    Cut,
+    /// No packet reaches or leaves a node's host
+    SilentHost,
+    /// A round trip between a node and its peers takes 280 ms
+    SlowLinks,
+    /// A write of a node or its keyholder takes 280 ms
+    SlowDisk,
+    /// No write of a node or its keyholder ends
+    StalledDisk,
+    /// A keyholder gets SIGSTOP
+    HungKeyholder,
+    /// A write takes 280 ms on all hosts
+    SlowStorage,
+    /// Each node in turn gets SIGTERM, and is started again
+    RollingRestart,
+    /// A client asks for builder registrations
+    Registrations,
+    /// A client asks for the selection proofs of all validators
+    SelectionProofs,
+}
+
+/// The node that a fault strikes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Victim {
+    Leader,
+    Follower,
+}
+
+impl Event {
+    /// One for each row of this event.
+    pub(super) fn victims(self, chosen: &[Victim]) -> Vec<Option<Victim>> {
+        let strikes_one = self.takes_node_down()
+            || matches!(self, Self::Stopped | Self::SlowLinks | Self::SlowDisk);
+        if strikes_one {
+            chosen.iter().copied().map(Some).collect()
+        } else {
+            vec![None]
+        }
+    }
+
+    /// Whether a node stops serving without warning the balancer.
+    pub(super) const fn takes_node_down(self) -> bool {
+        matches!(
+            self,
+            Self::Killed
+                | Self::Frozen
+                | Self::Cut
+                | Self::SilentHost
+                | Self::StalledDisk
+                | Self::HungKeyholder
+        )
+    }
+
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::None => "no fault",
+            Self::Killed => "killed",
+            Self::Stopped => "stopped in order",
+            Self::Frozen => "frozen",
+            Self::Cut => "cut from its peers",
+            Self::SilentHost => "silent host",
+            Self::SlowLinks => "links turn slow",
+            Self::SlowDisk => "disk turns slow",
+            Self::StalledDisk => "disk stalls",
+            Self::HungKeyholder => "keyholder hangs",
+            Self::SlowStorage => "all disks turn slow",
+            Self::RollingRestart => "rolling restart",
+            Self::Registrations => "storm of registrations",
+            Self::SelectionProofs => "storm of selection proofs",
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Plays the rounds of one event. Its sleeps are the schedule of the duties and of the fault.
+
+use super::client::{Client, Outcome, Route};
+use super::event::{Event, Victim};
+use super::report::{Cell, Row, Storm};
+use super::site::{SLOTS_PER_EPOCH, Site};
+use super::{Error, Options};
+use crate::oracle::{Content, Message};
+use consigner_rules::SigningType;
+use futures::future::try_join_all;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Clients ask at each third of a slot. Here they have all of a slot's duties each time.
+const THIRD_OF_A_SLOT: Duration = ms(4_000);
+
+/// How long the balancer needs to find a node that has come back.
+const BALANCER_CHECK: Duration = ms(700);
+
+/// When the duties are sent after the last calm ones. Faults mostly meet a cluster that counts as
+/// stable, which takes three seconds.
+const DUTIES_AT: Duration = ms(3_000);
+
+/// When the fault comes, by round: just before the duties, among them, and well before them.
+const FAULT_AT: [Duration; 3] = [ms(2_998), ms(3_015), ms(2_600)];
+
+/// The pause between two slots during a rolling restart, so that every stop meets one.
+const RESTART_SLOT_PAUSE: Duration = ms(1_000);
+
+/// The pause between two further proposals during a storm.
+const PROPOSAL_PAUSE: Duration = ms(500);
+
+pub(super) async fn row(
+    site: &Site<'_>,
+    options: &Options,
+    event: Event,
+    victim: Option<Victim>,
+) -> Result<Row, Error> {
+    let mut cells = Vec::from_iter(site.clients.iter().map(|client| Cell::new(client.route)));
+    for fault_at in FAULT_AT.into_iter().cycle().take(options.rounds.into()) {
+        site.close_connections()?;
+        sleep(BALANCER_CHECK).await;
+
+        // This slot fills the pools, so its waits are those of handshakes.
+        let began = Instant::now();
+        for (cell, outcomes) in cells.iter_mut().zip(slot_at(&site.clients, began).await?) {
+            cell.count_losses(&outcomes, false);
+        }
+
+        if let Some(messages) = storm_messages(site, options, event)? {
+            for (client, cell) in site.clients.iter().zip(&mut cells) {
+                storm(site, client, messages.clone(), cell).await?;
+            }
+        } else if event == Event::RollingRestart {
+            rolling_restart(site, &mut cells).await?;
+        } else {
+            fault(site, (event, victim), began, fault_at, &mut cells).await?;
+        }
+    }
+    Ok(Row {
+        keys: site.keys,
+        event,
+        victim,
+        cells,
+    })
+}
+
+/// Returns the outcomes of each client.
+async fn slot_at(clients: &[Client], at: Instant) -> Result<Vec<Vec<Outcome>>, Error> {
+    try_join_all(clients.iter().map(async |client| {
+        let duties = client.slot()?;
+        sleep_until(at).await;
+        Ok(client.perform_all(&duties).await)
+    }))
+    .await
+}
+
+async fn slots_until(
+    end: &CancellationToken,
+    pause: Duration,
+    clients: &[Client],
+    cells: &mut [Cell],
+) -> Result<(), Error> {
+    // The first slot comes when the event is under way.
+    let mut at = Instant::now() + ms(250);
+    loop {
+        for (cell, outcomes) in cells.iter_mut().zip(slot_at(clients, at).await?) {
+            cell.count(&outcomes, false);
+        }
+        if end.run_until_cancelled(sleep(pause)).await.is_none() {
+            return Ok(());
+        }
+        at = Instant::now();
+    }
+}
+
+async fn fault(
+    site: &Site<'_>,
+    (event, victim): (Event, Option<Victim>),
+    began: Instant,
+    fault_at: Duration,
+    cells: &mut [Cell],
+) -> Result<(), Error> {
+    let nodes = site.fleet.founders();
+    let leader = site.fleet.leader(&nodes).await?;
+    let id = match victim {
+        // The one that a sidecar asks second.
+        Some(Victim::Follower) => leader % nodes.len() as u64 + 1,
+        Some(Victim::Leader) | None => leader,
+    };
+
+    let strike = async {
+        sleep_until(began + fault_at).await;
+        site.strike(event, id)
+    };
+    let ((), first) = tokio::try_join!(strike, slot_at(&site.clients, began + DUTIES_AT))?;
+    let second = slot_at(&site.clients, began + DUTIES_AT + THIRD_OF_A_SLOT).await?;
+
+    for (cell, (first, second)) in cells.iter_mut().zip(first.iter().zip(&second)) {
+        // A balancer cannot repeat what it has sent to the node before marking it down.
+        cell.count(
+            first,
+            cell.route == Route::Haproxy && event.takes_node_down(),
+        );
+        cell.count(second, false);
+    }
+    site.repair(event, id).await
+}
+
+async fn rolling_restart(site: &Site<'_>, cells: &mut [Cell]) -> Result<(), Error> {
+    let end = CancellationToken::new();
+    let restarts = async {
+        let _end = end.drop_guard_ref();
+        for id in site.fleet.founders() {
+            site.strike(Event::Stopped, id)?;
+            site.repair(Event::Stopped, id).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(
+        restarts,
+        slots_until(&end, RESTART_SLOT_PAUSE, &site.clients, cells)
+    )
+    .map(drop)
+}
+
+/// `None` unless the event is a storm.
+fn storm_messages(
+    site: &Site<'_>,
+    options: &Options,
+    event: Event,
+) -> Result<Option<Vec<Message>>, Error> {
+    let (kind, count, roots) = if event == Event::Registrations {
+        (
+            SigningType::ValidatorRegistration,
+            options.registrations,
+            options.registrations,
+        )
+    } else if event == Event::SelectionProofs {
+        (
+            SigningType::AggregationSlot,
+            options.validators,
+            SLOTS_PER_EPOCH as u64,
+        )
+    } else {
+        return Ok(None);
+    };
+
+    let content = Content::Unslashable { kind };
+    let numbered = (0..count).zip(site.validators.iter().cycle());
+    let messages =
+        numbered.map(|(number, key)| site.fleet.chain().message(*key, content, number % roots));
+    Ok(Some(messages.collect::<Result<_, _>>()?))
+}
+
+async fn storm(
+    site: &Site<'_>,
+    client: &Client,
+    messages: Vec<Message>,
+    cell: &mut Cell,
+) -> Result<(), Error> {
+    let end = CancellationToken::new();
+    let sending = async {
+        let _end = end.drop_guard_ref();
+        let sender = Client {
+            http: site.new_pool()?,
+            ..client.clone()
+        };
+        let began = Instant::now();
+        Ok((sender.storm(messages).await?, began.elapsed()))
+    };
+    let slots = slots_until(
+        &end,
+        THIRD_OF_A_SLOT,
+        std::slice::from_ref(client),
+        std::slice::from_mut(cell),
+    );
+    let ((outcomes, took), (), [own, beside]) =
+        tokio::try_join!(sending, slots, twin_proposals(site, client, &end))?;
+
+    cell.count_losses(&outcomes, false);
+    cell.count(&own, false);
+    cell.count_losses(&beside, false);
+    cell.storms.push(Storm::new(took, &own, &beside));
+    Ok(())
+}
+
+/// Proposals through the client's sidecar, and at the same moments through an idle one.
+async fn twin_proposals(
+    site: &Site<'_>,
+    client: &Client,
+    end: &CancellationToken,
+) -> Result<[Vec<Outcome>; 2], Error> {
+    let (mut own, mut beside) = (Vec::new(), Vec::new());
+    let bystander = site
+        .bystanders
+        .iter()
+        .find(|other| other.route == client.route);
+
+    while let Some(bystander) = bystander.filter(|_| !end.is_cancelled()) {
+        // These keys are in no committee.
+        let first = client.proposal(site.validators[SLOTS_PER_EPOCH - 1])?;
+        let second = bystander.proposal(site.validators[SLOTS_PER_EPOCH - 2])?;
+        let outcomes = tokio::join!(client.perform(&first), bystander.perform(&second));
+        own.push(outcomes.0);
+        beside.push(outcomes.1);
+        sleep(PROPOSAL_PAUSE).await;
+    }
+    Ok([own, beside])
+}
