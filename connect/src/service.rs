@@ -14,7 +14,9 @@ use super::queue::{Admitted, Class, Queues};
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
-use consigner_net::wire::{CAN_WAIT_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body, error_response};
+use consigner_net::wire::{
+    CAN_WAIT_HEADER, HAS_WAITED_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body, error_response,
+};
 use consigner_net::{
     BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response,
 };
@@ -168,6 +170,9 @@ impl Shared {
 
         // Without the header, no node can ask for a second wait.
         request.headers.pop();
+        request
+            .headers
+            .push((HAS_WAITED_HEADER, HeaderValue::from_static("1")));
         tokio::time::sleep(wait).await;
         self.ask(&request, &admitted, Instant::now()).await
     }

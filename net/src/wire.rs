@@ -20,6 +20,10 @@ pub const NOT_AS_ADMIN_HEADER: HeaderName = HeaderName::from_static("x-consigner
 /// [`WAIT_MS_HEADER`]. A sidecar could not tell a node that holds a request from a frozen one.
 pub const CAN_WAIT_HEADER: HeaderName = HeaderName::from_static("x-consigner-can-wait");
 
+/// Says that a request has waited as a 425 told it to. A node whose clock is behind would otherwise
+/// hold it back a second time.
+pub const HAS_WAITED_HEADER: HeaderName = HeaderName::from_static("x-consigner-has-waited");
+
 /// On an import of the key manager API: keys that were deleted from the cluster may come back. A
 /// sidecar adds it for a tool that cannot list them in `accept`.
 pub const ACCEPT_DELETED_HEADER: HeaderName = HeaderName::from_static("x-consigner-accept-deleted");

@@ -10,7 +10,7 @@ use crate::error::ApiError;
 use crate::limits::RateLimit;
 use axum::extract::FromRequestParts;
 use consigner_base::time::now_ms;
-use consigner_net::wire::{CAN_WAIT_HEADER, NOT_AS_ADMIN_HEADER};
+use consigner_net::wire::{CAN_WAIT_HEADER, HAS_WAITED_HEADER, NOT_AS_ADMIN_HEADER};
 use consigner_rules::policy::{Operation, Rate};
 use consigner_rules::{SignRequest, Slot, State};
 use http::request::Parts;
@@ -28,6 +28,8 @@ pub(crate) struct Client {
     pub(crate) caller: Caller,
     /// Whether the caller has sent [`CAN_WAIT_HEADER`].
     pub(crate) can_wait: bool,
+    /// Whether it has sent [`HAS_WAITED_HEADER`].
+    pub(crate) has_waited: bool,
     admitted_at_ms: u64,
     /// The wall-clock slot at admission. Safety does not depend on it.
     slot: Option<Slot>,
@@ -122,6 +124,7 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
             name: caller.name(),
             caller,
             can_wait: parts.headers.contains_key(CAN_WAIT_HEADER),
+            has_waited: parts.headers.contains_key(HAS_WAITED_HEADER),
             admitted_at_ms,
             slot: shared.app.network.slot_at_time(admitted_at_ms),
         })

@@ -8,7 +8,7 @@ use axum::routing::MethodRouter;
 use consigner_api::{PreferredClient, router};
 use consigner_base::time::now_ms;
 use consigner_keys::development::interop_secret;
-use consigner_net::wire::{CAN_WAIT_HEADER, WAIT_MS_HEADER};
+use consigner_net::wire::{CAN_WAIT_HEADER, HAS_WAITED_HEADER, WAIT_MS_HEADER};
 use consigner_rules::PublicKey;
 use consigner_rules::clock::SlotClock;
 use consigner_testkit::wait::until;
@@ -122,6 +122,8 @@ async fn only_open_blocks_and_votes_that_the_preferred_client_may_sign_wait_for_
 
     let both = || batch(&[key(0), key(1)], &vote(1));
     assert!(told_to_wait(&node, "vc-b", both).await.is_some());
+    let again = || both().header(HAS_WAITED_HEADER, "1");
+    assert_eq!(told_to_wait(&node, "vc-b", again).await, None);
 
     for message in [randao(EPOCH), block(SLOT - 1, 1), block(SLOT + 1, 1)] {
         assert_eq!(

@@ -4,6 +4,7 @@ use super::harness::{
     FakeNode, Manner, NOT_NOW, PATIENCE, SIGN, SIGNED, World, error_of, is_signed,
 };
 use crate::Sidecar;
+use consigner_net::wire::HAS_WAITED_HEADER;
 use consigner_testkit::ports::reserve_port;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use http::{Method, StatusCode};
@@ -385,7 +386,11 @@ async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline()
     let asked_at = Instant::now();
     assert!(is_signed(&world.sign(&sidecar).await));
     assert!(asked_at.elapsed() >= wait);
-    assert_eq!(node.count(), 2);
+    let has_waited = node
+        .seen()
+        .into_iter()
+        .map(|seen| seen.headers.contains_key(HAS_WAITED_HEADER));
+    assert_eq!(Vec::from_iter(has_waited), [false, true]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
