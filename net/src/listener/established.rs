@@ -25,6 +25,8 @@ pub(super) struct ConnectionPool {
 struct Slots {
     next_id: u64,
     slots: BTreeMap<u64, (Owner, Arc<Activity>, CancellationToken)>,
+    /// How many slots each owner has; never zero.
+    counts: HashMap<Owner, usize>,
 }
 
 /// One open connection; its slot is free when this is dropped.
@@ -51,10 +53,10 @@ impl ConnectionPool {
 
         if table.slots.len() >= self.capacity {
             let victim_id = table.victim_for(&owner)?;
-            let (_, _, evicted) = table.slots.remove(&victim_id)?;
-            evicted.cancel();
+            table.remove(victim_id)?.cancel();
         }
 
+        *table.counts.entry(owner.clone()).or_default() += 1;
         table.next_id += 1;
         let id = table.next_id;
         let activity = Arc::<Activity>::default();
@@ -77,6 +79,16 @@ impl ConnectionPool {
 }
 
 impl Slots {
+    /// Frees a slot, and returns the token that evicts its connection.
+    fn remove(&mut self, id: u64) -> Option<CancellationToken> {
+        let (owner, _, evicted) = self.slots.remove(&id)?;
+        match self.counts.get_mut(&owner) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => drop(self.counts.remove(&owner)),
+        }
+        Some(evicted)
+    }
+
     /// Chooses the connection to evict: the longest-idle connection of the client with the most
     /// connections, which may be the newcomer itself.
     ///
@@ -84,12 +96,19 @@ impl Slots {
     /// afterwards. A client that holds more than half of all slots can also lose a busy connection;
     /// otherwise its slow requests would keep everybody else out.
     fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
-        let mut counts = HashMap::new();
-        for (owner, ..) in self.slots.values() {
-            *counts.entry(owner).or_insert(0_usize) += 1;
+        let counts = &self.counts;
+        let newcomer_count = counts.get(newcomer).copied().unwrap_or(0);
+
+        // A sidecar has one client with thousands of connections. Comparing them all for each new one
+        // would keep a block waiting to be accepted for seconds, so the oldest idle one goes.
+        if newcomer_count == self.slots.len() {
+            let oldest = self
+                .slots
+                .iter()
+                .find(|(_, (_, activity, _))| activity.is_idle());
+            return oldest.map(|(id, _)| *id);
         }
 
-        let newcomer_count = counts.get(newcomer).copied().unwrap_or(0);
         let is_hoarding = |owner: &Owner| owner != newcomer && counts[owner] * 2 > self.slots.len();
         let evictable = self
             .slots
@@ -120,7 +139,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.pool.table().slots.remove(&self.id);
+        self.pool.table().remove(self.id);
     }
 }
 
@@ -188,6 +207,19 @@ mod tests {
         assert!(
             pool.acquire_slot(&peer(6)).is_none(),
             "nobody has one to spare"
+        );
+    }
+
+    #[test]
+    fn an_only_client_gives_up_its_oldest_idle_connection() {
+        let pool = ConnectionPool::new(3);
+        let slots = [(); 3].map(|()| pool.acquire_slot(&peer(1)).unwrap());
+        slots[0].activity.request_began();
+
+        assert!(pool.acquire_slot(&peer(1)).is_some());
+        assert_eq!(
+            slots.map(|slot| slot.evicted.is_cancelled()),
+            [false, true, false]
         );
     }
 }
