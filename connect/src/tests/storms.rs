@@ -122,7 +122,8 @@ async fn a_warm_sidecar_makes_no_handshake_for_a_burst() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
     const BURST: usize = 200;
-    for manner in [Manner::Frozen, NOT_NOW] {
+    // A request that is exempt from the budget asks both nodes in each of ten rounds, if they refuse.
+    for (manner, retries_if_exempt) in [(Manner::Frozen, 2), (NOT_NOW, 20)] {
         let world = World::new();
         let first = FakeNode::start(&world, manner.clone()).await;
         let second = FakeNode::start(&world, manner).await;
@@ -133,12 +134,15 @@ async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
         };
         let sidecar = Sidecar::start(options).await.unwrap();
 
+        let began = std::time::Instant::now();
         assert_eq!(
             count_signed(storm(&world, &sidecar, "ATTESTATION", BURST)).await,
             0
         );
         let asked = first.count() + second.count();
-        assert!(asked < BURST * 3 / 2, "{asked}");
+        let exempt = usize::try_from(began.elapsed().as_millis() / 400).unwrap() + 1;
+        let retries_max = Class::Votes.places() / 8 + exempt * retries_if_exempt;
+        assert!(asked <= BURST + retries_max, "{asked}");
     }
 }
 
