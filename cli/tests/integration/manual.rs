@@ -1,4 +1,6 @@
-//! Shell completions and man pages.
+//! Shell completions, man pages, and the commands for validator clients.
+
+mod clients;
 
 use crate::common::{consigner, output};
 use consigner_testkit::need;
