@@ -3,7 +3,7 @@
 
 use super::authenticate::authenticate;
 use super::caller::{Caller, unauthenticated_actor};
-use super::order::authorize_order;
+use super::order::{authorize_order, refuse_browser};
 use super::permission::Authorizer;
 use crate::app::ListenerState;
 use crate::audit::{self, Actor, AuditRateLimit};
@@ -84,6 +84,9 @@ pub(super) async fn admit(
     let caller = authenticated
         .inspect_err(|error| audit_refusal(unauthenticated_actor(parts, shared.listener), error))?;
 
+    if requirement == Requirement::Order {
+        refuse_browser(&parts.headers).inspect_err(|error| audit_refusal(caller.actor(), error))?;
+    }
     authorize(shared, &caller, requirement)
         .await
         .inspect_err(|error| audit_refusal(caller.actor(), error))?;
