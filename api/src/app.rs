@@ -84,6 +84,22 @@ impl App {
         self.cluster.barrier(BARRIER_DEADLINE).await
     }
 
+    /// The barrier before a list of all keys. It also fails while that list would be partial,
+    /// because some clients ask only once.
+    pub(crate) async fn barrier_for_key_list(&self) -> Result<(), ApiError> {
+        self.barrier().await?;
+
+        if self
+            .reload
+            .as_ref()
+            .is_some_and(|reloader| reloader.are_keys_arriving())
+        {
+            let reason = "this node is still importing the keys of its key sources";
+            return Err(ApiError::Unavailable(reason.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Reserves the memory for an answer about these validators, or about all, with a key or not.
     pub(crate) fn reserve_per_validator(
         &self,

@@ -9,6 +9,10 @@ pub trait Reloader: Send + Sync {
 
     /// The last reload. Must not block.
     fn status(&self) -> ReloadStatus;
+
+    /// Whether the first reading of the sources may still add keys to the cluster. Call it after a
+    /// barrier. Must not block.
+    fn are_keys_arriving(&self) -> bool;
 }
 
 /// The result for one source, for `/healthcheck`.

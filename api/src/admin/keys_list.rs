@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
-    app.barrier().await?;
+    app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::Entry)?;
 
     let (keys, sealers) = app.cluster.read(|state| {

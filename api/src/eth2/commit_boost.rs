@@ -35,7 +35,7 @@ struct KeyWithProxies {
 /// The keys with which the caller may sign commitments.
 pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
     let app = &client.shared.app;
-    app.barrier().await?;
+    app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::Entry)?;
 
     let (keys, policy) = app.cluster.read(|state| {

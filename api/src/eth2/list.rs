@@ -23,7 +23,7 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     }
 
     let app = &client.shared.app;
-    app.barrier().await?;
+    app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::PublicKey)?;
     let (keys, policy) = app.cluster.read(|state| {
         let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();

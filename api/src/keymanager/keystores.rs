@@ -61,7 +61,7 @@ struct KeystoreEntry {
 /// Lists the keys from the replicated state after a barrier, so the list is complete even while
 /// this node is still unsealing keys.
 pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> {
-    admin.app.barrier().await?;
+    admin.app.barrier_for_key_list().await?;
     let memory = admin.app.reserve_per_key(memory::Item::Entry)?;
     let keys = admin
         .app

@@ -70,6 +70,10 @@ impl Reloader for Reload {
     fn status(&self) -> ReloadStatus {
         ReloadStatus::default()
     }
+
+    fn are_keys_arriving(&self) -> bool {
+        false
+    }
 }
 
 /// A node with one key that audits to a sink, sampling one duty in `one_in`.

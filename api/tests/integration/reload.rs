@@ -1,6 +1,8 @@
 //! `/reload`, with the answers of Web3Signer.
 
+use crate::support::keystores::{KEYSTORES, enabled};
 use crate::support::{Node, get, post};
+use consigner_api::wire::path;
 use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader, router};
 use consigner_rules::{Network, Root};
 use serde_json::json;
@@ -28,6 +30,29 @@ impl Reloader for Scripted {
 
     fn status(&self) -> ReloadStatus {
         self.0.lock().unwrap().clone()
+    }
+
+    fn are_keys_arriving(&self) -> bool {
+        self.status().state == ReloadState::Running
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_keys_are_listed_while_more_are_arriving() {
+    let node = Node::with_keys(Network::by_name("mainnet").unwrap(), Root([0x11; 32]), &[]).await;
+    let reloader = Arc::new(Scripted::default());
+    let shared = reloader.clone();
+    let router = router(node.app_with(|app| {
+        enabled(app);
+        app.reload = Some(shared);
+    }));
+
+    for (state, status) in [(ReloadState::Running, 503), (ReloadState::Failed, 200)] {
+        reloader.0.lock().unwrap().state = state;
+        for route in ["/api/v1/eth2/publicKeys", KEYSTORES, path::KEYS] {
+            let answer = get(route).by("admin").through(&router).await;
+            assert_eq!(answer.status, status, "{route}: {}", answer.body);
+        }
     }
 }
 

@@ -124,6 +124,11 @@ impl Reloader for ApiReloader {
         }
     }
 
+    fn are_keys_arriving(&self) -> bool {
+        let sources = self.0.sources.as_ref();
+        sources.is_some_and(|sources| sources.are_keys_arriving())
+    }
+
     fn status(&self) -> ReloadStatus {
         let files = self.0.last_reload().clone();
         let Some(sources) = &self.0.sources else {

@@ -6,6 +6,7 @@
 
 mod access;
 mod fingerprint;
+mod first_run;
 pub mod memory;
 mod run;
 mod state;
@@ -20,16 +21,20 @@ use consigner_keys::DecryptPool;
 use consigner_keys::source::KeyConfigSource;
 use consigner_raft::Cluster;
 use consigner_signer::Signer;
+use first_run::FirstRun;
 use parking_lot::{Mutex, MutexGuard};
 use state::SourceState;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::Notify;
 
 /// How often to check whether the cluster is initialised and the keyholder is connected. No key can
 /// be imported before that.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a node without keys waits to learn whether its cluster has some.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The sources of a node.
 pub struct Sources {
@@ -38,6 +43,7 @@ pub struct Sources {
     signer: Arc<Signer>,
     decrypt: DecryptPool,
     audit: Auditor,
+    first_run: Mutex<FirstRun>,
     last_run: Mutex<ReloadStatus>,
     reload_requested: Notify,
 }
@@ -53,6 +59,7 @@ impl Sources {
             signer,
             decrypt: DecryptPool::clone(&parts.decrypt),
             audit: parts.audit.clone(),
+            first_run: Mutex::new(FirstRun::NothingNew),
             last_run: Mutex::default(),
             reload_requested: Notify::new(),
         })
@@ -78,6 +85,15 @@ impl Sources {
             tokio::time::sleep(CLUSTER_POLL_INTERVAL).await;
         }
 
+        if self.is_cluster_empty() {
+            // This node may only be behind.
+            let _best_effort = self.cluster.barrier(CATCH_UP_TIMEOUT).await;
+        }
+        // Another node may import its first batch before this one has found a key.
+        if self.is_cluster_empty() {
+            self.expect_keys();
+        }
+
         let mut sources = SourceState::for_each_source(&self.config);
         let mut watched: Arc<[PathBuf]> = Arc::default();
         let mut fingerprint_before = [0; 32];
@@ -93,11 +109,31 @@ impl Sources {
             }
 
             self.import_new(&mut sources).await;
+            *self.first_run.lock() = FirstRun::Ended;
             *self.last_run() = state::status(&sources);
             is_retry = self
                 .wait_until_due(&mut sources, &watched, fingerprint_before)
                 .await;
         }
+    }
+
+    pub(super) fn are_keys_arriving(&self) -> bool {
+        // Sources that await a history import nothing.
+        if self.is_empty() || self.config.awaits_history {
+            return false;
+        }
+
+        let is_cluster_empty = self.is_cluster_empty();
+        let first_run = *self.first_run.lock();
+        first_run.are_keys_arriving(is_cluster_empty, Instant::now())
+    }
+
+    fn expect_keys(&self) {
+        self.first_run.lock().expect_keys(Instant::now());
+    }
+
+    fn is_cluster_empty(&self) -> bool {
+        self.cluster.read(|state| state.key_count() == 0)
     }
 
     /// Makes [`Self::run`] read the sources at once.

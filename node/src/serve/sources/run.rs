@@ -15,6 +15,7 @@ use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError};
 use consigner_rules::PublicKey;
 use consigner_signer::{ImportCandidate, ImportResult, ImportStatus};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The number of secrets imported at a time. They fit in one command batch, and take a second or
 /// two to decrypt from fast keystores.
@@ -114,6 +115,7 @@ impl Sources {
         match (outcome, public_key) {
             // A keystore without a public key is identified only after decryption.
             (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.cluster_has_key(&key) => {
+                self.first_run.lock().record_progress(Instant::now());
                 summary.held += 1;
             }
             (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.was_deleted(&key) => {
@@ -134,6 +136,7 @@ impl Sources {
                 return None;
             }
             (Outcome::Secret(secret), _) => {
+                self.expect_keys();
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
                 return Some((origin, ImportCandidate::without_history(public_key, secret)));
             }
