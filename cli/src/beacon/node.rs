@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Result};
+use consigner_base::error::{Error, Result, one_line};
 use consigner_net::tls::anonymous_client;
 use consigner_net::{HttpsClient, Response};
 use consigner_rules::{Epoch, PublicKey, Root};
@@ -11,6 +11,7 @@ use http::{HeaderValue, Method, StatusCode};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ const GET_KEYS_MAX: usize = 30;
 
 /// The answer about [`POST_KEYS_MAX`] validators has about 500 kB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// A shorter part of a path, such as `eth` or `v1`, is no token, and occurs in ordinary text.
+const TOKEN_BYTES_MIN: usize = 8;
 
 const VALIDATORS: &str = "/eth/v1/beacon/states/head/validators";
 
@@ -86,7 +90,10 @@ fn decimal<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<u6
 }
 
 pub(super) struct BeaconNode {
-    url: String,
+    /// Scheme, host and port.
+    origin: String,
+    /// The URL's path. Providers put an access token there, so no message may contain it.
+    prefix: String,
     client: HttpsClient,
 }
 
@@ -94,6 +101,10 @@ impl BeaconNode {
     pub(super) fn new(url: &str) -> Result<Self> {
         if url.contains('@') {
             bail!("--beacon-url cannot hold a user name or password: use a local proxy for those");
+        }
+
+        if url.contains(['?', '#']) {
+            bail!("--beacon-url cannot hold a query or fragment: use a local proxy to add a query");
         }
 
         let client = if url.starts_with("https://") {
@@ -104,14 +115,37 @@ impl BeaconNode {
             bail!("--beacon-url must begin with http:// or https://, as in http://localhost:5052");
         };
 
+        let path_start = url
+            .match_indices('/')
+            .nth(2)
+            .map_or(url.len(), |(index, _)| index);
+        let (origin, prefix) = url.split_at(path_start);
         Ok(Self {
-            url: url.trim_end_matches('/').to_owned(),
+            origin: origin.to_owned(),
+            prefix: prefix.trim_end_matches('/').to_owned(),
             client: client.answer_bytes_max(ANSWER_BYTES_MAX),
         })
     }
 
     pub(super) fn name(&self) -> String {
-        format!("the beacon node at {}", self.url)
+        format!("the beacon node at {}", self.origin)
+    }
+
+    /// Removes the URL's path from a text, and each part of it that may be a token.
+    fn redact(&self, text: &str) -> String {
+        if self.prefix.is_empty() {
+            return text.to_owned();
+        }
+
+        let mut tokens = Vec::from_iter(self.prefix.split('/'));
+        tokens.retain(|part| part.len() >= TOKEN_BYTES_MIN);
+        // One part may contain another.
+        tokens.sort_by_key(|token| Reverse(token.len()));
+
+        let text = text.replace(&self.prefix, "/***");
+        tokens
+            .into_iter()
+            .fold(text, |text, token| text.replace(token, "***"))
     }
 
     pub(super) async fn genesis(&self) -> Result<Genesis> {
@@ -190,17 +224,18 @@ impl BeaconNode {
             None => (Method::GET, Bytes::new()),
         };
 
-        let url = format!("{}{path}", self.url);
+        let url = format!("{}{}{path}", self.origin, self.prefix);
         let response = self.client.request(method, &url, &headers, body, DEADLINE);
-        response
-            .await
-            .with_context(|| format!("{} is unreachable", self.name()))
+        response.await.map_err(|error| {
+            let cause = self.redact(&one_line(&error));
+            Error::new(format!("{} is unreachable: {cause}", self.name()))
+        })
     }
 
     fn parse<T: DeserializeOwned>(&self, path: &str, response: &Response) -> Result<T> {
         if response.status != StatusCode::OK {
             let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-            let message = body["message"].as_str().unwrap_or_default();
+            let message = self.redact(body["message"].as_str().unwrap_or_default());
             let message = String::from_iter(message.chars().take(200));
             bail!(
                 "{} answers {path} with status {} {message:?}",
@@ -209,12 +244,50 @@ impl BeaconNode {
             );
         }
 
-        let envelope: Envelope<T> = serde_json::from_slice(&response.body).with_context(|| {
-            format!(
-                "{} does not answer {path} as a beacon node does",
-                self.name()
-            )
+        let envelope: Envelope<T> = serde_json::from_slice(&response.body).map_err(|error| {
+            Error::new(format!(
+                "{} does not answer {path} as a beacon node does: {}",
+                self.name(),
+                self.redact(&error.to_string())
+            ))
         })?;
         Ok(envelope.data)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn no_message_has_the_token_of_the_url() {
+        // The space makes the request fail before it connects.
+        let node = BeaconNode::new("http://localhost:5052/a b/secret-token/").unwrap();
+        assert_eq!(node.name(), "the beacon node at http://localhost:5052");
+        let mut errors = vec![node.justified().await.unwrap_err()];
+
+        let cut_in_the_token = format!("{}secret-token", " ".repeat(194));
+        for (status, body) in [
+            (
+                StatusCode::NOT_FOUND,
+                json!({"message": "no /a b/secret-token/eth"}),
+            ),
+            (StatusCode::FORBIDDEN, json!({"message": cut_in_the_token})),
+            (StatusCode::OK, json!({"data": "secret-token has expired"})),
+        ] {
+            let response = Response {
+                status,
+                headers: http::HeaderMap::new(),
+                body: body.to_string().into(),
+            };
+            errors.push(node.parse::<u64>("/eth", &response).unwrap_err());
+        }
+
+        for url in ["http://a?secret", "http://a/#secret", "http://secret@a"] {
+            errors.push(BeaconNode::new(url).map(drop).unwrap_err());
+        }
+        for error in errors {
+            assert!(!error.to_string().contains("secret"), "{error}");
+        }
     }
 }
