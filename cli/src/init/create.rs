@@ -13,10 +13,12 @@ use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::one_line;
+use consigner_keys::generate;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::{self, Batch};
 use consigner_node::config::{NetworkConfig, values};
 use consigner_node::serve::network;
+use consigner_rules::policy::FEE_RECIPIENTS_MAX;
 use consigner_rules::primitives::Address;
 use consigner_rules::{Network, Root};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +78,7 @@ pub(super) struct CreateArgs {
         alias = "fee-recipients",
         value_name = "ADDRESS"
     )]
-    #[arg(value_delimiter = ',', conflicts_with = "no_policy")]
+    #[arg(value_delimiter = ',', conflicts_with = "no_policy", value_parser = parse_fee_recipient)]
     fee_recipients: Vec<Address>,
     /// Address at which validator clients reach HAProxy; by default it runs on each client's
     /// machine
@@ -139,6 +141,11 @@ struct SealerArgs {
     vault_ca: Option<PathBuf>,
 }
 
+fn parse_fee_recipient(text: &str) -> Result<Address, String> {
+    generate::Address::verify_checksum(text).map_err(|error| error.to_string())?;
+    text.parse::<Address>().map_err(|error| error.to_string())
+}
+
 fn parse_one_line(text: &str) -> Result<String, &'static str> {
     values::text(text.trim()).ok_or("must be one line of text")
 }
@@ -178,6 +185,12 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     };
     threshold::check_size(&plan)?;
     parse_allowlist("--metrics-from", &plan.metrics_from)?;
+    if plan.fee_recipients.len() > FEE_RECIPIENTS_MAX {
+        return Err(usage(format!(
+            "--fee-recipient takes at most {FEE_RECIPIENTS_MAX} addresses, which is the limit of \
+             one role: put the others into further roles in admin/policy.yaml"
+        )));
+    }
 
     // A balancer on a node's machine moves to a free port, unless its port was given explicitly.
     while args.balancer.port.is_none() && plan.node_using_port(&plan.balancer).is_some() {

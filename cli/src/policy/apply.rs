@@ -9,6 +9,7 @@ use consigner_api::client::{ClusterClient, QUICK_TIMEOUT};
 use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
+use consigner_keys::generate::Address;
 use consigner_node::report::no_break_space_hint;
 use consigner_rules::Policy;
 use consigner_rules::policy::POLICY_TEXT_BYTES_MAX;
@@ -156,7 +157,7 @@ pub fn read(file: &Path) -> Result<(String, Policy), String> {
     let bytes = result.map_err(|error| format!("{name} cannot be read: {error}"))?;
     let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
 
-    match Policy::parse(&text) {
+    match Policy::parse_checked(&text, Address::verify_checksum) {
         Ok(policy) => Ok((text.to_string(), policy)),
         Err(error) => Err(format!(
             "{name}:{}:{}: {}{}",

@@ -40,6 +40,15 @@ impl Address {
         text.parse::<Self>()
             .is_ok_and(|address| text == address.to_string())
     }
+
+    /// Checks only the checksum, for a text that another parser reads.
+    pub fn verify_checksum(text: &str) -> Result<(), AddressError> {
+        let digits = text.trim_start_matches("0x").trim_start_matches("0X");
+        match format!("0x{digits}").parse::<Self>() {
+            Err(error @ AddressError::Checksum { .. }) => Err(error),
+            Ok(_) | Err(AddressError::Form | AddressError::Zero) => Ok(()),
+        }
+    }
 }
 
 impl FromStr for Address {

@@ -26,7 +26,7 @@ mod warnings;
 pub use caller::{Caller, CertificateNames, Claims};
 pub use decide::{Denial, Permission, Rights};
 pub use diff::diff;
-pub use document::POLICY_TEXT_BYTES_MAX;
+pub use document::{FEE_RECIPIENTS_MAX, POLICY_TEXT_BYTES_MAX};
 pub use model::{
     Addresses, CertificateMatch, JwtMatch, KeyScope, POLICY_BYTES_MAX, Policy, PolicyClient, Rate,
     Role,

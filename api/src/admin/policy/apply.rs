@@ -18,6 +18,7 @@ use crate::offload::run_blocking;
 use crate::wire::{ApplyPolicy, PolicyApplied};
 use axum::extract::Request;
 use consigner_base::time::now_ms;
+use consigner_keys::generate::Address;
 use consigner_rules::State as Agreed;
 use consigner_rules::policy::{AdminVerb, Operation, POLICY_TEXT_BYTES_MAX, Policy, diff};
 use http::request::Parts;
@@ -75,7 +76,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
 /// Parses the request body and the policy document that it contains.
 pub(crate) fn parse_request(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
     let params: ApplyPolicy = parse(body, SHAPE)?;
-    let policy = Policy::parse(&params.policy)
+    let policy = Policy::parse_checked(&params.policy, Address::verify_checksum)
         .map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
     SourceRules::parse(&policy)
         .map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
@@ -201,4 +202,32 @@ fn summarise_changes(changes: &[String]) -> String {
         ));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_request;
+    use serde_json::json;
+
+    #[test]
+    fn a_fee_recipient_in_mixed_case_needs_the_right_checksum() {
+        let parse = |address: &str| {
+            let role =
+                json!({"keys": "all", "operations": ["duties"], "fee-recipients": [address]});
+            let body = json!({"policy": format!("version: 1\nroles:\n  validator: {role}\n")});
+            parse_request(body.to_string().as_bytes()).map(drop)
+        };
+        let address = "0x71C7656EC7ab88b098defB751B7401B5f6d8976F";
+        let mistyped = address.replace("7401", "7407");
+
+        parse(address).unwrap();
+        parse(&mistyped.to_lowercase()).unwrap();
+        parse(&format!("0x{}", "0".repeat(40))).unwrap();
+
+        let error = parse(&mistyped).unwrap_err().to_string();
+        assert!(
+            error.contains("line 3") && error.contains("checksum"),
+            "{error}"
+        );
+    }
 }

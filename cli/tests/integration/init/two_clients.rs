@@ -120,3 +120,21 @@ async fn init_pins_the_fee_recipients() {
     site.ends(0, "policy apply --dir cluster open.yaml");
     assert!(is_warned());
 }
+
+#[test]
+fn init_refuses_mistyped_or_too_many_fee_recipients() {
+    let site = Site::new();
+    let init = |code, addresses: &str| {
+        let line = "init --to cluster --network hoodi --host 127.0.0.1 --fee-recipient";
+        site.ends(code, &format!("{line} {addresses}"))
+    };
+    let address = "0x71C7656EC7ab88b098defB751B7401B5f6d8976F";
+    let others = Vec::from_iter((0..256).map(|number| format!("0x{number:040x}")));
+
+    assert_says(&init(2, &address.replace("7401", "7407")), &["checksum"]);
+    assert_says(
+        &init(2, &format!("{address},{}", others.join(","))),
+        &["at most 256"],
+    );
+    init(0, &format!("{address},{}", others[1..].join(",")));
+}

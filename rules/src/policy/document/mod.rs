@@ -17,8 +17,11 @@ mod write;
 
 use super::model::{POLICY_BYTES_MAX, Policy};
 use crate::codec;
-use crate::yaml::{Node, Position, Value, YamlError};
+use crate::yaml::{Entry, Node, Position, Value, YamlError};
 use fields::Fields;
+use std::fmt::Display;
+
+pub use sections::FEE_RECIPIENTS_MAX;
 
 /// Maximum size of a policy document in bytes; the policy must fit into one log command.
 pub const POLICY_TEXT_BYTES_MAX: usize = 192 * 1024;
@@ -65,12 +68,47 @@ impl Policy {
         Ok(policy)
     }
 
+    /// Like [`Policy::parse`], for a document that a person wrote. `check` gets each fee recipient
+    /// as written, because its checksum lies in the letter case, which a policy does not keep.
+    pub fn parse_checked<E: Display>(
+        yaml: &str,
+        check: impl Fn(&str) -> Result<(), E>,
+    ) -> Result<Self, YamlError> {
+        let policy = Self::parse(yaml)?;
+
+        let root = Node::parse(yaml, DEPTH_MAX)?;
+        let lists = field(&root, "roles")
+            .into_iter()
+            .flat_map(entries)
+            .filter_map(|role| field(&role.node, "fee-recipients"));
+        for list in lists {
+            let Value::List(recipients) = &list.value else {
+                continue;
+            };
+            for recipient in recipients {
+                check(recipient.scalar("a fee recipient")?)
+                    .map_err(|error| recipient.at.error(error.to_string()))?;
+            }
+        }
+
+        Ok(policy)
+    }
+
     /// The policy as a document that [`Policy::parse`] reads to the same policy; comments of the
     /// original are lost.
     #[must_use]
     pub fn to_yaml(&self) -> String {
         write::document(self)
     }
+}
+
+fn entries(node: &Node) -> &[Entry] {
+    node.mapping("a section").unwrap_or_default()
+}
+
+fn field<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
+    let entry = entries(node).iter().find(|entry| entry.name == name)?;
+    Some(&entry.node)
 }
 
 fn parse_policy(root: &Node) -> Result<Policy, YamlError> {

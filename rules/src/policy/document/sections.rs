@@ -16,7 +16,8 @@ const TAGS_MAX: usize = 256;
 const TAGS_OF_ROLE_MAX: usize = 64;
 const ROLES_MAX: usize = 256;
 const OPERATIONS_MAX: usize = 64;
-const FEE_RECIPIENTS_MAX: usize = 256;
+/// The most fee recipients of one role.
+pub const FEE_RECIPIENTS_MAX: usize = 256;
 /// As many as fit in a document of the maximum size.
 const KEYS_MAX: usize = 4_096;
 /// A mainnet year has 2.6 million slots; a larger bound would be meaningless.
