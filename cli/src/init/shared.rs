@@ -4,6 +4,7 @@ use super::overlay::Overlay;
 use super::plan::{Node, PLAN_FILE, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
+use crate::output;
 use consigner_api::ClientPolicy;
 use consigner_base::bail;
 use consigner_base::error::Result;
@@ -127,6 +128,19 @@ pub(super) fn admits_by_policy(plan: &Plan) -> bool {
     plan.has_policy
         || settings(plan)
             .is_ok_and(|settings| settings.texts("api.clients") == [ClientPolicy::BY_POLICY])
+}
+
+/// Only a warning, because the client may be added later, or have a certificate from elsewhere.
+pub(super) fn warn_of_unknown_preferred_client(plan: &Plan) -> Result<()> {
+    for name in settings(plan)?.texts("api.preferred-client") {
+        if !plan.active_clients().any(|client| *client == name) {
+            output::stderr_line(&format!(
+                "warning: api.preferred-client is {name}, but this directory has no such client: \
+                 correct {SETTINGS_FILE}, or add the client with `consigner init client`"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Whether the shared settings set any of `keys`.

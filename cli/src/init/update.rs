@@ -65,6 +65,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
     threshold::check_size(&plan)?;
+    shared::warn_of_unknown_preferred_client(&plan)?;
 
     lockout::check_shared_lists(&plan)?;
     if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old_plan) {

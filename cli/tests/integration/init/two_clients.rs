@@ -138,3 +138,16 @@ fn init_refuses_mistyped_or_too_many_fee_recipients() {
     );
     init(0, &format!("{address},{}", others[1..].join(",")));
 }
+
+#[test]
+fn an_update_warns_of_an_unknown_preferred_client() {
+    let site = Site::new();
+    site.ends(0, "init --to cluster --network hoodi --host 127.0.0.1");
+
+    for (name, is_unknown) in [("validator", false), ("validater", true)] {
+        let settings = format!("api: {{preferred-client: {name}}}\n");
+        site.write("cluster/shared.yaml", &settings);
+        let said = site.ends(0, "init update --dir cluster");
+        assert_eq!(said.contains("no such client"), is_unknown, "{said}");
+    }
+}
