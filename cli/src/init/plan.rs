@@ -14,6 +14,10 @@ use std::path::Path;
 /// Where the plan is kept.
 pub(super) const PLAN_FILE: &str = "plan.json";
 
+/// The plan holds all of `shared.yaml`, which may have half the size of a configuration. In JSON, one
+/// byte of it takes up to six.
+const PLAN_BYTES_MAX: u64 = 4 * FILE_BYTES_MAX;
+
 /// Common name of the balancer's health checks.
 pub(super) const BALANCER_NAME: &str = "balancer";
 
@@ -136,7 +140,7 @@ impl Plan {
     /// Reads the plan for a command that changes nothing.
     pub fn read(dir: &Path) -> CommandResult<Self> {
         let file = dir.join(PLAN_FILE);
-        let text = consigner_base::text::read(&file, FILE_BYTES_MAX)
+        let text = consigner_base::text::read(&file, PLAN_BYTES_MAX)
             .map_err(|error| read_error(dir, &error))?;
         serde_json::from_str(&text).map_err(|error| {
             usage(format!(

@@ -17,6 +17,9 @@ use std::path::Path;
 pub(super) const SETTINGS_FILE: &str = "shared.yaml";
 pub(super) const FOLDER: &str = "shared";
 
+/// Leaves room for what a node's configuration adds.
+const SETTINGS_BYTES_MAX: u64 = config::FILE_BYTES_MAX / 2;
+
 /// Settings that `shared.yaml` must not override. The balancer's file, the profiles and the
 /// certificates are derived from the same values, and would no longer match.
 const DERIVED_SETTINGS: [&str; 12] = [
@@ -46,7 +49,9 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     }
 
     let text = if file.exists() {
-        batch::read(&file).map_err(usage)?.to_string()
+        consigner_base::text::read(&file, SETTINGS_BYTES_MAX)
+            .map_err(|error| usage(format!("{} cannot be read: {error}", file.display())))?
+            .to_string()
     } else {
         String::new()
     };

@@ -27,8 +27,8 @@ pub enum Value {
     Map(Vec<(String, Tree)>),
 }
 
-/// A configuration is a few hundred lines long.
-pub const FILE_BYTES_MAX: u64 = 1 << 20;
+/// A configuration is a few hundred lines long, but the exits of 100,000 validators add 11 MB.
+pub const FILE_BYTES_MAX: u64 = 32 << 20;
 
 /// Deeper than any key; bounds the recursion over a hostile file.
 const DEPTH_MAX: usize = 16;

@@ -10,6 +10,7 @@ mod files;
 mod first_cluster;
 mod floors;
 mod key_tools;
+mod long_exits;
 mod machines;
 mod revocation;
 mod runbooks;
