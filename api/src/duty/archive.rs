@@ -27,6 +27,8 @@ const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct ArchiveEvidence {
     pub is_key_held: bool,
+    /// Whether it is a threshold key, whose holders may refuse what the cluster agreed to.
+    pub is_key_shared: bool,
     /// When the cluster was formed, if this node still has that row.
     pub formed_ms: Option<u64>,
     /// The decisions about the duty, oldest first.
@@ -46,7 +48,7 @@ pub(super) struct ArchiveEvidence {
     pub imported: Vec<(u64, AgreedDuty)>,
 }
 
-/// A message that the cluster signed or refused.
+/// A message that the cluster agreed to sign, or refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
     pub time_ms: u64,
@@ -83,14 +85,16 @@ pub(super) async fn search(
         };
     }
 
-    let (is_key_held, may_be_signed) = app.cluster.read(|state| {
+    let (is_key_held, is_key_shared, may_be_signed) = app.cluster.read(|state| {
         (
             state.holds(&question.pubkey),
+            state.holds_shared(&question.pubkey),
             watermarks_reach_duty(state, &question),
         )
     });
     Ok(ArchiveEvidence {
         is_key_held,
+        is_key_shared,
         gap: evidence.gap.take().filter(|_| may_be_signed),
         ..evidence
     })
@@ -322,7 +326,7 @@ impl ArchiveEvidence {
         {
             let time = format_with_millis(signed.time_ms);
             return Some(format!(
-                "the {}, signed at {time} for client {}",
+                "the {}, agreed at {time} for client {}",
                 describe_duty(signed.duty),
                 signed.client
             ));

@@ -264,6 +264,15 @@ impl<'a> Evidence<'a> {
             })
     }
 
+    /// Whether a failure of this record's request would be known.
+    fn has_audit_log_for(&self, record: &Record) -> bool {
+        self.nodes.iter().any(|(node, evidence)| {
+            record.node == Some(*node)
+                && evidence.gaps.is_empty()
+                && evidence.begins_ms <= record.time_ms
+        })
+    }
+
     /// The node that received the request, if it may have crashed before it responded.
     fn maybe_dead_node(&self, record: &Record) -> Option<u64> {
         let node = record.node?;
@@ -350,6 +359,11 @@ impl<'a> Evidence<'a> {
                     entry.request.reason
                 );
                 return duty.verdict_by_record(outcome, record, summary);
+            }
+            if self.archive.is_key_shared && !self.has_audit_log_for(record) {
+                summary += " The holders may still have refused it: the audit log that would show \
+                     that is missing or incomplete.";
+                return duty.verdict_by_record(DutyOutcome::Unknown, record, summary);
             }
             if let Some(node) = self.maybe_dead_node(record) {
                 summary += &format!(
@@ -513,8 +527,8 @@ impl<'a> Evidence<'a> {
                     + "Check the validator client and its beacon node, and the balancer or sidecar."
             }
             others => format!(
-                "{advice}The cluster signed {} for other validators at that time, so check this \
-                 validator's client and its beacon node.",
+                "{advice}The cluster agreed to sign {} for other validators at that time, so check \
+                 this validator's client and its beacon node.",
                 count(others, "message")
             ),
         }

@@ -229,7 +229,7 @@ fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
     assert_attestation(
         &report,
         DutyOutcome::Refused,
-        "It conflicts with the attestation 399999->400001, signed at",
+        "It conflicts with the attestation 399999->400001, agreed at",
     );
 
     let attestation = ImportedAttestation {
@@ -325,6 +325,31 @@ fn a_record_whose_signature_never_left_is_a_failure_but_a_retry_that_succeeds_is
         DutyOutcome::Signed,
         "for client teku",
     );
+}
+
+#[test]
+fn a_record_alone_does_not_show_that_the_holders_signed() {
+    let mut archive = ArchiveEvidence {
+        is_key_held: true,
+        is_key_shared: true,
+        ..ArchiveEvidence::default()
+    };
+    let entry = Recorded {
+        index: 1,
+        proposed_at_ms: at(4),
+        changes: vec![signed(KEY, VOTE)],
+    };
+    archive.add(&entry, &question());
+
+    let refusing = Node::ready_until(4).answers("ATTESTATION", "refused", Some(1));
+    for (evidence, outcome) in [
+        (healthy(), DutyOutcome::Signed),
+        (refusing.evidence(), DutyOutcome::Failed),
+        (Err("it is down".to_owned()), DutyOutcome::Unknown),
+    ] {
+        let report = judge::report(&question(), &archive, &Members::from([(1, evidence)]));
+        assert_attestation(&report, outcome, "agreed to sign");
+    }
 }
 
 #[test]
@@ -463,7 +488,7 @@ fn a_power_cut_does_not_explain_a_duty_from_before_the_last_signature() {
     assert_attestation(
         &explain(&[(4, other()), (90, other())], [crashed(), crashed()]),
         DutyOutcome::NotAsked,
-        "signed 1 message",
+        "agreed to sign 1 message",
     );
 }
 

@@ -13,11 +13,11 @@ const SLOTS_PER_EPOCH: u64 = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
-    /// Signed blocks.
+    /// Blocks that the cluster agreed to sign.
     Block,
-    /// Signed attestations.
+    /// Attestations that the cluster agreed to sign.
     Attestation,
-    /// Signed exits.
+    /// Exits that the cluster agreed to sign.
     Exit,
     /// Permanent refusals.
     Refusal,

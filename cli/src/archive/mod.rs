@@ -50,7 +50,7 @@ enum ArchiveCommand {
     /// Verify that no row is missing, altered or duplicated, and locate any that is
     #[command(after_help = verify::EXAMPLES)]
     Verify(verify::VerifyArgs),
-    /// Show signatures and refusals by validator, epoch, slot, client, node or time
+    /// Show agreed and refused messages by validator, epoch, slot, client, node or time
     #[command(after_help = show::EXAMPLES)]
     Show(show::ShowArgs),
     /// Export the complete interchange (EIP-3076) from the archive; needs no cluster

@@ -6,6 +6,10 @@ use consigner_rules::archive::ArchiveRow;
 use consigner_storage::archive::project::{Marks, Projection, unescape};
 use serde::Serialize;
 
+/// The JSON's name for a message that the cluster agreed to sign. The holders of a threshold key may
+/// still have refused it, so the table says "agreed".
+const SIGNED: &str = "signed";
+
 /// Slots and epochs are strings, because many JSON parsers lose precision above 53 bits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct ShownRow {
@@ -51,7 +55,7 @@ impl ShownRow {
         let request = columns.request();
 
         let (what, note) = match columns {
-            Projection::Signed(_) => ("signed", None),
+            Projection::Signed(_) => (SIGNED, None),
             Projection::Refused(refused) => ("refused", Some(refused.reason.clone())),
             Projection::Event(_, event) => {
                 let subject = unescape(&event.subject).unwrap_or_else(|| event.subject.clone());
@@ -85,6 +89,7 @@ impl ShownRow {
     /// The row's table cells, in the order of [`HEAD`].
     pub(super) fn cells(&self) -> Vec<String> {
         let description = match self.duty {
+            Some(duty) if self.what == SIGNED => format!("agreed {duty}"),
             Some(duty) => format!("{} {duty}", self.what),
             None => self.what.clone(),
         };
@@ -183,7 +188,7 @@ mod tests {
 
         assert_eq!(
             cells[2..5],
-            ["signed attestation", "0x070707070707..", "3 -> 4"]
+            ["agreed attestation", "0x070707070707..", "3 -> 4"]
         );
         assert_eq!(
             (cells[5].as_str(), cells[6].as_str()),
@@ -192,6 +197,7 @@ mod tests {
         );
 
         let json = serde_json::to_value(&line).unwrap();
+        assert_eq!(json["what"], "signed");
         assert_eq!(
             (&json["target_epoch"], &json["client"]),
             (&"4".into(), &"vc\u{1b}\0".into())

@@ -262,7 +262,7 @@ fn shown(place: &Place, key: PublicKey) {
     let epoch = rows[2]["target_epoch"].as_str().unwrap();
     let (exit, stdout, _) = archive(&Place::on_reader(&reader, &["show"], &["--epoch", epoch]));
     assert!(
-        exit == 0 && stdout.contains("signed attestation") && stdout.lines().count() == 2,
+        exit == 0 && stdout.contains("agreed attestation") && stdout.lines().count() == 2,
         "{stdout}"
     );
 
