@@ -168,6 +168,23 @@ pub fn check_deletion(
     Ok(merged.as_import(key))
 }
 
+/// Adds the log's record to the history of a deletion, which it can only raise. `None` if the record
+/// lies in the future, and would silence the key at its next signer.
+pub fn merge_logged(
+    reports: &[Option<Report>],
+    history: &HistoryImport,
+    logged: &HistoryImport,
+) -> Option<HistoryImport> {
+    // Merging drops the log's roots. A forged one would let the next signer repeat a rival message.
+    let mut merged = History::default();
+    merged.merge(history);
+    merged.merge(logged);
+    let merged = merged.as_import(history.public_key);
+
+    let adds_nothing = highest_marks(&merged) == highest_marks(history);
+    (adds_nothing || is_timely(reports, logged)).then_some(merged)
+}
+
 /// Unlike a watermark, a floor can be capped, because it stands only for the past. Its source may
 /// reach its target if the operator has named the justified epoch.
 fn cap(floor: Floor, limit: Floor) -> Floor {
