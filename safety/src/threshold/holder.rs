@@ -48,7 +48,7 @@ pub struct Record {
 /// What the operator asserts with a [`Stop`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Waivers {
-    /// The time of the newest deletion after which the key may come back.
+    /// The time of the deletion after which the key may come back.
     pub deleted_at_ms: Option<u64>,
     /// The holders that are no longer listed will never run again.
     pub are_others_stopped: bool,
@@ -64,8 +64,8 @@ pub enum OrderRefusal {
     ClocksDiffer,
     #[error(
         "the holder has a later order for this key; let the other command end, check this \
-         machine's clock, and repeat the command. If that order came from a wrong clock, replace \
-         the holder"
+         machine's clock, and repeat the command. If that order came from a wrong clock, set the \
+         clocks and run `consigner cluster resume --at-epoch now`"
     )]
     Superseded,
     #[error("the key was deleted during the import, and stays deleted")]
@@ -89,6 +89,11 @@ impl Record {
     pub fn deleted_at_ms(&self) -> Option<u64> {
         let last = self.last_stop.as_ref()?;
         last.next.is_none().then_some(last.at_ms)
+    }
+
+    /// The holders of the last order, if that was an import.
+    pub fn imported_among(&self) -> Option<&HolderSet> {
+        self.last_stop.as_ref()?.next.as_ref()
     }
 
     /// Checks a message against the ceiling and the floor. [`RecentSteps::judge`] comes next.
@@ -122,7 +127,7 @@ impl Record {
         if let Some(next) = &order.next {
             order.share_of(holder.id).ok_or(OrderRefusal::NotListed)?;
             // (i) After a deletion, the key may sign elsewhere.
-            if self.deleted_at_ms() > waivers.deleted_at_ms {
+            if self.deleted_at_ms().is_some() && self.deleted_at_ms() != waivers.deleted_at_ms {
                 return Err(OrderRefusal::DeletedMeanwhile);
             }
             if self.sets.len() >= SETS_MAX && !self.sets.contains(next) {
@@ -180,8 +185,9 @@ impl Record {
         Ok(())
     }
 
-    /// Lowers a floor that came from a wrong clock, and makes `justified` its source. The order says
-    /// nothing about a key that was imported after it was given.
+    /// Lowers a floor and the time of the last order if they came from a wrong clock, and makes
+    /// `justified` the floor's source. The order says nothing about a key that was imported after it
+    /// was given.
     pub fn correct_floor(
         &mut self,
         holder: &Holder,
@@ -190,6 +196,14 @@ impl Record {
     ) -> Result<(), OrderRefusal> {
         if holder.now_ms.abs_diff(at_ms) > GAP_MS {
             return Err(OrderRefusal::ClocksDiffer);
+        }
+
+        // No right clock has dated this, and it would supersede every order until then.
+        let present_ms = holder.now_ms.max(at_ms);
+        if let Some(last) = &mut self.last_stop
+            && last.at_ms > present_ms.saturating_add(CLOCKS_APART_MAX_MS)
+        {
+            last.at_ms = at_ms.saturating_sub(1);
         }
 
         if self.is_older_than(at_ms)
