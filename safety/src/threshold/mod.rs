@@ -1,8 +1,9 @@
 //! Threshold keys: each *holder* has one share of a validator's key, and signs by its own records.
 //!
-//! Nothing here trusts the log, because any member can propose any command. The letters (a) to (i)
+//! Nothing here trusts the log, because any member can propose any command. The letters (a) to (l)
 //! are the rules of docs/concepts/threshold.md.
 
+pub mod census;
 pub mod command;
 pub mod holder;
 pub mod limits;
@@ -71,6 +72,14 @@ pub struct Stop {
 }
 
 impl Stop {
+    /// Tells a new holder of a deletion. It is older than any other order, so a holder that has a
+    /// record of the key does not follow it.
+    pub const EARLIER_DELETION: Self = Self {
+        id: OrderId([0; OrderId::LENGTH]),
+        at_ms: 0,
+        next: None,
+    };
+
     /// The share that this holder is to get.
     pub fn share_of(&self, holder: HolderId) -> Option<ShareId> {
         let ids = self.next.as_ref()?.ids();

@@ -1,0 +1,158 @@
+//! Whether the cluster has a key, judging by the holders' reports and by the log. Any one holder
+//! may lie, and so may the log.
+//!
+//! A doubt counts both ways: the key is not reported as absent, and no repair deals it.
+
+use super::command::Report;
+use super::{HolderSet, threshold};
+use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
+use crate::timeline::operator::is_long_ago;
+
+/// Among this many holders, one is honest.
+const WITNESSES: usize = 2;
+
+/// Where a key stands with the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Standing {
+    /// The log lists it, and the holders confirm that.
+    Held,
+    /// Only the log lists it, as after a restore.
+    Unconfirmed,
+    /// The log lists it, but a holder says that it was deleted.
+    PartlyDeleted,
+    /// The log lacks it, but the holders may sign with it.
+    Stray,
+    /// Nobody who answers has it, but a holder is silent.
+    Unknown,
+    /// It cannot sign here before it is imported.
+    Absent,
+}
+
+impl Standing {
+    /// `reports` has an entry for each listed holder.
+    pub fn of(reports: &[Option<Report>], is_logged: bool) -> Self {
+        if is_logged {
+            return if knows_of_deletion(reports) {
+                Self::PartlyDeleted
+            } else if is_confirmed(reports) {
+                Self::Held
+            } else {
+                Self::Unconfirmed
+            };
+        }
+
+        // (j) A holder that has missed a deletion cannot sign if enough of its set have stopped.
+        let may_sign = |set: &HolderSet| {
+            let stopped = reports.iter().flatten().filter(|report| {
+                report.record.deleted_at_ms().is_some() && set.ids().contains(&report.holder.id)
+            });
+            stopped.count() < threshold(set.ids().len())
+        };
+        if claims(reports).any(may_sign) {
+            Self::Stray
+        } else if reports.contains(&None) {
+            Self::Unknown
+        } else {
+            Self::Absent
+        }
+    }
+
+    /// Whether the log lists the key.
+    pub const fn is_logged(self) -> bool {
+        matches!(self, Self::Held | Self::Unconfirmed | Self::PartlyDeleted)
+    }
+
+    /// (k) Whether a repair deals the key. `trusts_log` comes from [`may_trust_log`].
+    pub const fn may_repair(self, trusts_log: bool) -> bool {
+        match self {
+            Self::Held => true,
+            Self::Unconfirmed => trusts_log,
+            Self::PartlyDeleted | Self::Stray | Self::Unknown | Self::Absent => false,
+        }
+    }
+}
+
+/// Whether a repair may go by the log alone: the holders know of no key at all, and the operator
+/// says that others came before them.
+pub fn may_trust_log<'a>(
+    mut reports_by_key: impl Iterator<Item = &'a [Option<Report>]>,
+    are_others_stopped: bool,
+) -> bool {
+    are_others_stopped && !reports_by_key.any(is_confirmed)
+}
+
+/// (l) Whether the holder at this position is to be told of a deletion. One witness is enough, since
+/// it may be the last, and a holder without a record has no share to lose.
+pub fn has_missed_deletion(reports: &[Option<Report>], position: usize) -> bool {
+    let has_no_record = |report: &Report| report.record.last_stop.is_none();
+    knows_of_deletion(reports) && reports[position].as_ref().is_some_and(has_no_record)
+}
+
+/// Whether the key was given to these very holders, so that what it signs is the cluster's own work.
+/// That is not so after a restore.
+pub fn is_signer(reports: &[Option<Report>]) -> bool {
+    let has_had_share = |report: &&Report| report.record.accepted_as == Some(report.holder.id);
+    !knows_of_deletion(reports)
+        && reports.iter().flatten().filter(has_had_share).count() >= WITNESSES
+}
+
+/// How many more holders may fail before the key stops attesting; `None` if too few can sign now.
+/// `vouched_for` counts further holders, which could not be asked.
+pub fn spare_holders(reports: &[Option<Report>], vouched_for: usize) -> Option<usize> {
+    let shares = || {
+        let able = reports.iter().flatten();
+        able.filter(|report| !is_floor_stuck(report, reports))
+            .filter_map(|report| report.record.share_of(report.holder.id))
+    };
+    let spares = shares().filter_map(|share| {
+        let alike =
+            shares().filter(|it| (it.dealing, it.holders) == (share.dealing, share.holders));
+        (alike.count() + vouched_for).checked_sub(threshold(share.holders.into()))
+    });
+    spares.max()
+}
+
+/// Whether a holder's floor waits for the operator: it lies in the future, or it refuses the votes
+/// that the others sign. The ordinary floor of an import passes by itself.
+pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
+    let holder = report.holder;
+    let (Some(floor), Some(clock)) = (report.record.floor, holder.clock) else {
+        return false;
+    };
+    let floor = floor.marks;
+    let latest = holder.import_floor(holder.now_ms.saturating_add(CLOCKS_APART_MAX_MS));
+
+    let votes = reports
+        .iter()
+        .flatten()
+        .filter_map(|it| it.watermarks.attestation);
+    let refused = votes.filter(|vote| {
+        vote.max_target > floor.target
+            && vote.max_source < floor.source
+            && !is_long_ago(clock, vote.max_target, holder.now_ms)
+    });
+    floor.target > latest.unwrap_or_default().target || refused.count() >= WITNESSES
+}
+
+/// The chain's clock, if two holders agree on it.
+pub fn confirmed_clock(clocks: &[SlotClock]) -> Option<SlotClock> {
+    let is_shared =
+        |clock: &SlotClock| clocks.iter().filter(|it| *it == clock).count() >= WITNESSES;
+    clocks.iter().copied().find(is_shared)
+}
+
+/// For each holder whose last order was an import, the holders of that import. Its share may be
+/// sealed, or still on its way.
+fn claims(reports: &[Option<Report>]) -> impl Iterator<Item = &HolderSet> {
+    let reports = reports.iter().flatten();
+    reports.filter_map(|report| report.record.imported_among())
+}
+
+fn is_confirmed(reports: &[Option<Report>]) -> bool {
+    claims(reports).count() >= WITNESSES
+}
+
+fn knows_of_deletion(reports: &[Option<Report>]) -> bool {
+    let mut reports = reports.iter().flatten();
+    reports.any(|report| report.record.deleted_at_ms().is_some())
+}
