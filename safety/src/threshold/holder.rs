@@ -16,6 +16,10 @@ use std::collections::BTreeSet;
 /// How many sets a record holds. Only an unfinished import to other holders adds one.
 pub const SETS_MAX: usize = 8;
 
+/// How far ahead an order must be dated before a correction re-dates it. That suspends rule (a) for
+/// orders that arrive this late, so it is far longer than a command waits for a holder.
+pub const MISDATED_MS: u64 = 300_000;
+
 /// A holder at one moment, as its own host sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holder {
@@ -65,7 +69,7 @@ pub enum OrderRefusal {
     #[error(
         "the holder has a later order for this key; let the other command end, check this \
          machine's clock, and repeat the command. If that order came from a wrong clock, set the \
-         clocks and run `consigner cluster resume --at-epoch now`"
+         clocks and run `consigner cluster resume --at-epoch now`, if need be again in five minutes"
     )]
     Superseded,
     #[error("the key was deleted during the import, and stays deleted")]
@@ -203,6 +207,9 @@ impl Record {
         if let Some(last) = &mut self.last_stop
             && last.at_ms > present_ms.saturating_add(CLOCKS_APART_MAX_MS)
         {
+            if last.at_ms - present_ms <= MISDATED_MS {
+                return Err(OrderRefusal::Superseded);
+            }
             last.at_ms = at_ms.saturating_sub(1);
         }
 

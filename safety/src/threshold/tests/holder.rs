@@ -3,7 +3,7 @@
 use super::*;
 use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::slashing::Violation;
-use crate::threshold::holder::{OrderRefusal, SETS_MAX};
+use crate::threshold::holder::{MISDATED_MS, OrderRefusal, SETS_MAX};
 use crate::timeline::GAP_MS;
 
 const NO_WAIVERS: Waivers = Waivers {
@@ -52,7 +52,7 @@ fn a_stop_lies_between_the_last_order_and_the_clock() {
 }
 
 #[test]
-fn a_waiver_does_not_cover_a_later_deletion() {
+fn a_waiver_covers_only_the_deletion_that_it_names() {
     let mut record = after(holder(0), &deletion(NOW_MS)).record;
     let order = import(NOW_MS + 1, 0..4);
     let waiving = |deleted_at_ms| Waivers {
@@ -60,7 +60,7 @@ fn a_waiver_does_not_cover_a_later_deletion() {
         ..NO_WAIVERS
     };
 
-    for known in [None, Some(NOW_MS - 1)] {
+    for known in [None, Some(NOW_MS - 1), Some(NOW_MS + 1)] {
         assert_refused(
             &record,
             &order,
@@ -187,5 +187,46 @@ fn only_a_current_order_after_the_import_corrects_a_floor() {
     assert_eq!(
         correct(NOW_MS + GAP_MS + 2, NOW_MS + 1),
         Err(OrderRefusal::ClocksDiffer)
+    );
+}
+
+#[test]
+fn a_correction_redates_only_an_order_far_ahead_of_both_clocks() {
+    for (now_ms, at_ms) in [(NOW_MS, NOW_MS - GAP_MS), (NOW_MS - GAP_MS, NOW_MS)] {
+        let correct = |ahead_ms| {
+            let order = deletion(NOW_MS + ahead_ms);
+            let mut record = after(at(order.at_ms), &order).record;
+            let result = record.correct_floor(&at(now_ms), at_ms, None);
+            (result, record.deleted_at_ms().unwrap())
+        };
+
+        for (ahead_ms, result) in [
+            (CLOCKS_APART_MAX_MS, Ok(())),
+            (CLOCKS_APART_MAX_MS + 1, Err(OrderRefusal::Superseded)),
+            (MISDATED_MS, Err(OrderRefusal::Superseded)),
+        ] {
+            assert_eq!(correct(ahead_ms), (result, NOW_MS + ahead_ms));
+        }
+        assert_eq!(correct(MISDATED_MS + 1), (Ok(()), at_ms - 1));
+    }
+}
+
+#[test]
+fn a_redated_import_keeps_its_share_and_yields_to_the_next_order() {
+    let order = import(200 * EPOCH_MS, 0..4);
+    let mut record = after(at(order.at_ms), &order).record;
+    record.correct_floor(&holder(0), NOW_MS, None).unwrap();
+
+    assert_eq!(record.floor.unwrap().marks, FLOOR);
+    assert_eq!(record.share, order.share_of(id(0)));
+    assert_refused(
+        &record,
+        &deletion(NOW_MS - 1),
+        NO_WAIVERS,
+        OrderRefusal::Superseded,
+    );
+    assert_eq!(
+        record.stop(&holder(0), &deletion(NOW_MS), NO_WAIVERS),
+        Ok(())
     );
 }
