@@ -12,6 +12,7 @@ use consigner_rules::{AgreedDuty, PublicKey, Root, Violation, codec};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::Path;
+use std::time::Instant;
 
 /// The watermarks of all keys that this keyholder has signed with.
 #[derive(Default)]
@@ -28,6 +29,8 @@ struct State {
     histories: HashMap<PublicKey, (usize, History)>,
     /// Recently signed messages, which allow a safe message that arrives out of order to be signed.
     recent: RecentSteps,
+    /// The origin of the times in `recent`.
+    first_message_at: Option<Instant>,
 }
 
 impl Watermarks {
@@ -68,9 +71,15 @@ impl Watermarks {
     ) -> std::result::Result<(), Violation> {
         let mut state = self.state.lock();
         let history_before = state.history(&public_key);
+        let now = state
+            .first_message_at
+            .get_or_insert_with(Instant::now)
+            .elapsed();
 
         let mut history = history_before;
-        state.recent.judge(public_key, &mut history, duty, root)?;
+        state
+            .recent
+            .judge(public_key, &mut history, duty, root, now)?;
         if history != history_before {
             state.store(&self.file, public_key, history);
         }

@@ -7,9 +7,14 @@ use super::{AgreedDuty, Allowed, History, Violation};
 use crate::primitives::{PublicKey, Root};
 use std::collections::VecDeque;
 use std::mem::{discriminant, replace};
+use std::time::Duration;
 
 /// Four times the requests that a node has in flight by default; about 4 MB.
 const STEPS_MAX: usize = 16_384;
+
+/// Longer than a request waits. The first step after a rollback spans messages that the keyholder
+/// has signed and forgotten, so it must not stay open.
+const STEP_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The most recent steps by which a keyholder's watermarks have advanced.
 ///
@@ -25,20 +30,25 @@ pub struct Step {
     pub history_before: History,
     pub duty: AgreedDuty,
     pub root: Root,
+    pub expires_at: Duration,
 }
 
 impl RecentSteps {
-    /// Like [`History::judge`], but also allows a message that fits into a recent step.
+    /// Like [`History::judge`], but also allows a message that fits into a recent step. `now` is
+    /// the reading of a monotonic clock.
     pub fn judge(
         &mut self,
         public_key: PublicKey,
         watermarks: &mut History,
         duty: AgreedDuty,
         root: Root,
+        now: Duration,
     ) -> Result<(), Violation> {
         let history_before = *watermarks;
         if let Err(violation) = watermarks.judge(&duty, &root, None) {
-            return self.insert_late(public_key, duty, root).ok_or(violation);
+            return self
+                .insert_late(public_key, duty, root, now)
+                .ok_or(violation);
         }
 
         if *watermarks != history_before {
@@ -47,6 +57,7 @@ impl RecentSteps {
                 history_before,
                 duty,
                 root,
+                expires_at: now.saturating_add(STEP_LIFETIME),
             });
         }
         Ok(())
@@ -57,10 +68,18 @@ impl RecentSteps {
     }
 
     /// Looks for a step that would still be valid if this message had been signed just before it,
-    /// and splits that step in two.
-    fn insert_late(&mut self, public_key: PublicKey, duty: AgreedDuty, root: Root) -> Option<()> {
+    /// and splits that step in two. Both parts expire when the whole would have.
+    fn insert_late(
+        &mut self,
+        public_key: PublicKey,
+        duty: AgreedDuty,
+        root: Root,
+        now: Duration,
+    ) -> Option<()> {
         let mut steps = self.0.iter_mut().rev().filter(|step| {
-            step.public_key == public_key && discriminant(&step.duty) == discriminant(&duty)
+            step.public_key == public_key
+                && discriminant(&step.duty) == discriminant(&duty)
+                && now < step.expires_at
         });
         let (step, between, is_new) = steps.find_map(|step| {
             let mut between = step.history_before;
@@ -75,11 +94,13 @@ impl RecentSteps {
         // Otherwise repeats would push out the steps of other validators.
         if is_new {
             let history_before = replace(&mut step.history_before, between);
+            let expires_at = step.expires_at;
             self.push(Step {
                 public_key,
                 history_before,
                 duty,
                 root,
+                expires_at,
             });
         }
         Some(())
@@ -97,15 +118,39 @@ impl RecentSteps {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_new_messages_push_out_the_oldest_step() {
+    /// A keyholder that says whether it signs the block of a slot at a time.
+    fn keyholder() -> impl FnMut(u64, Duration) -> bool {
         let mut recent = RecentSteps::default();
         let mut watermarks = History::default();
-        let mut signs = |slot| {
+        move |slot, now| {
             let duty = AgreedDuty::Block { slot };
-            let verdict = recent.judge(PublicKey([1; 48]), &mut watermarks, duty, Root([1; 32]));
+            let verdict = recent.judge(
+                PublicKey([1; 48]),
+                &mut watermarks,
+                duty,
+                Root([1; 32]),
+                now,
+            );
             verdict.is_ok()
-        };
+        }
+    }
+
+    #[test]
+    fn a_step_expires_even_if_it_is_split() {
+        let mut signs = keyholder();
+        let last_moment = STEP_LIFETIME.saturating_sub(Duration::from_nanos(1));
+        assert!(signs(10, Duration::ZERO) && signs(20, last_moment));
+        assert!(signs(5, last_moment));
+
+        assert!(!signs(4, STEP_LIFETIME) && !signs(6, STEP_LIFETIME));
+        assert!(signs(15, STEP_LIFETIME), "the step to 20 is younger");
+        assert!(signs(20, Duration::MAX), "the newest message needs no step");
+    }
+
+    #[test]
+    fn only_new_messages_push_out_the_oldest_step() {
+        let mut keyholder = keyholder();
+        let mut signs = |slot| keyholder(slot, Duration::ZERO);
         assert!((10..).take(STEPS_MAX).all(&mut signs));
 
         assert!(signs(10) && signs(11), "late repeats");

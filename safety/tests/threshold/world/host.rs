@@ -8,6 +8,10 @@ use consigner_safety::threshold::command::Report;
 use consigner_safety::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
 use consigner_safety::threshold::{ShareId, Stop};
 use std::mem::discriminant;
+use std::time::Duration;
+
+/// The monotonic clock stands still, because a step that expires only allows less.
+const UPTIME: Duration = Duration::ZERO;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Host {
@@ -70,7 +74,7 @@ impl Host {
             .then(|| self.recent.clone());
 
         self.recent
-            .judge(KEY, &mut self.watermarks, duty, root)
+            .judge(KEY, &mut self.watermarks, duty, root, UPTIME)
             .ok()?;
 
         if let Some(unsplit) = unsplit.filter(|_| self.watermarks == watermarks_before) {
@@ -89,7 +93,7 @@ impl Host {
         // Hosts that take no part would only multiply the states.
         self.share()?;
         let watermarks = &mut self.watermarks_of_other_key;
-        self.recent.judge(key, watermarks, duty, root).ok()
+        self.recent.judge(key, watermarks, duty, root, UPTIME).ok()
     }
 
     pub fn accept(
