@@ -16,7 +16,7 @@ const WITNESSES: usize = 2;
 pub enum Standing {
     /// The log lists it, and the holders confirm that.
     Held,
-    /// Only the log lists it, as after a restore.
+    /// The log lists it, but too few holders have had a share, as after a restore.
     Unconfirmed,
     /// The log lists it, but a holder says that it was deleted.
     PartlyDeleted,
@@ -62,7 +62,8 @@ impl Standing {
         matches!(self, Self::Held | Self::Unconfirmed | Self::PartlyDeleted)
     }
 
-    /// (k) Whether a repair deals the key. `trusts_log` comes from [`may_trust_log`].
+    /// (k) Whether a repair deals the key. `trusts_log` comes from [`may_trust_log`] or
+    /// [`may_finish_repair`].
     pub const fn may_repair(self, trusts_log: bool) -> bool {
         match self {
             Self::Held => true,
@@ -72,13 +73,20 @@ impl Standing {
     }
 }
 
-/// Whether a repair may go by the log alone: the holders know of no key at all, and the operator
+/// Whether a repair may go by the log alone: the holders were dealt no key at all, and the operator
 /// says that others came before them.
 pub fn may_trust_log<'a>(
     mut reports_by_key: impl Iterator<Item = &'a [Option<Report>]>,
     are_others_stopped: bool,
 ) -> bool {
-    are_others_stopped && !reports_by_key.any(is_confirmed)
+    are_others_stopped && !reports_by_key.any(|reports| dealt_claims(reports) >= WITNESSES)
+}
+
+/// Whether a repair may go by the log for a key that the holders await, because a repair after
+/// their predecessors was interrupted. An import that died looks the same, so the operator has to
+/// say again that others came before them.
+pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -> bool {
+    are_others_stopped && claims(reports).count() >= WITNESSES
 }
 
 /// (l) Whether the holder at this position is to be told of a deletion. One witness is enough, since
@@ -92,7 +100,7 @@ pub fn has_missed_deletion(reports: &[Option<Report>], position: usize) -> bool 
 /// That is not so after a restore.
 pub fn is_signer(reports: &[Option<Report>]) -> bool {
     let has_had_share = |report: &&Report| report.record.accepted_as == Some(report.holder.id);
-    !knows_of_deletion(reports)
+    Standing::of(reports, true) == Standing::Held
         && reports.iter().flatten().filter(has_had_share).count() >= WITNESSES
 }
 
@@ -148,8 +156,19 @@ fn claims(reports: &[Option<Report>]) -> impl Iterator<Item = &HolderSet> {
     reports.filter_map(|report| report.record.imported_among())
 }
 
+/// How many of the [`claims`] come from a holder that has had a share.
+fn dealt_claims(reports: &[Option<Report>]) -> usize {
+    let records = reports.iter().flatten().map(|report| &report.record);
+    records
+        .filter(|it| it.imported_among().is_some() && it.accepted_as.is_some())
+        .count()
+}
+
+/// (k) A stop alone confirms nothing, because its import may have died. It may also have undone a
+/// deletion, so the witnesses must then outnumber a liar and those that can have missed one.
 fn is_confirmed(reports: &[Option<Report>]) -> bool {
-    claims(reports).count() >= WITNESSES
+    let dealt = dealt_claims(reports);
+    dealt >= WITNESSES && (dealt == claims(reports).count() || dealt >= threshold(reports.len()))
 }
 
 fn knows_of_deletion(reports: &[Option<Report>]) -> bool {

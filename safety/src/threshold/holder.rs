@@ -41,8 +41,8 @@ impl Holder {
 pub struct Record {
     pub last_stop: Option<Stop>,
     pub share: Option<ShareId>,
-    /// The id under which it last accepted a share. The file can outlive the id, but then it may
-    /// have been rolled back.
+    /// The id under which it last accepted a share, unless an import has undone a deletion since.
+    /// The file can outlive the id, but then it may have been rolled back.
     pub accepted_as: Option<HolderId>,
     /// The sets that may hold shares: the one that it last accepted, and all it has heard of since.
     pub sets: BTreeSet<HolderSet>,
@@ -142,6 +142,10 @@ impl Record {
             }
             // (c) The others may accept their shares even if this holder never does.
             self.sets.insert(next.clone());
+            // (k) A share from before a deletion does not show that the key is back.
+            if self.deleted_at_ms().is_some() {
+                self.accepted_as = None;
+            }
         }
 
         // (b)
