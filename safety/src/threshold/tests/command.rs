@@ -3,17 +3,8 @@
 use super::*;
 use crate::threshold::command::{
     Obstacle, check_deletion, check_import, confirmed_marks, has_enough_holders, is_dealt,
-    is_timely, may_sign_elsewhere,
+    is_timely, may_sign_elsewhere, merge_logged,
 };
-
-fn dealt(holders: u8) -> Vec<Option<Report>> {
-    let order = import(NOW_MS, 0..holders);
-    Vec::from_iter((0..holders).map(|number| Some(after(holder(number), &order))))
-}
-
-fn edit(reports: &mut [Option<Report>], position: usize) -> &mut Report {
-    reports[position].as_mut().unwrap()
-}
 
 fn too_few(silent: &[usize], ahead: &[usize]) -> Result<HistoryImport, Obstacle> {
     Err(Obstacle::TooFew {
@@ -288,5 +279,55 @@ fn only_holders_of_one_import_are_enough() {
     for other in [new_report(holder(2)), after(holder(2), &import(1, 0..4))] {
         reports[2] = Some(other);
         assert!(!has_enough_holders(&reports));
+    }
+}
+
+#[test]
+fn the_log_raises_an_export_by_at_most_an_hour() {
+    let merge = |own: Floor, logged: Floor| {
+        merge_logged(&dealt(4), &own.as_import(KEY), &logged.as_import(KEY))
+    };
+    for (own, logged, merged) in [(100, 99, 100), (100, 109, 109), (200, 200, 200)] {
+        assert_eq!(
+            merge(end_of(own), end_of(logged)),
+            Some(end_of(merged).as_import(KEY))
+        );
+    }
+
+    let slot = end_of(109).slot + 1;
+    assert_eq!(merge(FLOOR, Floor { slot, ..FLOOR }), None);
+    assert_eq!(
+        merge(
+            FLOOR,
+            Floor {
+                source: 109,
+                ..FLOOR
+            }
+        ),
+        None
+    );
+    assert_eq!(
+        merge(
+            FLOOR,
+            Floor {
+                target: 110,
+                ..FLOOR
+            }
+        ),
+        None
+    );
+    assert_eq!(merge(end_of(200), end_of(201)), None);
+}
+
+#[test]
+fn the_log_adds_no_root_to_an_export() {
+    let mut logged = History::default();
+    for duty in [vote(99, 100), AgreedDuty::Block { slot: FLOOR.slot }] {
+        logged.judge(&duty, &Root([1; 32]), None).unwrap();
+    }
+
+    for own in [nothing(), FLOOR.as_import(KEY)] {
+        let merged = merge_logged(&dealt(4), &own, &logged.as_import(KEY));
+        assert_eq!(merged, Some(FLOOR.as_import(KEY)));
     }
 }

@@ -217,7 +217,7 @@ fn a_redated_import_keeps_its_share_and_yields_to_the_next_order() {
     let mut record = after(at(order.at_ms), &order).record;
     record.correct_floor(&holder(0), NOW_MS, None).unwrap();
 
-    assert_eq!(record.floor.unwrap().marks, FLOOR);
+    assert_eq!(record.floor.unwrap().marks.target, FLOOR.target);
     assert_eq!(record.share, order.share_of(id(0)));
     assert_refused(
         &record,

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod census;
 mod command;
 mod holder;
 mod limits;
@@ -96,4 +97,13 @@ fn after(holder: Holder, order: &Stop) -> Report {
     let mut report = new_report(holder);
     follow(&mut report, order, &nothing());
     report
+}
+
+fn dealt(holders: u8) -> Vec<Option<Report>> {
+    let order = import(NOW_MS, 0..holders);
+    Vec::from_iter((0..holders).map(|number| Some(after(holder(number), &order))))
+}
+
+fn edit(reports: &mut [Option<Report>], position: usize) -> &mut Report {
+    reports[position].as_mut().unwrap()
 }
