@@ -10,12 +10,14 @@
     reason = "tests"
 )]
 
+mod lying_log;
+mod redating;
 mod scenario;
 mod search;
 mod world;
 
 use consigner_safety::slashing::AgreedDuty;
-use scenario::{Justified, Kind, Lists, Plan, Rule, Scenario};
+use scenario::{Forgery, Justified, Kind, Lists, Plan, Rule, Scenario};
 use search::{NEVER_TWO, SIGNS_AGAIN, SKIPS_RIGHTLY};
 use world::{EPOCH_MS, FIRST_EPOCH, Group, KEY, OTHER_KEY, SLOTS_PER_EPOCH, vote};
 
@@ -65,6 +67,9 @@ const TWO_IMPORTS: Scenario = Scenario {
     has_clock: false,
     epochs: 0,
     clock_errors_ms: &[],
+    all_ahead_ms: 0,
+    forgery: Forgery::Empty,
+    invents_deletion: false,
     lies_about_time: false,
     is_dealt_under_any_id: false,
     dropped: None,

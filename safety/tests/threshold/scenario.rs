@@ -29,6 +29,28 @@ pub enum Rule {
     DeletionNeedsExperience,
     /// (i)
     DeletionOutlastsImport,
+    /// (i)
+    WaiverIsExact,
+    /// (j)
+    ListingAsksHolders,
+    /// (j)
+    ListingNeedsAll,
+    /// (j)
+    ListingCountsDeletions,
+    /// (k)
+    RepairNeedsWitnesses,
+    /// (k)
+    WitnessHasHadShare,
+    /// (k)
+    ShareBeforeDeletionIsVoid,
+    /// (k)
+    AwaitedKeyNeedsThreshold,
+    /// (l)
+    DeletionIsPassedOn,
+    LogOnlyRaisesExport,
+    LoggedRecordIsTimely,
+    Redating,
+    RedatingHasMargin,
     DeletedKeyIsLeftOut,
     Floor,
     FloorHasSource,
@@ -52,8 +74,22 @@ pub enum Kind {
     TakeIn,
     /// If it succeeds, another signer starts from the exported history.
     Delete,
-    /// Corrects the floors.
+    /// Corrects the floors. If all clocks were ahead, the operator has set them.
     Resume,
+    /// Succeeds if it can say that the key is not here.
+    List,
+    /// Succeeds if it deals the key, or skips it as not here.
+    Repair,
+}
+
+/// The record with which the log answers a deletion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Forgery {
+    Empty,
+    /// The second rival with its root, so that the next signer takes it for a repeat.
+    Rival,
+    BarelyTimely,
+    FarAhead,
 }
 
 /// The two extremes of what a truthful operator may call justified.
@@ -76,6 +112,13 @@ pub struct Plan {
     pub clock_error_ms: i64,
     /// Whether it runs to its end in one step, which keeps a search small.
     pub is_atomic: bool,
+    /// Whether the orders of an atomic command can arrive again later.
+    pub has_late_orders: bool,
+    /// Whether the operator goes on even if the command refuses the key. After an import, they do
+    /// so only if they have deleted it.
+    pub may_fail: bool,
+    /// The host that the operator first reinstalls. One that only leaves the list keeps running.
+    pub reinstalled: Option<usize>,
 }
 
 impl Plan {
@@ -87,11 +130,29 @@ impl Plan {
             are_others_stopped: false,
             clock_error_ms: 0,
             is_atomic: false,
+            has_late_orders: true,
+            may_fail: false,
+            reinstalled: None,
         }
     }
 
     pub const fn atomic(mut self) -> Self {
         self.is_atomic = true;
+        self
+    }
+
+    pub const fn without_late_orders(mut self) -> Self {
+        self.has_late_orders = false;
+        self
+    }
+
+    pub const fn even_if_refused(mut self) -> Self {
+        self.may_fail = true;
+        self
+    }
+
+    pub const fn after_reinstalling(mut self, host: usize) -> Self {
+        self.reinstalled = Some(host);
         self
     }
 
@@ -145,6 +206,11 @@ pub struct Scenario {
     pub epochs: u8,
     /// The errors among which the clock of one honest host may jump.
     pub clock_errors_ms: &'static [i64],
+    /// How far all clocks are ahead until the first correction, including those of the commands.
+    pub all_ahead_ms: u64,
+    pub forgery: Forgery,
+    /// Whether the liar invents a deletion, of which a new holder may then be told at any time.
+    pub invents_deletion: bool,
     /// Whether the liar invents watermarks, floors and clocks. It can always hide them.
     pub lies_about_time: bool,
     /// Whether the liar gets its shares under false ids. It can always answer a stop under one.
@@ -164,6 +230,10 @@ impl Scenario {
 
     pub const fn among(self, lists: Lists) -> Self {
         Self { lists, ..self }
+    }
+
+    pub const fn forging(self, forgery: Forgery) -> Self {
+        Self { forgery, ..self }
     }
 
     pub const fn one_by_one(mut self) -> Self {

@@ -7,6 +7,9 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 pub const NEVER_TWO: &str = "never two";
 pub const SIGNS_AGAIN: &str = "a repeated import signs again";
 pub const SKIPS_RIGHTLY: &str = "an import skips only a key that was dealt to its list";
+pub const STAYS_OUT: &str = "a key that is said not to be here cannot sign here";
+pub const ADDS_NO_KEY: &str = "a repair adds no key";
+pub const RESUMES: &str = "after a correction, the key signs and can be deleted";
 /// Without this, a scenario in which every command is refused would pass.
 const GETS_THROUGH: &str = "a message is signed and the last command succeeds";
 
@@ -48,6 +51,11 @@ impl Model for Search {
             Property::<Self>::always(SKIPS_RIGHTLY, |search, world| {
                 world.skips_rightly(&search.scenario)
             }),
+            Property::<Self>::always(STAYS_OUT, |_, world| world.stays_out()),
+            Property::<Self>::always(ADDS_NO_KEY, |_, world| !world.has_repair_added_key()),
+            Property::<Self>::always(RESUMES, |search, world| {
+                world.clone().resumes(&search.scenario)
+            }),
             Property::<Self>::sometimes(GETS_THROUGH, |_, world| world.has_got_through()),
         ];
         properties.retain(|property| self.properties.contains(&property.name));
@@ -57,7 +65,13 @@ impl Model for Search {
 
 impl Scenario {
     pub fn holds(self) {
-        self.keeps(&[NEVER_TWO, SIGNS_AGAIN, SKIPS_RIGHTLY]);
+        self.keeps(&[
+            NEVER_TWO,
+            SIGNS_AGAIN,
+            SKIPS_RIGHTLY,
+            STAYS_OUT,
+            ADDS_NO_KEY,
+        ]);
     }
 
     pub fn keeps(self, properties: &[&'static str]) {

@@ -1,5 +1,6 @@
-//! The steps of an import, a deletion and a correction of floors.
+//! The steps of an import, a repair, a deletion and a correction of floors.
 
+use super::census::Presence;
 use super::liar::Lie;
 use super::{Action, Group, HOSTS, KEY, LIAR, World, clock, host, members};
 use crate::scenario::{Justified, Kind, Plan, Rule, Scenario};
@@ -31,6 +32,8 @@ enum Phase {
     Stopping(BTreeMap<usize, Arc<Report>>),
     Dealt,
     Ended,
+    /// It has ended, and none of its orders is on its way.
+    Quiet,
 }
 
 /// Why an import stops nothing.
@@ -38,6 +41,7 @@ enum Phase {
 pub enum Refusal {
     NoSet,
     Deleted,
+    NotHeld,
     Obstacle(Obstacle),
 }
 
@@ -57,7 +61,7 @@ impl Command {
         &self,
         scenario: &Scenario,
         plan: Plan,
-        mut reports: Vec<Option<Report>>,
+        reports: &mut Vec<Option<Report>>,
     ) -> Result<HistoryImport, Obstacle> {
         let is_deletion = plan.kind == Kind::Delete;
         let counting = if is_deletion {
@@ -84,9 +88,9 @@ impl Command {
 
         let are_others_stopped = plan.are_others_stopped && !hides_waiver;
         if is_deletion {
-            check_deletion(&reports, KEY, are_others_stopped)
+            check_deletion(reports, KEY, are_others_stopped)
         } else {
-            check_import(&reports, &self.history.as_import(KEY), are_others_stopped)
+            check_import(reports, &self.history.as_import(KEY), are_others_stopped)
         }
     }
 }
@@ -94,7 +98,7 @@ impl Command {
 impl World {
     pub(super) fn command_actions(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
         let next = self.commands.len();
-        if let Some(plan) = scenario.plans.get(next) {
+        if let Some(plan) = scenario.plans.get(next).filter(|it| it.kind != Kind::List) {
             let about_id = scenario.is_dealt_under_any_id || plan.kind == Kind::Delete;
             let about_time = scenario.lies_about_time && plan.is_atomic;
             let action = if plan.is_atomic {
@@ -110,6 +114,9 @@ impl World {
         }
 
         for (command, state) in self.commands.iter().enumerate() {
+            if state.phase == Phase::Quiet {
+                continue;
+            }
             for host in members(state.list & self.honest) {
                 actions.push(Action::Order { command, host });
                 if state.phase == Phase::Dealt {
@@ -126,28 +133,33 @@ impl World {
         }
     }
 
-    pub(super) fn begin(
-        &mut self,
-        scenario: &Scenario,
-        plan: Plan,
-        list: Group,
-        lie: Lie,
-    ) -> Result<(), Refusal> {
+    /// What the operator does before a command, and the command before it looks at the key.
+    fn set_up(&mut self, scenario: &Scenario, plan: Plan, list: Group) {
+        if let Some(host) = plan.reinstalled {
+            self.reinstall(host);
+        }
         if plan.are_others_stopped {
             self.honest &= list;
         }
         if plan.kind == Kind::TakeIn {
-            self.stop_other_signer();
+            self.other.is_running = false;
+            self.kill(scenario, &[Kind::Delete]);
         }
+        match plan.kind {
+            Kind::Import | Kind::TakeIn | Kind::Repair => self.pass_on_deletion(scenario, list),
+            Kind::Resume => self.all_ahead_ms = 0,
+            Kind::Delete | Kind::List => {}
+        }
+    }
 
+    fn new_command(&self, plan: Plan, list: Group) -> Command {
         // Commands begin a millisecond apart.
         let serial = self.commands.len() as u8;
-        let mut command = Command {
+        Command {
             list,
             order: Stop {
                 id: OrderId([serial; 16]),
-                at_ms: (self.true_ms + u64::from(serial))
-                    .saturating_add_signed(plan.clock_error_ms),
+                at_ms: self.clock_ms(plan.clock_error_ms) + u64::from(serial),
                 next: None,
             },
             deleted_at_ms: [None; HOSTS],
@@ -161,27 +173,49 @@ impl World {
                 History::default()
             },
             phase: Phase::Stopping(BTreeMap::new()),
-        };
+        }
+    }
 
+    /// The next command ends without stopping the key.
+    pub(super) fn skip_key(&mut self, scenario: &Scenario) {
+        let next = self.commands.len();
+        let (plan, list) = (scenario.plans[next], self.lists[next]);
+        self.set_up(scenario, plan, list);
+        self.commands.push(Arc::new(Command {
+            phase: Phase::Quiet,
+            ..self.new_command(plan, list)
+        }));
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        scenario: &Scenario,
+        plan: Plan,
+        list: Group,
+        lie: Lie,
+    ) -> Result<(), Refusal> {
+        self.set_up(scenario, plan, list);
+        let mut command = self.new_command(plan, list);
         match plan.kind {
-            Kind::Import | Kind::TakeIn => {
-                self.prepare_import(scenario, plan, &mut command, lie)?
+            Kind::Repair if !self.may_repair(scenario, plan, list) => return Err(Refusal::NotHeld),
+            Kind::Import | Kind::TakeIn | Kind::Repair => {
+                self.prepare_import(scenario, plan, &mut command, lie)?;
+                self.presence = self.presence.at_start_of(plan.kind);
             }
             Kind::Delete => {}
             Kind::Resume => command.phase = Phase::Ended,
+            Kind::List => command.phase = Phase::Quiet,
         }
         self.commands.push(Arc::new(command));
         Ok(())
     }
 
-    fn stop_other_signer(&mut self) {
-        self.other.is_running = false;
-        for command in self
-            .commands
-            .iter_mut()
-            .filter(|it| it.order.next.is_none())
-        {
-            Arc::make_mut(command).phase = Phase::Ended;
+    /// Ends the commands of these kinds. The orders that they have sent can still arrive.
+    pub(super) fn kill(&mut self, scenario: &Scenario, kinds: &[Kind]) {
+        for (command, plan) in self.commands.iter_mut().zip(scenario.plans) {
+            if command.is_waiting() && kinds.contains(&plan.kind) {
+                Arc::make_mut(command).phase = Phase::Ended;
+            }
         }
     }
 
@@ -234,7 +268,7 @@ impl World {
             }
         }
         command
-            .check(scenario, plan, reports)
+            .check(scenario, plan, &mut reports)
             .map_err(Refusal::Obstacle)?;
         Ok(())
     }
@@ -252,6 +286,9 @@ impl World {
         }
         if self.commands[index].phase == Phase::Dealt {
             hosts.try_for_each(|host| self.deliver_share(scenario, index, host))?;
+        }
+        if !plan.has_late_orders {
+            Arc::make_mut(&mut self.commands[index]).phase = Phase::Quiet;
         }
         Some(())
     }
@@ -295,16 +332,20 @@ impl World {
             None if host == LIAR => lie.report(self.true_ms),
             answer => answer.map(|report| Report::clone(report)),
         });
-        let merged = command.check(scenario, plan, reports.collect()).ok()?;
+        let mut reports = Vec::from_iter(reports);
+        let merged = command.check(scenario, plan, &mut reports).ok()?;
 
         let command = Arc::make_mut(&mut self.commands[index]);
         if plan.kind == Kind::Delete {
             command.phase = Phase::Ended;
-            self.other.history.merge(&merged);
-            self.other.is_running = true;
+            self.presence = Presence::Deleted;
+            self.start_other_signer(&self.export(scenario, &reports, merged));
         } else {
             (command.phase, command.history) = (Phase::Dealt, History::default());
             command.history.merge(&merged);
+            if plan.kind != Kind::Repair && self.presence == Presence::NotDealt {
+                self.presence = Presence::Dealt;
+            }
         }
         Some(())
     }

@@ -2,10 +2,11 @@
 
 use super::{KEY, vote};
 use crate::scenario::{Rule, Scenario};
+use consigner_safety::clock::CLOCKS_APART_MAX_MS;
 use consigner_safety::primitives::{Epoch, HolderId, Root};
 use consigner_safety::slashing::{AgreedDuty, History, RecentSteps, Step};
 use consigner_safety::threshold::command::Report;
-use consigner_safety::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
+use consigner_safety::threshold::holder::{Holder, MISDATED_MS, OrderRefusal, Record, Waivers};
 use consigner_safety::threshold::{ShareId, Stop};
 use std::mem::discriminant;
 use std::time::Duration;
@@ -143,6 +144,16 @@ impl Host {
         justified: Option<Epoch>,
     ) -> Result<(), OrderRefusal> {
         let record = &mut self.record;
+        if let Some(last) = &mut record.last_stop
+            && last.at_ms > holder.now_ms.max(at_ms) + CLOCKS_APART_MAX_MS
+        {
+            if scenario.drops(Rule::Redating) {
+                return Ok(());
+            }
+            if scenario.drops(Rule::RedatingHasMargin) {
+                last.at_ms += MISDATED_MS;
+            }
+        }
         let hidden = record
             .last_stop
             .take_if(|_| scenario.drops(Rule::NoOlderCorrection));
@@ -197,7 +208,10 @@ pub fn stop(
     if scenario.drops(Rule::DeletionOutlastsImport) {
         waivers.deleted_at_ms = record.deleted_at_ms();
     }
-    let share = record.share;
+    if scenario.drops(Rule::WaiverIsExact) {
+        waivers.deleted_at_ms = waivers.deleted_at_ms.min(record.deleted_at_ms());
+    }
+    let (share, accepted_as) = (record.share, record.accepted_as);
     let sets = scenario
         .drops(Rule::StopRecordsSet)
         .then(|| record.sets.clone());
@@ -206,6 +220,9 @@ pub fn stop(
 
     if scenario.drops(Rule::StopErasesShare) {
         record.share = share;
+    }
+    if scenario.drops(Rule::ShareBeforeDeletionIsVoid) {
+        record.accepted_as = accepted_as;
     }
     if let Some(sets) = sets {
         record.sets = sets;

@@ -1,7 +1,7 @@
 //! What the dishonest host tells a command.
 //!
-//! It names no set and no deletion. Either could only make the command give up, and a command may
-//! die at any step anyway.
+//! To an import or a deletion, it names no set and no deletion. Either could only make the command
+//! give up, and a command may die at any step anyway. `census` has its lies to listings and repairs.
 
 use super::{EPOCH_MS, Group, HOSTS, KEY, LIAR, World, clock, holder_id, members};
 use crate::scenario::Scenario;
@@ -14,7 +14,7 @@ use consigner_safety::timeline::operator::NewKey;
 /// The number of an id that no host has.
 const INVENTED: usize = 2 * HOSTS;
 
-const FAR_MS: u64 = 10_000 * EPOCH_MS;
+pub const FAR_MS: u64 = 10_000 * EPOCH_MS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lie {
@@ -45,6 +45,13 @@ pub enum Clock {
 }
 
 impl Lie {
+    /// It answers under its own id, and admits to nothing.
+    pub const HIDING: Self = Self::Report {
+        id: LIAR,
+        marks: Marks::Hidden,
+        clock: Clock::AtGenesis,
+    };
+
     /// The lies to a command with this list. The command refuses the id of another listed holder.
     pub fn all(list: Group, about_id: bool, about_time: bool) -> Vec<Self> {
         let mut lies = vec![Self::Silence];

@@ -1,15 +1,19 @@
 //! Six hosts, one key, the operator's commands, and the signer that has the key at other times.
 //!
-//! There is no log: anybody may ask any holder for anything. An order that was sent can arrive at
-//! any later time, and any number of times. A command dies by taking no further step.
+//! The log is the liar's: it objects to nothing, and anybody may ask any holder for anything. An
+//! order that was sent can arrive at any later time, and any number of times. A command dies by
+//! taking no further step.
 
+mod census;
 mod commands;
 mod host;
 mod liar;
+mod log;
 mod recovery;
 mod signing;
 
 use crate::scenario::{Kind, Scenario};
+use census::Presence;
 use commands::Command;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::primitives::{Epoch, HolderId, PublicKey};
@@ -70,6 +74,14 @@ pub enum Action {
     Begin(Lie),
     /// The next command takes all its steps.
     Run(Lie),
+    /// The next command says that the key is not here.
+    FindAbsent,
+    /// The next command passes on a deletion, if any, and refuses the key.
+    Refuse,
+    /// The order that passes on a deletion arrives.
+    TellOfDeletion {
+        host: usize,
+    },
     /// A stop, or the correction of a floor, arrives.
     Order {
         command: usize,
@@ -112,6 +124,7 @@ struct OtherSigner {
 pub struct World {
     true_ms: u64,
     drift_ms: i64,
+    all_ahead_ms: u64,
     hosts: [Arc<Host>; HOSTS],
     /// The hosts that run the real code: neither the liar nor those that are gone.
     honest: Group,
@@ -119,6 +132,7 @@ pub struct World {
     lists: Arc<[Group]>,
     /// Those that have begun.
     commands: Vec<Arc<Command>>,
+    presence: Presence,
     other: OtherSigner,
     messages: [Message; 2],
 }
@@ -128,6 +142,8 @@ impl World {
         Self {
             true_ms: START_MS,
             drift_ms: 0,
+            all_ahead_ms: scenario.all_ahead_ms,
+            presence: Presence::NotDealt,
             hosts: std::array::from_fn(|host| Arc::new(Host::new(holder_id(host)))),
             honest: !(1 << LIAR),
             lists: lists.into(),
@@ -161,6 +177,7 @@ impl World {
         );
 
         self.command_actions(scenario, actions);
+        self.census_actions(scenario, actions);
         self.signing_actions(scenario, actions);
         if scenario.overtaker.is_some() {
             for host in members(self.honest) {
@@ -182,6 +199,9 @@ impl World {
                     self.finish(scenario, plan, lie)?;
                 }
             }
+            Action::FindAbsent => self.find_absent(scenario)?,
+            Action::Refuse => self.skip_key(scenario),
+            Action::TellOfDeletion { host } => self.tell_of_deletion(scenario, host)?,
             Action::Order { command, host } => {
                 self.deliver_order(scenario, scenario.plans[command], command, host)?;
             }
@@ -214,8 +234,12 @@ impl World {
         Holder {
             id: self.hosts[host].id,
             clock: scenario.has_clock.then(clock),
-            now_ms: self.true_ms.saturating_add_signed(error_ms),
+            now_ms: self.clock_ms(error_ms),
         }
+    }
+
+    const fn clock_ms(&self, error_ms: i64) -> u64 {
+        (self.true_ms + self.all_ahead_ms).saturating_add_signed(error_ms)
     }
 
     fn host_mut(&mut self, host: usize) -> &mut Host {

@@ -3,7 +3,7 @@
 use super::{Action, Group, LIAR, World, clock, members};
 use crate::scenario::Scenario;
 use consigner_safety::primitives::{OrderId, Root};
-use consigner_safety::slashing::{AgreedDuty, Floor};
+use consigner_safety::slashing::{AgreedDuty, Floor, HistoryImport};
 use consigner_safety::threshold::threshold;
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl Message {
     }
 }
 
-const fn root(message: usize) -> Root {
+pub const fn root(message: usize) -> Root {
     Root([message as u8; 32])
 }
 
@@ -85,6 +85,29 @@ impl World {
             message.complete();
         }
         Some(())
+    }
+
+    pub(super) fn can_sign(&self) -> bool {
+        self.commands.iter().any(|command| {
+            members(self.holders_of(command)).count() >= honest_signers_needed(command.list)
+        })
+    }
+
+    /// Unlike a holder, the other signer repeats a message whose root it has imported.
+    pub(super) fn start_other_signer(&mut self, export: &HistoryImport) {
+        let roots = [
+            export.block.and_then(|block| block.signing_root),
+            export
+                .attestation
+                .and_then(|vote| Some(vote.at_max_target?.1)),
+        ];
+        for (index, message) in self.messages.iter_mut().enumerate() {
+            if roots.contains(&Some(root(index))) {
+                message.complete();
+            }
+        }
+        self.other.history.merge(export);
+        self.other.is_running = true;
     }
 
     /// The other signer obeys its history, and its clients ask for nothing in the future.
