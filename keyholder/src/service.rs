@@ -262,6 +262,7 @@ impl Service {
                 let answer = holder.follow(host, *order, &self.shared.own_keys.parcel_key);
                 return Ok(Answer::Order(Box::new(answer.await?)));
             }
+            ShareRequest::List(after) => return Ok(Answer::Listed(holder.list(after))),
             ShareRequest::Unseal(id) => {
                 // From here on, the log's list of data keys cannot erase it.
                 let (key, may_seal) = self.data_keys.lock().take(&id)?;

@@ -14,6 +14,7 @@ use consigner_rules::{PublicKey, SealedKey, codec};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// A key that a service has wrapped does not fit one slot.
 const KEY_PART_BYTES: usize = 192;
@@ -126,6 +127,13 @@ impl ShareRecords {
 
     pub(crate) fn all(&self) -> impl Iterator<Item = (&PublicKey, &StoredRecord)> {
         self.records.iter().map(|(key, (_, record))| (key, record))
+    }
+
+    pub(crate) fn keys_after(&self, after: Option<PublicKey>) -> impl Iterator<Item = PublicKey> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.records
+            .range((start, Bound::Unbounded))
+            .map(|(key, _)| *key)
     }
 
     pub(crate) fn record(&self, key: &PublicKey) -> Record {

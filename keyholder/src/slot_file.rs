@@ -250,7 +250,7 @@ impl SlotFile {
 
 pub(crate) fn damage_error(index: usize, is_holder: bool) -> Error {
     let consequence = if is_holder {
-        "This host then has no shares until you run `consigner keys import` again"
+        "This host then has no shares until you run `consigner keys repair`"
     } else {
         "The cluster's slashing protection does not need this file"
     };

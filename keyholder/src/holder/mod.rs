@@ -11,7 +11,7 @@ use crate::watermarks::Watermarks;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::Refusal;
 use consigner_keys::keyholder::shares::{
-    Declined, Host, IdProof, OwnKey, Partial, Partials, Questions, ShareStatus,
+    Declined, Host, IdProof, LISTED_KEYS_MAX, OwnKey, Partial, Partials, Questions, ShareStatus,
 };
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::{Share, ShareSigner};
@@ -211,6 +211,11 @@ impl ShareHolder {
         let key_in_use = self.open.lock().key_in_use;
         shares.lock().erase_unused(file, key_in_use);
         file.synced().await;
+    }
+
+    pub(crate) fn list(&self, after: Option<PublicKey>) -> Vec<PublicKey> {
+        let records = self.watermarks.shares.lock();
+        records.keys_after(after).take(LISTED_KEYS_MAX).collect()
     }
 
     pub(crate) fn status(&self, host: &Host) -> ShareStatus {

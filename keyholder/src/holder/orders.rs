@@ -167,9 +167,9 @@ impl ShareHolder {
         let mut records = self.watermarks.shares.lock();
         for key in Vec::from_iter(records.all().map(|(key, _)| *key)) {
             let mut record = records.record(&key);
-            let floor_before = record.floor;
+            let before = record.clone();
             record.correct_floor(holder, at_ms, justified)?;
-            if record.floor != floor_before {
+            if record != before {
                 records.put_record(&self.watermarks.file, key, record);
             }
         }

@@ -135,6 +135,8 @@ pub enum Answer {
     Order(Box<OrderAnswer>),
     /// For any other [`ShareRequest`].
     Shares(ShareStatus),
+    /// For [`ShareRequest::List`].
+    Listed(Vec<PublicKey>),
 }
 
 /// The public keys of a keyholder. It generates new ones each time it starts.

@@ -20,6 +20,9 @@ pub const QUESTIONS_MAX: usize = 128;
 /// The most validators in one order.
 pub const ORDER_KEYS_MAX: usize = 200;
 
+/// The most validators in one page of a holder's list.
+pub const LISTED_KEYS_MAX: usize = 1_000;
+
 /// What a node tells its keyholder about their host. None of it comes from the log.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Host {
@@ -41,6 +44,8 @@ pub enum ShareRequest {
     Unseal([u8; 16]),
     /// Seal all open shares, and future ones, under this key, which was passed to `Unseal`.
     SealUnder(OwnKey),
+    /// Name the next validators after this one for which it has ever had an order.
+    List(Option<PublicKey>),
 }
 
 /// Messages for which a node wants partial signatures.
@@ -62,7 +67,7 @@ pub struct Partial {
 /// Why a holder does not sign a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Declined {
-    #[error("it has no share of this key; run `consigner keys import`")]
+    #[error("it has no share of this key; run `consigner keys repair`")]
     NoShare,
     #[error("it has not unsealed its share; see `consigner cluster status`")]
     Sealed,

@@ -10,6 +10,7 @@ use crate::sealer::Sealer;
 use crate::sign_queue::SignPriority;
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
+use consigner_rules::PublicKey;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -93,8 +94,7 @@ impl KeyLoader {
         let (holder, _) = self.own_holder()?;
         // No other order needs a sealer, and a deletion must not wait for one.
         if matches!(order, Order::Inspect { rewrap: true, .. }) {
-            let _turn = holder.turn.lock().await;
-            self.seal_shares_under_current_key().await?;
+            self.rewrap_shares(false).await?;
         }
 
         let request = ShareRequest::Order(Box::new(order));
@@ -103,6 +103,17 @@ impl KeyLoader {
         };
         holder.health.lock().counts = Some(answer.counts);
         Ok(*answer)
+    }
+
+    /// See [`ShareRequest::List`].
+    pub async fn list_holder(
+        &self,
+        after: Option<PublicKey>,
+    ) -> Result<Vec<PublicKey>, KeyholderError> {
+        let Answer::Listed(keys) = self.ask_holder(ShareRequest::List(after)).await? else {
+            return Err(KeyholderError::Unexpected);
+        };
+        Ok(keys)
     }
 
     /// Runs while the keyholder is connected, and tries until all shares are unsealed.
@@ -195,15 +206,17 @@ impl KeyLoader {
         Ok(())
     }
 
-    async fn seal_shares_under_current_key(&self) -> Result<(), KeyLoaderError> {
+    /// Seals the shares under an own key that the current master key wraps.
+    pub async fn rewrap_shares(&self, needs_new_key: bool) -> Result<(), KeyLoaderError> {
+        let _turn = self.own_holder()?.0.turn.lock().await;
         let sealer = self.sealers.in_use();
         let is_current =
             |key: &OwnKey| key.wrapped.sealer == sealer.kind() && sealer.is_current(&key.wrapped);
 
         let open_keys = self.share_status(ShareRequest::Status).await?.open_keys;
         let key = match open_keys.into_iter().find(is_current) {
-            Some(key) => key,
-            None => {
+            Some(key) if !needs_new_key => key,
+            Some(_) | None => {
                 let key = OwnKey {
                     cluster_id: self.cluster_id,
                     wrapped: self.generate_with(sealer).await?.0,
