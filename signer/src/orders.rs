@@ -3,7 +3,6 @@
 use crate::error::SignerError;
 use crate::signer::Signer;
 use consigner_base::error::one_line;
-use consigner_keys::KeyLoaderError;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
@@ -28,8 +27,37 @@ impl Signer {
             return Err(SignerError::Unavailable(reason));
         }
 
-        let to_error = |error: KeyLoaderError| SignerError::Unavailable(one_line(&error));
-        self.keys.loader.order_holder(order).await.map_err(to_error)
+        match &order {
+            Order::CorrectFloors { .. } => self.keys.refusals.clear(),
+            Order::Stop { .. } => self.keys.refusals.forget(&keys),
+            Order::Inspect { .. } | Order::Accept { .. } => {}
+        }
+        self.keys
+            .loader
+            .order_holder(order)
+            .await
+            .map_err(unavailable)
+    }
+
+    /// One page of the validators for which this host's holder has ever had an order.
+    pub async fn list_holder(
+        &self,
+        after: Option<PublicKey>,
+    ) -> Result<Vec<PublicKey>, SignerError> {
+        self.keys
+            .loader
+            .list_holder(after)
+            .await
+            .map_err(unavailable)
+    }
+
+    /// Has this host's holder seal its shares under a new key of its own.
+    pub async fn renew_holder_key(&self) -> Result<(), SignerError> {
+        self.keys
+            .loader
+            .rewrap_shares(true)
+            .await
+            .map_err(unavailable)
     }
 
     /// Those of the keys whose shares this host has unsealed.
@@ -49,4 +77,8 @@ impl Signer {
         }
         open
     }
+}
+
+fn unavailable(error: impl std::error::Error + 'static) -> SignerError {
+    SignerError::Unavailable(one_line(&error))
 }

@@ -125,7 +125,8 @@ fn record_keys(app: &App) {
 
     if let Some(shares) = app.signer.keys().share_counts() {
         let keys = app.cluster.read(|state| state.shared_key_count());
-        gauge!(SHARES_MISSING).set(keys.saturating_sub(shares.open) as f64);
+        let refused = app.signer.keys().refused_count();
+        gauge!(SHARES_MISSING).set((keys.saturating_sub(shares.open) + refused) as f64);
         gauge!(SHARES_AWAITED).set(shares.awaited as f64);
         gauge!(THRESHOLD).set(threshold(shares.holders.into()) as f64);
     }

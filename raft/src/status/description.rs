@@ -84,6 +84,9 @@ pub struct HolderStatus {
     pub dealings: u32,
     /// The members that have lately given it wrong partial signatures.
     pub wrong_holders: Vec<u64>,
+    /// For how many keys it has a share, but keeps refusing the votes. Unknown to 0.3.0.
+    #[serde(default)]
+    pub refused: u64,
 }
 
 impl Description {

@@ -3,12 +3,15 @@
 
 use super::describe::describe_keys;
 use super::other_holders::OtherHolders;
+use super::refusals::Refusals;
+use super::votes::VoteOutcomes;
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ShareCounts;
 use consigner_keys::keyholder::{Identity, KeyholderError, Recipient, Status};
 use consigner_keys::sealing::LOCAL_SEALER;
 use consigner_keys::{KeyLoader, KeyLoaderStatus, Keyholder};
 use consigner_raft::{Description, HolderStatus};
+use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -24,6 +27,8 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 pub struct KeyView {
     pub(crate) loader: Arc<KeyLoader>,
     pub(crate) other_holders: Arc<OtherHolders>,
+    pub(crate) refusals: Arc<Refusals>,
+    pub(crate) votes: Arc<VoteOutcomes>,
 }
 
 /// A sealer that is configured on this node.
@@ -51,6 +56,18 @@ impl KeyView {
     #[must_use]
     pub fn share_counts(&self) -> Option<ShareCounts> {
         self.loader.share_counts()
+    }
+
+    /// See [`HolderStatus::refused`].
+    #[must_use]
+    pub fn refused_count(&self) -> u64 {
+        self.refusals.count()
+    }
+
+    /// The log's record of a key's votes, without those that the holders did not sign.
+    #[must_use]
+    pub fn last_signed(&self, key: &PublicKey, logged: AttestationMark) -> AttestationMark {
+        self.votes.last_signed(key, logged)
     }
 
     /// How many requests wait to be signed.
@@ -89,6 +106,7 @@ impl KeyView {
             holders: counts.holders.into(),
             dealings: counts.dealings,
             wrong_holders: self.other_holders.suspects(),
+            refused: self.refused_count(),
             ..HolderStatus::default()
         });
         Description {

@@ -37,6 +37,8 @@ impl NodeKeys {
         Ok(Self(KeyView {
             loader,
             other_holders: Arc::default(),
+            refusals: Arc::default(),
+            votes: Arc::default(),
         }))
     }
 

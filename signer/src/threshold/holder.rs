@@ -1,13 +1,14 @@
 //! Answers any member's questions for this host's holder. The member may be an intruder, so no
 //! question shows that the cluster has agreed to anything.
 
+use crate::keys::view::KeyView;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_keys::KeyLoader;
 use consigner_keys::keyholder::shares::{Declined, Partials, QUESTIONS_MAX, Questions};
 use consigner_raft::Committer;
-use consigner_rules::codec;
+use consigner_rules::clock::SlotClock;
 use consigner_rules::threshold::limits::Limits;
+use consigner_rules::{AgreedDuty, PublicKey, codec};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,15 +21,22 @@ const QUESTIONS_PER_SECOND_MAX: usize = 50_000;
 const CALL_BYTES_MAX: usize = QUESTIONS_MAX * 512;
 
 pub(super) struct LocalHolder {
-    loader: Arc<KeyLoader>,
+    keys: KeyView,
+    clock: Option<SlotClock>,
     limits: Limits,
     rate: Mutex<QuestionRate>,
 }
 
 impl LocalHolder {
-    pub(super) fn serve(cluster: &Committer, loader: Arc<KeyLoader>, limits: Limits) -> Arc<Self> {
+    pub(super) fn serve(
+        cluster: &Committer,
+        keys: KeyView,
+        clock: Option<SlotClock>,
+        limits: Limits,
+    ) -> Arc<Self> {
         let holder = Arc::new(Self {
-            loader,
+            keys,
+            clock,
             limits,
             rate: Mutex::default(),
         });
@@ -39,6 +47,10 @@ impl LocalHolder {
             Box::pin(async move {
                 if body.len() > CALL_BYTES_MAX {
                     return Err(too_many_questions());
+                }
+                if let Ok(news) = codec::decode(&body) {
+                    holder.keys.votes.learn(news);
+                    return Ok(Vec::new());
                 }
                 let questions = codec::decode(&body).map_err(|error| one_line(&error))?;
                 Ok(codec::encode(&holder.answer(caller, questions).await?))
@@ -65,13 +77,33 @@ impl LocalHolder {
             verdict.is_ok()
         });
 
-        let partials = self.loader.sign_with_shares(questions).await;
-        let mut partials = partials.map_err(|error| error.to_string())?.into_iter();
+        let voters = Vec::from_iter(questions.messages.iter().map(|(key, message)| {
+            matches!(message.object.duty(), Some(AgreedDuty::Attestation { .. })).then_some(*key)
+        }));
+        let partials = self.keys.loader.sign_with_shares(questions).await;
+        let partials = partials.map_err(|error| error.to_string())?;
+        self.count_refusals(voters, &partials);
+
+        let mut partials = partials.into_iter();
         let answers = verdicts.into_iter().map(|verdict| {
             verdict?;
             partials.next().unwrap_or(Err(Declined::Sealed))
         });
         Ok(answers.collect())
+    }
+
+    /// `voters` has an entry for each answer, which is `None` unless that is to a vote.
+    fn count_refusals(&self, voters: Vec<Option<PublicKey>>, partials: &Partials) {
+        let refusals = &self.keys.refusals;
+        for (voter, partial) in voters.into_iter().zip(partials) {
+            match (voter, partial) {
+                (Some(key), Ok(_)) => refusals.forget(&[key]),
+                (Some(key), Err(Declined::Slashable(violation))) => {
+                    refusals.record(key, *violation, self.clock)
+                }
+                (None, _) | (_, Err(_)) => {}
+            }
+        }
     }
 }
 

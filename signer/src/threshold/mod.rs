@@ -49,7 +49,7 @@ impl Threshold {
             clock,
         });
 
-        let local = LocalHolder::serve(cluster, Arc::clone(&keys.loader), settings.limits);
+        let local = LocalHolder::serve(cluster, keys.clone(), clock, settings.limits);
         let holders = Holders::new(cluster.clone(), local, keys.clone());
         tokio::spawn(probe::keep_probing(Arc::downgrade(&holders)));
         Self {

@@ -1,9 +1,11 @@
 //! Keeps a node from being ready while it reaches too few holders. A quorum does not show that: a
-//! node runs without its keyholder, and five holders need four.
+//! node runs without its keyholder, and five holders need four. Also tells the others of unsigned
+//! votes.
 
 use super::round::Holders;
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::shares::Questions;
+use consigner_rules::codec;
 use consigner_rules::threshold::threshold;
 use futures::StreamExt as _;
 use std::sync::{Arc, Weak};
@@ -13,6 +15,9 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The interval after a failed probe, so that readiness returns soon after a holder does.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The news of this many keys fits one call to a holder.
+const NEWS_MAX: usize = 500;
 
 /// Runs until the signer is dropped.
 pub(super) async fn keep_probing(holders: Weak<Holders>) {
@@ -24,9 +29,32 @@ pub(super) async fn keep_probing(holders: Weak<Holders>) {
             INTERVAL
         };
         *holders.keys.other_holders.shortage.lock() = shortage;
+        tell_of_votes(&holders);
 
         drop(holders);
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// A node that misses the news hears again with the key's next vote. One that runs 0.3.0 refuses it.
+fn tell_of_votes(holders: &Holders) {
+    let news = holders.keys.votes.take_news();
+    if news.is_empty() {
+        return;
+    }
+
+    let mut others = holders.cluster.known_members();
+    others.remove(&holders.cluster.node_id());
+    for (node, member) in others {
+        let cluster = holders.cluster.clone();
+        let bodies = Vec::from_iter(news.chunks(NEWS_MAX).map(|part| codec::encode(&part)));
+        tokio::spawn(async move {
+            for body in bodies {
+                if cluster.ask_holder((node, &member), body).await.is_err() {
+                    break;
+                }
+            }
+        });
     }
 }
 

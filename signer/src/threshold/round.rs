@@ -10,7 +10,7 @@ use consigner_keys::threshold::{Tally, combine_all};
 use consigner_raft::{Committer, Member};
 use consigner_rules::threshold::limits::Forbidden;
 use consigner_rules::threshold::{HOLDERS, threshold};
-use consigner_rules::{Signature, Violation, codec};
+use consigner_rules::{AgreedDuty, Signature, Violation, codec};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -105,7 +105,7 @@ impl Holders {
             pending = self.combine(pending, &members).await;
             for (index, message) in std::mem::take(&mut pending) {
                 match message.result(members.len()) {
-                    Some(result) => drop(message.job.reply.send(result)),
+                    Some(result) => self.finish(message.job, result),
                     None => drop(pending.insert(index, message)),
                 }
             }
@@ -113,13 +113,17 @@ impl Holders {
 
         for message in pending.into_values() {
             let reason = message.describe_failure(&members, &silent);
-            drop(
-                message
-                    .job
-                    .reply
-                    .send(Err(HoldersError::Unavailable(reason))),
-            );
+            self.finish(message.job, Err(HoldersError::Unavailable(reason)));
         }
+    }
+
+    fn finish(&self, Job { request, reply }: Job, result: Result<Signature, HoldersError>) {
+        if let Some(AgreedDuty::Attestation { target_epoch, .. }) = request.signable.object.duty() {
+            self.keys
+                .votes
+                .record(request.public_key, target_epoch, result.is_ok());
+        }
+        drop(reply.send(result));
     }
 
     /// The calls go on if nobody waits for them, so that a slower holder's watermarks stay current.
@@ -196,7 +200,7 @@ impl Holders {
                     node,
                     name = member.name,
                     "a holder gave a wrong partial signature: its host is faulty or was broken \
-                     into. Replace it, and run `consigner keys import` again"
+                     into. Replace it, and run `consigner keys repair`"
                 );
             }
         }
@@ -245,7 +249,7 @@ impl Pending {
 
         if self.tally.has_mismatch() || reasons.is_empty() {
             reasons.push(format!(
-                "the partial signatures of {} make no signature; run `consigner keys import \
+                "the partial signatures of {} make no signature; run `consigner keys repair \
                  --fresh-shares`",
                 signers.join(", ")
             ));
