@@ -405,6 +405,18 @@ mod tests {
             "5 ready, 0 spare, Critical: an import is unfinished"
         );
         assert_eq!(
+            judge(|status| holder(status, 2).refused = 1),
+            "5 ready, 0 spare, Warning: node2 refuses attestations"
+        );
+        assert_eq!(
+            judge(|status| holder(status, 2).open = 5),
+            "5 ready, 1 spare"
+        );
+        assert_eq!(
+            judge(|status| (1..=5).for_each(|id| holder(status, id).keys = 0)),
+            "5 ready, 1 spare, Warning: keys that the log lacks can sign here"
+        );
+        assert_eq!(
             judge(|status| holder(status, 1).wrong_holders = vec![3]),
             "5 ready, 0 spare, Critical: node3 answers with wrong partial signatures"
         );

@@ -5,15 +5,27 @@ use crate::wire::{Finding, Level};
 use consigner_raft::{HolderStatus, NodeStatus};
 use consigner_rules::threshold::{HOLDERS, threshold};
 
-const IMPORT: &str = "Run `consigner keys import` with all keystores.";
+const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
+
+pub const STRAYS: &str = "keys that the log lacks can sign here";
+
+/// The way out for a holder that refuses votes.
+pub const CORRECT_FLOORS: &str = "Check the hosts' clocks. While all hosts run, repeat `consigner cluster resume`: with \
+     `--beacon-url` if the chain has stalled, or with `--at-epoch now` if clocks were ahead.";
 
 /// How many holders can sign, and what is wrong with the others.
 #[derive(Debug)]
 pub struct HolderHealth {
-    /// The members that answer and have a share of every key.
+    /// The names of the members that answer and sign for every key.
+    pub signers: Vec<String>,
+    /// How many of them count.
     pub available: usize,
     /// The threshold.
     pub needed: usize,
+    /// Among how many holders the keys are split.
+    pub holders: usize,
+    /// Whether several holders have shares of keys that the log lacks.
+    pub has_strays: bool,
     /// Whether too few holders have any share, and no key is whole.
     pub signs_nothing: bool,
     /// The worst comes first.
@@ -28,7 +40,7 @@ impl HolderHealth {
                 .iter()
                 .filter_map(|node| node.description.holder.as_ref())
         };
-        statuses().find(|it| it.keys > 0 || it.awaited > 0)?;
+        statuses().find(|it| it.keys > 0 || it.awaited > 0 || it.open > 0)?;
 
         // Shares from other imports than those of most holders combine with nothing. A holder that
         // has missed a deletion cannot be compared.
@@ -51,11 +63,13 @@ impl HolderHealth {
         let is_wrong = |node: &NodeStatus| statuses().any(|it| it.wrong_holders.contains(&node.id));
         let can_sign = |node: &NodeStatus, it: &HolderStatus| {
             it.open >= it.keys
+                && it.refused == 0
                 && !is_outdated(it)
                 && node.agrees_to_nothing.is_none()
                 && !is_wrong(node)
         };
-        let available = names(reports, can_sign).len().min(holders);
+        let signers = Vec::from_iter(names(reports, can_sign).into_iter().map(str::to_owned));
+        let available = signers.len().min(holders);
 
         let with_shares = names(reports, |_, it| it.open > 0 && !is_outdated(it));
         let with_whole_keys = names(reports, |node, it| node.description.keys_open > it.open);
@@ -83,7 +97,7 @@ impl HolderHealth {
                 format!("{name} answers with wrong partial signatures"),
                 "Its host is faulty or was broken into. No wrong signature reaches a client"
                     .to_owned(),
-                "Reinstall that host, replace its node, and run `consigner keys import` again.",
+                "Reinstall that host, replace its node, and run `consigner keys repair`.",
             );
         }
 
@@ -96,15 +110,16 @@ impl HolderHealth {
                     "It has stopped keys on {}, and has not brought their new shares",
                     waiting.join(", ")
                 ),
-                "Unless the import is still running, repeat `consigner keys import`.",
+                "Unless the command is still running, repeat it. `consigner keys repair` is enough \
+                 for the keys that the cluster had before.",
             );
         } else if available < needed {
             report(
                 level,
                 "too few holders can sign".to_owned(),
-                format!("{available} have all their shares, and {needed} are needed"),
+                format!("{available} sign for every key, and {needed} are needed"),
                 "Bring back the missing nodes and keyholders. If their shares are lost, run \
-                 `consigner keys import` with all keystores.",
+                 `consigner keys repair` with the keystores.",
             );
         }
 
@@ -115,15 +130,55 @@ impl HolderHealth {
         for name in names(reports, lacks_shares) {
             let why =
                 "It is new, has lost its shares, or has only those of an earlier import".to_owned();
-            report(Level::Warning, format!("{name} lacks shares"), why, IMPORT);
+            report(Level::Warning, format!("{name} lacks shares"), why, REPAIR);
+        }
+
+        for name in names(reports, |_, it| it.refused > 0) {
+            let why = "Its own floors, records or clock forbid what the cluster allows".to_owned();
+            report(
+                level,
+                format!("{name} refuses attestations"),
+                why,
+                CORRECT_FLOORS,
+            );
+        }
+
+        // Fewer have only missed a deletion.
+        let with_strays = names(reports, |_, it| it.open > it.keys);
+        let has_strays = with_strays.len() > holders - needed;
+        if has_strays {
+            report(
+                Level::Warning,
+                STRAYS.to_owned(),
+                format!("{} have their shares", with_strays.join(", ")),
+                "Unless an import is still running, `consigner keys list` names them. Let none of \
+                 them sign elsewhere before `consigner keys delete`.",
+            );
         }
 
         Some(Self {
+            signers,
             available,
             needed,
+            holders,
+            has_strays,
             signs_nothing,
             findings,
         })
+    }
+
+    /// Says how the keys are split, and who can sign.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let signers = if self.signers.is_empty() {
+            "none".to_owned()
+        } else {
+            self.signers.join(", ")
+        };
+        format!(
+            "Keys are split, and {} of {} holders must sign. Able to sign: {signers}.",
+            self.needed, self.holders
+        )
     }
 
     /// How many more holders may fail.

@@ -1,5 +1,5 @@
-//! Finds validators that have not attested recently. It uses the replicated slashing records, so
-//! every node gives the same answer.
+//! Finds validators that have not attested recently. It uses the replicated slashing records,
+//! without the votes that holders did not sign, so every node gives the same answer.
 
 use crate::app::App;
 use crate::cached::Cached;
@@ -7,6 +7,7 @@ use crate::wire::{IdleReason, IdleReport, IdleValidator, Validators};
 use consigner_base::time::{format_ms, now_ms};
 use consigner_rules::slashing::{AttestationMark, FloorCause};
 use consigner_rules::{Epoch, Network, PublicKey, State};
+use consigner_signer::KeyView;
 use metrics::{describe_gauge, gauge};
 use std::time::Instant;
 
@@ -38,14 +39,14 @@ struct IdleWindow {
 impl IdleWindow {
     fn new(state: &State, clock: Option<&Network>, epochs: u64) -> Self {
         let signed_here = || {
-            attestation_marks(state)
+            attestation_marks(state, None)
                 .filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()))
         };
         let by_clock = clock.and_then(|clock| clock.epoch_at_time(now_ms()));
         let present = by_clock.or_else(|| signed_here().map(|mark| mark.max_target).max());
         // If nothing was signed here either, no imported record counts as being in the future.
         let present = present.or_else(|| {
-            attestation_marks(state)
+            attestation_marks(state, None)
                 .filter_map(|(_, mark)| Some(mark?.max_target))
                 .max()
         });
@@ -76,8 +77,11 @@ impl IdleWindow {
 }
 
 /// The attestation record of every key that the cluster holds. Deleted keys are not expected to
-/// sign.
-fn attestation_marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
+/// sign. With `keys`, only the votes that got a signature count.
+fn attestation_marks(
+    state: &State,
+    keys: Option<&KeyView>,
+) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
     let held = state
         .validators()
         .filter(|(_, validator)| validator.key.is_some());
@@ -91,6 +95,11 @@ fn attestation_marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<A
 
     held.map(move |(pubkey, validator)| {
         let mut history = validator.history;
+        if let Some(keys) = keys {
+            history.attestation = history
+                .attestation
+                .map(|mark| keys.last_signed(pubkey, mark));
+        }
         for floor in validator.floor.into_iter().chain(restored) {
             history.merge(&floor.marks.as_import(*pubkey));
         }
@@ -133,7 +142,7 @@ pub(crate) fn summary(
     let (window, marks) = app.cluster.read(|state| {
         (
             IdleWindow::new(state, clock, IDLE_EPOCHS),
-            attestation_marks(state).collect::<Vec<_>>(),
+            attestation_marks(state, Some(app.signer.keys())).collect::<Vec<_>>(),
         )
     });
 
@@ -188,7 +197,7 @@ pub(crate) fn report(
     let (window, marks) = app.cluster.read(|state| {
         (
             IdleWindow::new(state, clock, epochs),
-            attestation_marks(state).collect::<Vec<_>>(),
+            attestation_marks(state, Some(app.signer.keys())).collect::<Vec<_>>(),
         )
     });
     let visible = visible(marks.iter().map(|(pubkey, _)| *pubkey).collect());
@@ -237,7 +246,7 @@ impl IdleGauges {
         let (count, listed_keys) = app.cluster.read(|state| {
             count_idle(
                 IdleWindow::new(state, clock, IDLE_EPOCHS),
-                attestation_marks(state),
+                attestation_marks(state, Some(app.signer.keys())),
             )
         });
 

@@ -6,6 +6,7 @@ use crate::cluster_health::{
     ARCHIVE_LAG_MAX_S, CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS, ClusterHealth,
     failed_sealers,
 };
+use crate::holder_health::HolderHealth;
 use crate::wire::{CertificateRow, ClusterStatus, Level, MemberRow, Section};
 use consigner_raft::{Member, NodeStatus, OutboxLevel};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +97,8 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         };
     }
 
-    if total == 0 {
+    let holders = ClusterHealth::of(status).holders;
+    if total == 0 && holders.is_none() {
         return Section {
             level: Level::Notice,
             summary: "No keys".to_owned(),
@@ -109,15 +111,49 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         .flat_map(|node| &node.description.sealers)
         .map(|sealer| sealer.kind.as_str())
         .collect();
+    let sealer = format!("Sealer: {}.", Vec::from_iter(kinds).join(", "));
+    if let Some(holders) = holders {
+        return shares(status, &holders, sealer);
+    }
+
     let details = vec![format!(
-        "{} open on every node that answers. Sealer: {}.",
-        count(total, "key"),
-        Vec::from_iter(kinds).join(", ")
+        "{} open on every node that answers. {sealer}",
+        count(total, "key")
     )];
     Section {
         level: Level::Ok,
         summary: "No keys are waiting for a sealer".to_owned(),
         details,
+    }
+}
+
+/// The keys section of a cluster with threshold keys. Higher levels are for sealers.
+fn shares(status: &ClusterStatus, holders: &HolderHealth, sealer: String) -> Section {
+    let of_node = |node: &NodeStatus| {
+        let holder = node.description.holder.as_ref()?;
+        Some(format!(
+            "{}: {} for {}.",
+            node.member.name,
+            count(holder.open, "share"),
+            count(holder.keys, "key")
+        ))
+    };
+    let is_complete = holders.available == holders.holders && holders.findings.is_empty();
+    Section {
+        level: if is_complete {
+            Level::Ok
+        } else {
+            Level::Notice
+        },
+        summary: format!(
+            "Split: {} of {} holders can sign, and {} must",
+            holders.available, holders.holders, holders.needed
+        ),
+        details: status
+            .reports()
+            .filter_map(of_node)
+            .chain([sealer])
+            .collect(),
     }
 }
 

@@ -199,15 +199,19 @@ impl Facts<'_> {
             .as_ref()
             .is_some_and(|it| it.available < it.needed);
         let margin = match self.health.spare() {
-            0 if lacks_holders => "Too few holders have all their shares".to_owned(),
+            0 if lacks_holders => "Too few holders can sign".to_owned(),
             0 if quorum.voters == 1 => "It is the only voter".to_owned(),
             0 => "One more failure stops all signing".to_owned(),
             spare => format!("The cluster can lose {}", count(spare as u64, "node")),
         };
-        format!(
+        let summary = format!(
             "{serving}, and {} leads. {margin}.",
             self.overview.name_of(leader)
-        )
+        );
+        match &self.health.holders {
+            Some(holders) => format!("{summary} {}", holders.describe()),
+            None => summary,
+        }
     }
 
     /// Why no member signs, if none does.
@@ -293,7 +297,7 @@ impl Facts<'_> {
                      `consigner cluster replace --id {id} --with NEW_ID`."
                 );
                 if self.health.holders.is_some() {
-                    advice.push_str(" Then run `consigner keys import` with all keystores.");
+                    advice.push_str(" Then run `consigner keys repair` with the keystores.");
                 }
                 finding(
                     Level::Warning,
@@ -335,7 +339,8 @@ impl Facts<'_> {
         let problem = format!("{} {verb} still whole", count(whole, "key"));
         let cause = "Root on any one host can steal a key that is not split";
         let advice = "Make sure that you have the keystores. Then run `consigner keys delete`, and \
-                      `consigner keys import` with the history that the deletion writes.";
+                      `consigner keys import --pubkey-file` for the same keys, with the history that \
+                      the deletion writes.";
         (whole > 0).then(|| finding(Level::Warning, problem, cause, advice))
     }
 
@@ -374,7 +379,8 @@ impl Facts<'_> {
         };
 
         let mut findings = Vec::new();
-        if validators.total == 0 {
+        let has_strays = self.health.holders.as_ref().is_some_and(|it| it.has_strays);
+        if validators.total == 0 && !has_strays {
             let advice = "Import keys with `consigner keys import`, or create new ones with `consigner \
                  keys generate`.";
             findings.push(finding(
@@ -424,7 +430,7 @@ impl Facts<'_> {
             findings.push(finding(Level::Warning, problem, cause, advice));
         }
 
-        if validators.unused > 0 {
+        if validators.unused > 0 && !self.does_floor_hold_all() {
             let problem = match validators.unused {
                 all if all == validators.total => "no validator has attested yet".to_owned(),
                 some => format!(
