@@ -11,11 +11,10 @@ use crate::history::merge;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{self, AdminVerb};
 use consigner_signer::waits::wait_until_applied;
-use consigner_signer::{
-    Import, ImportCandidate, ImportResult, ImportSecret, ImportStatus, Objections, Protection,
-};
+use consigner_signer::{Import, ImportResult, ImportSecret, ImportStatus, Objections, Protection};
 use serde::Serialize;
 use std::collections::BTreeSet;
+use tokio_util::sync::CancellationToken;
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -77,6 +76,8 @@ pub(crate) struct ImportRequest {
     import: Import,
     /// Where the keys come from, for the audit log.
     source: &'static str,
+    /// Once this is cancelled, no further key is proposed.
+    pub(crate) abandoned: CancellationToken,
 }
 
 impl ImportRequest {
@@ -92,6 +93,7 @@ impl ImportRequest {
             admin,
             import,
             source,
+            abandoned: CancellationToken::new(),
         })
     }
 
@@ -216,14 +218,23 @@ impl ImportRequest {
             });
         }
 
-        let new_keys = candidates.iter().map(ImportCandidate::public_key);
+        let new_keys = Vec::from_iter(candidates.iter().map(|it| *it.public_key()));
         app.audit
-            .record_all_begun(new_keys.map(|key| begun.with_key(Some(key))))
+            .record_all_begun(new_keys.iter().map(|key| begun.with_key(Some(key))))
             .await?;
-        let imported = app.signer.import_keys(candidates).await;
-        let mut imported = imported
-            .into_iter()
-            .map(|result| self.to_key_result(result));
+        let importing = app.signer.import_keys(candidates);
+        let imported = match self.abandoned.run_until_cancelled(importing).await {
+            Some(results) => Vec::from_iter(results.into_iter().map(|it| self.to_key_result(it))),
+            None => {
+                let reason = "the caller has left before the import was confirmed";
+                Vec::from_iter(
+                    new_keys
+                        .into_iter()
+                        .map(|key| KeyResult::error(Some(key), reason.to_owned())),
+                )
+            }
+        };
+        let mut imported = imported.into_iter();
 
         let missing = || KeyResult::error(None, "no outcome".to_owned());
         let results = early_results

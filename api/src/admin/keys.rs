@@ -48,6 +48,9 @@ pub(crate) async fn import(
 
     let request = ImportRequest::begin(admin, protection, "from an operator").await?;
     let data = if to_check.is_empty() {
+        // An operator who has given up goes on to `keys delete`, which cannot stop a key that
+        // arrives after it.
+        let _abandon_on_disconnect = request.abandoned.clone().drop_guard();
         run_to_completion(import_all(request, items, recipient)).await?
     } else {
         dry_run_import(&request, to_check).await?
