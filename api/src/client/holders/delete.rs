@@ -7,15 +7,14 @@ use crate::wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::interchange::Interchange;
-use consigner_rules::slashing::History;
-use consigner_rules::threshold::command::{Report, check_deletion, is_timely};
+use consigner_rules::threshold::command::{Report, check_deletion, is_timely, merge_logged};
 use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey};
 use std::collections::{BTreeMap, BTreeSet};
 
-const LOG_IN_FUTURE: &str = "the log's record of this key lies in the future, so the next signer will not sign until \
-    then. Unless you have put that record there yourself, a node has forged it: correct the history";
+const IN_FUTURE: &str =
+    "the history lies in the future, so the next signer will not sign until then";
 
 /// A key that can no longer sign.
 struct Stopped {
@@ -23,6 +22,8 @@ struct Stopped {
     /// The holders that may still have their shares.
     missed: Vec<String>,
     reports: Vec<Option<Report>>,
+    /// The log's record, if the holders cannot account for it.
+    untimely: Option<HistoryImport>,
 }
 
 impl Holders<'_> {
@@ -55,7 +56,7 @@ impl Holders<'_> {
             .map_err(|error| refusal(one_line(&error)))?;
         for history in file.reduce() {
             if let Some(Ok(stopped)) = outcomes.get_mut(&history.public_key) {
-                stopped.merge(&history);
+                stopped.merge(history);
             }
         }
 
@@ -106,6 +107,7 @@ impl Holders<'_> {
                         history,
                         missed: answers.failures(Some(index)),
                         reports,
+                        untimely: None,
                     }),
                     Err(obstacle) => Err(format!(
                         "too few holders have stopped; do not sign with the key elsewhere yet, and \
@@ -121,12 +123,11 @@ impl Holders<'_> {
 }
 
 impl Stopped {
-    /// Merging drops the log's roots. A forged one would let the next signer repeat a rival message.
-    fn merge(&mut self, logged: &HistoryImport) {
-        let mut merged = History::default();
-        merged.merge(&self.history);
-        merged.merge(logged);
-        self.history = merged.as_import(logged.public_key);
+    fn merge(&mut self, logged: HistoryImport) {
+        match merge_logged(&self.reports, &self.history, &logged) {
+            Some(merged) => self.history = merged,
+            None => self.untimely = Some(logged),
+        }
     }
 
     const fn has_records(&self) -> bool {
@@ -141,9 +142,11 @@ impl Stopped {
         }
 
         let mut remarks = Vec::from_iter(answer.message.take());
-        // It stays in the export, since it may be a real signature that only the log was told of.
-        if !is_timely(&self.reports, &self.history) {
-            remarks.push(LOG_IN_FUTURE.to_owned());
+        if let Some(logged) = &self.untimely {
+            "error".clone_into(&mut answer.status);
+            remarks.push(self.describe_untimely(logged));
+        } else if !is_timely(&self.reports, &self.history) {
+            remarks.push(IN_FUTURE.to_owned());
         }
         if !self.missed.is_empty() {
             let missed = self.missed.join("; ");
@@ -153,5 +156,27 @@ impl Stopped {
         }
         answer.message = (!remarks.is_empty()).then(|| remarks.join("; "));
         answer
+    }
+
+    fn describe_untimely(&self, logged: &HistoryImport) -> String {
+        let block = logged.block.map(|it| format!("slot {}", it.slot));
+        let vote = logged.attestation.map(|it| {
+            format!(
+                "source epoch {}, target epoch {}",
+                it.max_source_epoch, it.max_target_epoch
+            )
+        });
+        let record = Vec::from_iter(block.into_iter().chain(vote)).join(", ");
+        let advice = if self.has_records() {
+            "The history of `keys delete` has the holders' values instead, which cover all that they \
+             have signed. If you have not put that record there yourself, a node has forged it, and \
+             the next signer can use this history"
+        } else {
+            "The holders have no record of the key, so this history lacks it. Get one with \
+             `consigner history export` from another node"
+        };
+        format!(
+            "the holders have stopped, but the log's record lies in the future ({record}). {advice}"
+        )
     }
 }
