@@ -275,6 +275,18 @@ fn keyholder_administration() -> Vec<Endpoint> {
             post(keyholder::unlock),
         ),
         endpoint(path::HOLDER, Requirement::Order, LONG, post(holder::order)),
+        endpoint(
+            path::HOLDER_KEYS,
+            Requirement::Order,
+            LONG,
+            post(holder::list),
+        ),
+        endpoint(
+            path::HOLDER_OWN_KEY,
+            Requirement::Order,
+            LONG,
+            post(holder::renew_own_key),
+        ),
     ]
 }
 

@@ -26,6 +26,15 @@ pub(crate) fn require_confirmation(yes: bool, question: &str) -> CommandResult<(
     }
 }
 
+/// Asks only at a terminal. Elsewhere it warns, so that scripts for earlier releases go on.
+pub(crate) fn confirm_at_terminal(yes: bool, statement: &str) -> CommandResult<()> {
+    if yes || !std::io::stdin().is_terminal() {
+        output::stderr_line(&format!("warning: {statement}"));
+        return Ok(());
+    }
+    require_confirmation(false, statement)
+}
+
 /// A line of standard input; `None` if there is none.
 fn read_answer() -> Option<String> {
     let read_line = || {

@@ -18,6 +18,7 @@ pub mod exit;
 mod from_web3signer;
 pub mod health;
 pub mod history;
+mod holders;
 pub mod init;
 pub mod keyholder;
 pub mod keys;

@@ -5,7 +5,6 @@ use consigner_api::client::{ClusterClient, admin};
 use consigner_base::error::Result;
 use consigner_rules::Epoch;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::threshold::command::Report;
 
 /// An epoch of the newest fork in which no validator has signed, nor in the epoch before.
 pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Epoch> {
@@ -13,15 +12,12 @@ pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Ep
     // The log knows nothing of what the dishonest host of an interrupted tour had signed.
     if let Some(holders) = admin.holders()? {
         let keys = Vec::from_iter(histories.iter().map(|history| history.public_key));
-        let add = |key, reports: &[Option<Report>]| {
-            histories.extend(
-                reports
-                    .iter()
-                    .flatten()
-                    .map(|it| it.watermarks.as_import(key)),
-            );
-        };
-        holders.survey(&keys, add).await?;
+        let census = holders.census(&[], &keys).await;
+        census.holders.all()?;
+        for (key, entry) in &census.keys {
+            let reports = entry.reports.iter().flatten();
+            histories.extend(reports.map(|it| it.watermarks.as_import(*key)));
+        }
     }
 
     let targets = histories

@@ -258,7 +258,8 @@ paths:
       summary: Give an order to this host's holder of threshold keys.
       description: >-
         Only for Consigner's own commands, since an order is safe only together with their checks. No permission of the policy applies:
-        the caller's certificate must be from admin-ca, be marked for threshold keys, and be named in keys.threshold.admins.
+        the caller's certificate must be from admin-ca, be marked for threshold keys, and be named in keys.threshold.admins. A browser
+        gets 403.
       x-permission: []
       requestBody:
         content: {application/json: {schema: {type: object, description: "`Order` of keys/src/keyholder/shares.rs."}}}
@@ -266,6 +267,30 @@ paths:
         "200":
           description: The holder's state after the order.
           content: {application/json: {schema: {type: object, description: "`OrderAnswer` of the same file."}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /admin/v1/holder/keys:
+    post:
+      summary: List the validators for which this host's holder has ever had an order, deleted ones included.
+      description: For the same callers as an order.
+      x-permission: []
+      requestBody:
+        content: {application/json: {schema: {type: object, description: "`after` is the last public key of the previous page."}}}
+      responses:
+        "200":
+          description: Up to 1,000 public keys, in ascending order. A shorter page is the last.
+          content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: array, items: {type: string}}}}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /admin/v1/holder/own-key:
+    post:
+      summary: Have this host's holder seal its shares under a new key of its own.
+      description: For the same callers as an order.
+      x-permission: []
+      responses:
+        "200":
+          description: Done.
+          content: {application/json: {schema: {type: object}}}
         default: {$ref: "#/components/responses/Error"}
 
   /admin/v1/history/export:

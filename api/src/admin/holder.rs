@@ -1,4 +1,4 @@
-//! `POST /admin/v1/holder`: an order to the holder of shares on this host.
+//! `POST /admin/v1/holder` and below: orders to the holder of shares on this host.
 //!
 //! Only the caller's certificate and this host's configuration admit an order. The policy comes
 //! through the log, so it can neither allow one nor keep an administrator from stopping a key.
@@ -9,8 +9,11 @@ use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_to_completion;
+use crate::wire::{Data, ListHolderKeys};
 use axum::extract::Request;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
+use consigner_rules::PublicKey;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 /// A share with its watermarks takes about 700 bytes.
@@ -59,6 +62,27 @@ pub(crate) async fn order(
 
     let answer = admin.audited(operation, intent, |admin| async move {
         Ok(Audited::done(admin.app.signer.order_holder(order).await?))
+    });
+    answer.await.map(Json)
+}
+
+pub(crate) async fn list(
+    mut admin: Admin,
+    request: Request,
+) -> Result<Json<Data<PublicKey>>, ApiError> {
+    admin.take_order_permit()?;
+    let body = read_body(request, BODY, None).await?;
+    let ListHolderKeys { after } = parse(&body, "{\"after\": \"0x..\" (optional)}")?;
+    let data = admin.app.signer.list_holder(after).await?;
+    Ok(Json(Data { data }))
+}
+
+pub(crate) async fn renew_own_key(mut admin: Admin) -> Result<Json<Value>, ApiError> {
+    admin.take_order_permit()?;
+    let intent = "this holder's shares, with a new key".to_owned();
+    let answer = admin.audited(Operation::Rewrap, intent, |admin| async move {
+        admin.app.signer.renew_holder_key().await?;
+        Ok(Audited::done(json!({})))
     });
     answer.await.map(Json)
 }

@@ -107,6 +107,17 @@ impl CallError {
         matches!(self, Self::Status { status: StatusCode::NOT_FOUND, message, .. } if !message.contains("admin.listen"))
     }
 
+    /// Whether the caller lacks the right to make this call.
+    pub const fn is_forbidden(&self) -> bool {
+        matches!(
+            self,
+            Self::Status {
+                status: StatusCode::FORBIDDEN,
+                ..
+            }
+        )
+    }
+
     /// Whether the same call may succeed a moment later: no node answered, or there was no leader.
     pub fn is_transient(&self) -> bool {
         match self {

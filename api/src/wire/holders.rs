@@ -1,6 +1,7 @@
 //! What tells a command that its cluster has threshold keys, and who holds their shares. Both are
 //! on the operator's machine, because no node is trusted to say it.
 
+use consigner_rules::PublicKey;
 use serde::{Deserialize, Serialize};
 
 /// A URI among the names of an administrator's certificate. With it, no command sends a whole key.
@@ -30,4 +31,12 @@ pub struct ListedHolder {
     pub name: String,
     /// The node's own address, never a load balancer's.
     pub url: String,
+}
+
+/// Asks a holder for one page of its validators.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListHolderKeys {
+    /// The last one of the previous page.
+    pub after: Option<PublicKey>,
 }

@@ -15,11 +15,13 @@ use consigner_base::time::{now_ms, unix_ms};
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use consigner_rules::command::Floor;
+use consigner_rules::threshold::census::confirmed_clock;
 use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
 use node::BeaconNode;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The flags that give the justified epoch by hand.
 #[derive(Debug, Clone, Copy, Args)]
@@ -38,7 +40,7 @@ pub(crate) struct JustifiedArgs {
 #[derive(Debug, Args)]
 pub(crate) struct BeaconArgs {
     /// Your beacon nodes (comma-separated). They give the justified epoch, confirm the cluster's
-    /// network and clock, and show keys that sign elsewhere
+    /// network and clock, and may show a key that signs elsewhere, which stops the command
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     beacon_url: Vec<String>,
     /// Go on with keys that were live in an epoch that their history lacks; confirms that their
@@ -93,6 +95,19 @@ async fn read_cluster(client: &ClusterClient) -> Result<(Root, SlotClock, i64)> 
         "the cluster does not report its genesis time, so no beacon node can be compared with it: \
          set genesis-time on its nodes",
     )?;
+    let clock = match client.holders()? {
+        Some(holders) => {
+            let answers = holders.inspect(&[], false).await;
+            let answers = answers.0.iter().flat_map(|(_, answer)| answer);
+            match Vec::from_iter(answers.map(|it| it.holder.clock)).as_slice() {
+                // As on a restored cluster's first node. Then no other holder gets an order either.
+                [] | [_] => clock,
+                clocks => confirmed_clock(&Vec::from_iter(clocks.iter().flatten().copied()))
+                    .context("no two holders agree on the chain's clock: correct network and genesis-time on the nodes")?,
+            }
+        }
+        None => clock,
+    };
     Ok((root, clock, ahead_ms.unwrap_or(0)))
 }
 
@@ -104,6 +119,10 @@ pub(crate) struct Chain {
     cluster_ahead_ms: i64,
     pub(crate) allow_live_keys: bool,
 }
+
+/// Why one live key stops a whole command.
+pub(crate) const ANOTHER_SIGNER_RUNS: &str = "another signer still runs. It may have the other keys too, because beacon nodes \
+     do not see every live validator";
 
 /// Keys that were live, each with the last epoch in which it was.
 pub(crate) type LiveKeys = BTreeMap<PublicKey, Epoch>;
@@ -231,23 +250,43 @@ impl Chain {
             }
 
             let indices = Vec::from_iter(keys_by_index.keys().copied());
-            // Some beacon nodes refuse an epoch that their head has not reached.
-            let head_epoch = self.head_epoch(node).await?;
-            let current_epoch = self.clock.epoch_at(self.now_ms());
-            let last_epoch = current_epoch.saturating_sub(1);
+            let began_in = self.clock.epoch_at(self.now_ms());
+            let mut live = self.live_indices(node, &indices).await;
+            // A beacon node refuses the last epoch as soon as that is no longer the last.
+            if live.is_err() && self.clock.epoch_at(self.now_ms() + CLOCKS_APART_MAX_MS) > began_in
+            {
+                let next_ms = self.clock.epoch_start_ms(began_in + 1);
+                tokio::time::sleep(Duration::from_millis(next_ms.saturating_sub(self.now_ms())))
+                    .await;
+                live = self.live_indices(node, &indices).await;
+            }
 
-            for epoch in last_epoch..=head_epoch.clamp(last_epoch, current_epoch) {
-                let live = node.live(&indices, epoch).await.context(
-                    "could not learn which keys are live; upgrade the beacon node or enable its \
-                     liveness tracking, or skip this check with --allow-live-keys",
-                )?;
-                for key in live.iter().filter_map(|index| keys_by_index.get(index)) {
+            for (index, epoch) in live? {
+                if let Some(key) = keys_by_index.get(&index) {
                     let newest = live_keys.entry(*key).or_default();
                     *newest = epoch.max(*newest);
                 }
             }
         }
         Ok(live_keys)
+    }
+
+    async fn live_indices(&self, node: &BeaconNode, indices: &[u64]) -> Result<Vec<(u64, Epoch)>> {
+        // Some beacon nodes refuse an epoch that their head has not reached.
+        let head_epoch = self.head_epoch(node).await?;
+        let current_epoch = self.clock.epoch_at(self.now_ms());
+        let last_epoch = current_epoch.saturating_sub(1);
+
+        let mut live = Vec::new();
+        for epoch in last_epoch..=head_epoch.clamp(last_epoch, current_epoch) {
+            let found = node.live(indices, epoch).await.context(
+                "could not learn which keys are live. Repeat the command; Nimbus answers only two \
+                 epochs after its start. Teku needs --beacon-liveness-tracking-enabled, and Grandine \
+                 --track-liveness",
+            )?;
+            live.extend(found.into_iter().map(|index| (index, epoch)));
+        }
+        Ok(live)
     }
 
     /// Those of the `live` keys whose epoch is neither in these histories nor in the cluster's

@@ -1,6 +1,6 @@
 //! `consigner cluster add|replace|move|promote|remove|transfer-leader`.
 
-use super::needed_holder::NeededHolderArgs;
+use super::needed_holder::{NeededHolderArgs, pass_on_deletions};
 use crate::access::AccessArgs;
 use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
@@ -205,7 +205,9 @@ pub(super) async fn add(args: &AddArgs) -> CommandResult {
         &request,
         &summary,
     )
-    .await
+    .await?;
+    pass_on_deletions(&args.access).await?;
+    Ok(Exit::Done)
 }
 
 pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
@@ -230,7 +232,9 @@ pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
         &request,
         &summary,
     )
-    .await
+    .await?;
+    pass_on_deletions(&args.access).await?;
+    Ok(Exit::Done)
 }
 
 pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {

@@ -1,30 +1,42 @@
-//! Keeps a member from being removed while threshold keys need its shares.
+//! What a change of members owes to threshold keys: enough holders remain, and new ones learn of
+//! deletions.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, failed};
+use crate::holders::{UNMARKED, reported_by_nodes};
+use crate::output;
 use clap::Args;
-use consigner_api::client::{CallError, ClusterClient, admin, keys, retry};
-use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
+use consigner_api::client::holders::CensusKey;
+use consigner_api::client::{CallError, admin, keys, retry};
+use consigner_base::error::{Context as _, Result};
 use consigner_rules::threshold::command::has_enough_holders;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub(super) const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot \
-     reach their holders. Use the newest administrator's folder";
+/// Call this once a node has joined. A failure is a warning, because the repair does the same.
+pub(super) async fn pass_on_deletions(access: &AccessArgs) -> CommandResult<()> {
+    let client = access.admin_client()?;
+    let result: Result<()> = async {
+        if let Some(holders) = client.holders()? {
+            let census = holders.census(&[], &[]).await;
+            holders.pass_on_deletions(&census).await?;
+        }
+        Ok(())
+    }
+    .await;
 
-/// Whether a node reports threshold keys. A caller that may not read the status must still be able
-/// to work on a cluster with whole keys, so a failure counts as no.
-pub(super) async fn has_shares(client: &ClusterClient) -> bool {
-    admin::status(client).await.is_ok_and(|status| {
-        let mut holders = status.reports().flat_map(|node| &node.description.holder);
-        holders.any(|holder| holder.keys > 0)
-    })
+    if let Err(error) = result {
+        output::stderr_line(&format!(
+            "warning: the new holder learns of deleted keys only with `consigner keys repair`: {error}"
+        ));
+    }
+    Ok(())
 }
 
 #[derive(Debug, Args)]
 pub(super) struct NeededHolderArgs {
-    /// For threshold keys: go on although too few holders remain. Those keys sign nothing until they
-    /// are imported again
+    /// For threshold keys: go on although too few holders remain. Those keys sign nothing until
+    /// `keys repair` has run
     #[arg(long)]
     allow_too_few_holders: bool,
 }
@@ -41,8 +53,10 @@ impl NeededHolderArgs {
             return Ok(());
         }
         let client = access.admin_client()?;
+        let wait = wait.unwrap_or_default();
         let Some(holders) = client.holders()? else {
-            if has_shares(&client).await {
+            let reported = retry(wait, CallError::is_transient, || reported_by_nodes(&client));
+            if reported.await.context("nothing was changed")?.is_some() {
                 return Err(failed(format!(
                     "nothing was changed, because too few holders might remain: {UNMARKED}, or \
                      pass --allow-too-few-holders"
@@ -51,37 +65,46 @@ impl NeededHolderArgs {
             return Ok(());
         };
 
-        let entries = retry(wait.unwrap_or_default(), CallError::is_transient, || {
-            keys::list(&client)
-        })
-        .await?;
-        let shared = Vec::from_iter(entries.iter().filter(|it| it.shared).map(|it| it.pubkey));
+        let logged = retry(wait, CallError::is_transient, || keys::list(&client)).await?;
+        let census = holders.census(&logged, &[]).await;
+        let failures = String::from_iter(
+            census
+                .holders
+                .failures(None)
+                .iter()
+                .map(|it| format!("; {it}")),
+        );
+        if census.is_forbidden() && logged.iter().any(|it| it.shared) {
+            return Err(failed(format!(
+                "nothing was changed, because too few holders might remain{failures}. Use such a \
+                 certificate, or pass --allow-too-few-holders"
+            )));
+        }
+
         let status = admin::status(&client).await?;
         let staying = status.reports().filter(|node| node.id != leaving);
         let staying = BTreeSet::from_iter(staying.map(|node| node.id));
+        let would_stop = |key: &CensusKey| {
+            let remaining =
+                key.reports
+                    .iter()
+                    .zip(&census.holders.0)
+                    .map(|(report, (_, answer))| {
+                        report
+                            .clone()
+                            .filter(|_| answer.as_ref().is_ok_and(|it| staying.contains(&it.node)))
+                    });
+            (key.standing.is_logged() || has_enough_holders(&key.reports))
+                && !has_enough_holders(&Vec::from_iter(remaining))
+        };
 
-        for batch in shared.chunks(ORDER_KEYS_MAX) {
-            let mut answers = holders.inspect(batch, false).await;
-            answers
-                .0
-                .retain(|(_, answer)| answer.iter().all(|it| staying.contains(&it.node)));
-
-            let mut keys = batch.iter().enumerate();
-            if let Some((_, key)) =
-                keys.find(|(index, _)| !has_enough_holders(&answers.reports(*index)))
-            {
-                let failures = answers
-                    .failures(None)
-                    .into_iter()
-                    .map(|it| format!("; {it}"));
-                return Err(failed(format!(
-                    "nothing was changed: without node {leaving}, too few holders have a share of \
-                     {key}{}. First bring back the other nodes, and run `consigner keys import`. If \
-                     their shares are lost anyway, pass --allow-too-few-holders",
-                    String::from_iter(failures)
-                )));
-            }
+        match census.select(would_stop).first() {
+            Some(key) => Err(failed(format!(
+                "nothing was changed: without node {leaving}, too few holders have a share of \
+                 {key}{failures}. First bring back the other nodes, and run `consigner keys repair`. \
+                 If their shares are lost anyway, pass --allow-too-few-holders"
+            ))),
+            None => Ok(()),
         }
-        Ok(())
     }
 }

@@ -1,9 +1,9 @@
 //! `consigner cluster resume`: lets a restored or paused cluster sign again, or corrects a floor.
 
-use super::needed_holder::{UNMARKED, has_shares};
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Chain, JustifiedArgs};
 use crate::exit::{CommandResult, Exit, failed};
+use crate::holders::{UNMARKED, reported_by_nodes};
 use crate::output;
 use clap::Args;
 use consigner_api::client::holders::Holders;
@@ -11,6 +11,7 @@ use consigner_api::client::{CallError, ClusterClient, admin, keys};
 use consigner_api::wire::{Number, Resume, Resumed, path};
 use consigner_base::error::Context as _;
 use consigner_raft::restore::ResumeAt;
+use consigner_rules::threshold::census::is_floor_stuck;
 use http::StatusCode;
 use serde_json::json;
 
@@ -69,11 +70,11 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let client = args.access.admin_client()?;
     let chain = args.beacon.connect(&client).await;
     if let Some(chain) = chain.context("nothing was changed")? {
-        refuse_keys_that_sign_elsewhere(&chain, &client).await?;
-
         // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one:
         // otherwise it could raise a floor that already lets votes pass.
         let justified = if awaits_resume(&client).await? {
+            // A running cluster makes its own keys live, even while a floor refuses their votes.
+            refuse_keys_that_sign_elsewhere(&chain, &client).await?;
             request.at.get_or_insert(Number::Text("now".to_owned()));
             chain.justified().await.map(Some)
         } else {
@@ -93,6 +94,11 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     }
 
     let holders = client.holders().context("nothing was changed")?;
+    let misses_holders = holders.is_none()
+        && reported_by_nodes(&client)
+            .await
+            .context("nothing was changed")?
+            .is_some();
     let resumed = client.post::<Resumed>(path::RESUME, &request).await;
     // The holders have floors of their own, also when a running cluster has none to correct.
     if let Some(holders) = &holders
@@ -109,9 +115,6 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         return Ok(correct_holders(holders, request.justified_epoch).await);
     }
 
-    let misses_holders = holders.is_none()
-        && matches!(resumed, Ok(_) | Err(CallError::Status { .. }))
-        && has_shares(&client).await;
     if misses_holders {
         output::stderr_line(&format!("the holders keep their floors: {UNMARKED}"));
     }
@@ -157,11 +160,30 @@ async fn correct_holders(holders: &Holders<'_>, justified: Option<u64>) -> Exit 
         .flat_map(|(_, answer)| answer)
         .any(|it| it.counts.open == 0)
     {
-        output::stderr_line("a holder without shares signs only after `consigner keys import`");
+        output::stderr_line("a holder without shares signs only after `consigner keys repair`");
     }
 
     let failures = answers.failures(None);
     if failures.is_empty() {
+        let census = holders.census(&[], &[]).await;
+        let stuck = census.select(|key| {
+            let mut with_share = key
+                .reports
+                .iter()
+                .flatten()
+                .filter(|it| it.record.share.is_some());
+            with_share.any(|report| is_floor_stuck(report, &key.reports))
+        });
+        if let Some(key) = stuck.first() {
+            output::stderr_line(&format!(
+                "holders still refuse the attestations of {} keys, such as {key}. If the chain has \
+                 stalled, add --beacon-url. If clocks were ahead during an import, upgrade all \
+                 nodes, and repeat the command",
+                stuck.len()
+            ));
+            return Exit::Partly;
+        }
+
         output::stderr_line("all holders have corrected their floors");
         return Exit::Done;
     }
@@ -198,8 +220,9 @@ async fn refuse_keys_that_sign_elsewhere(
         output::stderr_line(&format!("{key}: {reason}"));
     }
     Err(failed(format!(
-        "nothing was changed: {} of the cluster's keys sign elsewhere. Delete those that are to \
-         stay there (`consigner keys delete`)",
+        "nothing was changed: {} of the cluster's keys were live without a record. If the \
+         cluster that this one replaces ran until lately, wait two epochs. Otherwise they sign \
+         elsewhere: delete those that are to stay there (`consigner keys delete`)",
         elsewhere.len()
     )))
 }

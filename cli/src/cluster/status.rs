@@ -1,5 +1,7 @@
 //! `consigner cluster status`, once or with `--watch`.
 
+mod holders;
+
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, cell};
@@ -8,7 +10,7 @@ use clap::Args;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::client::{CallError, ClusterClient};
 use consigner_api::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
-use consigner_api::wire::{ClusterStatus, Overview};
+use consigner_api::wire::{ClusterStatus, Finding, Level, Overview};
 use consigner_base::error::one_line;
 use consigner_base::time;
 use consigner_raft::{Description, NodeStatus};
@@ -26,8 +28,8 @@ pub(super) struct StatusArgs {
     /// --json, print one line per refresh
     #[arg(long)]
     watch: bool,
-    /// First wait up to this long (90s, 10m) until every member is ready, for example between the
-    /// steps of a rolling restart
+    /// First wait up to this long (90s, 10m) until every member is ready and any one holder may
+    /// stop, for example between the steps of a rolling restart
     #[arg(long, value_name = "TIME", value_parser = durations::parse_seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
 }
@@ -45,7 +47,8 @@ is the disk's write latency; ROUND TRIPS is the latency to each peer; TIMEOUTS i
 timeout for an append or a vote; LEASE is raft.lease. Below the tables are the reasons why a node
 is not ready, and warnings about links and disks.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member
-is not ready, a floor needs `cluster resume`, or the endpoints belong to different clusters.";
+is not ready, a floor needs `cluster resume`, threshold keys have no holder to spare or are missing
+from the log, or the endpoints belong to different clusters.";
 
 /// The interval of `--watch` and `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,6 +71,30 @@ struct Status {
     /// Absent if the node runs an older release; included in JSON only with `--watch`.
     #[serde(flatten)]
     overview: Option<Overview>,
+    /// What only the holders of threshold keys have told.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    holder_findings: Vec<Finding>,
+}
+
+impl Status {
+    fn add_holder_findings(&mut self, findings: Vec<Finding>) {
+        if let Some(overview) = &mut self.overview {
+            if let Some(worst) = findings
+                .first()
+                .filter(|it| it.level > overview.verdict.level.max(Level::Notice))
+            {
+                overview.verdict.level = worst.level;
+                overview.verdict.headline = format!("The nodes are ready, but {}", worst.what);
+                "The holders contradict the nodes' report."
+                    .clone_into(&mut overview.verdict.summary);
+            }
+            overview
+                .findings
+                .retain(|known| findings.iter().all(|it| it.what != known.what));
+            overview.findings.splice(0..0, findings.iter().cloned());
+        }
+        self.holder_findings = findings;
+    }
 }
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
@@ -96,10 +123,11 @@ fn is_healthy(status: &Status) -> bool {
     let health = ClusterHealth::of(&status.cluster);
     health.ready_count() == health.members.len()
         && health.floor_alert.is_none()
-        && health
-            .holders
-            .as_ref()
-            .is_none_or(|it| it.available >= it.needed)
+        && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
+        && status
+            .holder_findings
+            .iter()
+            .all(|it| it.level <= Level::Notice)
         && admin::are_one_cluster(&status.endpoints)
 }
 
@@ -111,11 +139,17 @@ async fn poll_until_healthy(
 ) -> Result<Status, CallError> {
     let deadline = Instant::now() + wait;
     loop {
-        let fetched = if json {
+        let mut fetched = if json {
             fetch_status(client).await
         } else {
             fetch_with_verdict(client).await
         };
+        // Otherwise the answer is known, and a silent holder would only delay it.
+        if let Ok(status) = &mut fetched
+            && is_healthy(status)
+        {
+            status.add_holder_findings(holders::check(client, &status.cluster).await);
+        }
         let is_final = match &fetched {
             Ok(status) => is_healthy(status),
             Err(error) => !error.is_transient(),
@@ -135,6 +169,7 @@ async fn fetch_status(client: &ClusterClient) -> Result<Status, CallError> {
         endpoints: admin::endpoints(client).await,
         cluster: admin::status(client).await?,
         overview: None,
+        holder_findings: Vec::new(),
     })
 }
 
@@ -157,6 +192,7 @@ async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
         cluster,
         endpoints,
         overview,
+        holder_findings: Vec::new(),
     })
 }
 
@@ -264,6 +300,13 @@ fn render_tables(status: &Status, now: i64) -> String {
 
     parts.extend(members.iter().flat_map(problem_lines));
     parts.extend(warning_lines(&health));
+    if status.overview.is_none() {
+        let findings = health
+            .holder_findings()
+            .iter()
+            .chain(&status.holder_findings);
+        parts.extend(findings.map(|it| format!("{}: {}. {}", it.level.name(), it.what, it.cure)));
+    }
     for member in members {
         if let Readiness::Unreachable(error) = member.readiness {
             parts.push(format!("node {}: {error}", member.id));

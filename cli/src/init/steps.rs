@@ -120,7 +120,7 @@ impl Steps<'_> {
 
         add_row(
             "admin",
-            "the administrator's profile; identity.p12 is for a browser",
+            "the administrator's profile; give a browser only a viewer's certificate",
         );
         add_row("haproxy", "/etc/haproxy of the balancer");
         add_row(SETTINGS_FILE, "your own settings for all nodes");
@@ -190,7 +190,7 @@ impl Steps<'_> {
             "Form the cluster, and import keys:",
             [
                 format!("consigner cluster init {profile} --wait 2m"),
-                self.import_command(),
+                self.keys_command("import"),
             ],
         );
 
@@ -437,9 +437,9 @@ impl Steps<'_> {
     fn print_new_holders(&self) {
         if self.plan.has_threshold_keys {
             print_step(
-                "Import all keys again, before any other change of members. Only then do exactly these hosts have shares.\n\
+                "Repair the keys, before any other change of members or restart. Only then do exactly these hosts have shares.\n\
                  Each validator misses about an epoch. Replace every copy of an administrator's folder too.",
-                [self.import_command()],
+                [self.keys_command("repair")],
             );
         }
     }
@@ -470,17 +470,17 @@ impl Steps<'_> {
                     "consigner keys delete {profile} --pubkey-file keys.txt --slashing-protection-out history.json"
                 ),
                 format!(
-                    "{} --slashing-protection history.json",
-                    self.import_command()
+                    "{} --pubkey-file keys.txt --slashing-protection history.json",
+                    self.keys_command("import")
                 ),
                 format!("consigner keys rewrap {profile} --force-new-data-key"),
             ],
         );
     }
 
-    fn import_command(&self) -> String {
+    fn keys_command(&self, verb: &str) -> String {
         format!(
-            "consigner keys import {} --from validator_keys --password-file password.txt",
+            "consigner keys {verb} {} --from validator_keys --password-file password.txt",
             self.profile_flag()
         )
     }
@@ -608,7 +608,7 @@ impl Steps<'_> {
 
         if self.plan.has_threshold_keys {
             print_step(
-                "Repeat this until it says \"The only node serves\". It also reports too few holders, until the import below:",
+                "Repeat this until it says \"The only node serves\". It also reports too few holders, until the repair below:",
                 [format!("consigner cluster status {}", self.profile_flag())],
             );
         } else {
@@ -625,8 +625,11 @@ impl Steps<'_> {
         }
         if self.plan.has_threshold_keys {
             print_step(
-                "A backup has no shares, so nothing signs until you import all keys again:",
-                [format!("{} --old-holders-stopped", self.import_command())],
+                "A backup has no shares, so nothing signs until you repair the keys:",
+                [format!(
+                    "{} --old-holders-stopped",
+                    self.keys_command("repair")
+                )],
             );
         }
 

@@ -41,8 +41,9 @@ const EXAMPLES: &str = "Examples:
   consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
   consigner keys delete --dir cluster --pubkey-file leaving.txt --slashing-protection-out history.json
 
-When the command returns, no node signs with the keys any more. The command may be repeated: the cluster keeps the history.
-Exit codes: 0 every key is gone, 1 nothing was done, 2 usage, 3 some keys failed or are not known.";
+A key that is reported as deleted, not_active or not_found no longer signs here; any other still may. The command may be
+repeated: the cluster keeps the history.
+Exit codes: 0 every key is gone, 1 all keys failed or are not known, 2 usage, 3 some keys failed or are not known.";
 
 pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
     let public_keys = args.keys.all().map_err(usage)?;

@@ -3,13 +3,16 @@
 use super::idle;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
+use crate::holders::reported_by_nodes;
 use crate::output;
 use clap::Args;
 use consigner_api::client::ClusterClient;
 use consigner_api::client::keys::{self, IdleFor};
+use consigner_api::holder_health::STRAYS;
 use consigner_api::wire::KeyEntry;
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
+use consigner_rules::threshold::census::Standing;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -33,13 +36,20 @@ const EXAMPLES: &str = "Examples:
   consigner keys list --dir cluster --idle=1d --json
 
 Every endpoint is asked for its own view. With --idle one answer is enough, as all nodes agree.
-Exit codes: 0 all endpoints answered, 1 none did, 3 some did. With --idle: 0 answered, whether or
-not any validator is idle; 1 no answer.";
+For threshold keys, an operator's command also asks the holders, and lists the keys that only they have.
+Exit codes: 0 all endpoints answered, 1 none did, 3 some did, a holder did not, or the log lacks a
+key. With --idle: 0 answered, whether or not any validator is idle; 1 no answer.";
 
 #[derive(Debug, Serialize)]
 struct Listing {
     data: Vec<ListedKey>,
     endpoints: Vec<Endpoint>,
+    /// Why further keys might sign here.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    doubts: Vec<String>,
+    /// Where the holders contradict the log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -65,22 +75,86 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
         return idle::main(&args.access, &client, idle_for).await;
     }
 
-    let listing = fetch_listing(&client).await;
+    let (mut listing, logged) = fetch_listing(&client).await;
+    let failed = listing.endpoints.iter().filter(|it| it.error.is_some());
+    let mut exit = Exit::from_failures(failed.count(), listing.endpoints.len());
+    if exit != Exit::Failed && !add_holders_view(&client, &logged, &mut listing).await {
+        exit = Exit::Partly;
+    }
+
     if !args.access.print_if_json(&listing) {
         print_listing(&listing);
     }
-
-    let failed = listing
-        .endpoints
-        .iter()
-        .filter(|endpoint| endpoint.error.is_some())
-        .count();
-    Ok(Exit::from_failures(failed, listing.endpoints.len()))
+    for doubt in &listing.doubts {
+        output::stderr_line(&format!("warning: further keys may sign here: {doubt}"));
+    }
+    for warning in &listing.warnings {
+        output::stderr_line(&format!("warning: {warning}"));
+    }
+    Ok(exit)
 }
 
-async fn fetch_listing(client: &ClusterClient) -> Listing {
+/// Adds the keys that only the holders have. Returns whether all is well.
+async fn add_holders_view(
+    client: &ClusterClient,
+    logged: &[KeyEntry],
+    listing: &mut Listing,
+) -> bool {
+    let census = match client.holders() {
+        Ok(Some(holders)) => holders.census(logged, &[]).await,
+        Ok(None) => return add_nodes_view(client, listing).await,
+        Err(error) => {
+            listing.doubts.push(one_line(&error));
+            return false;
+        }
+    };
+    if census.is_forbidden() {
+        return add_nodes_view(client, listing).await;
+    }
+
+    let strays = census.select(|key| key.standing == Standing::Stray);
+    listing
+        .data
+        .retain(|it| strays.binary_search(&it.pubkey).is_err());
+    listing
+        .data
+        .extend(strays.into_iter().map(|pubkey| ListedKey {
+            pubkey,
+            data_key: String::new(),
+            sealer: None,
+            shared: true,
+            open_on: Vec::new(),
+        }));
+    listing.doubts = census.doubts();
+    listing.warnings = census.describe_strays();
+    listing.doubts.is_empty() && listing.warnings.is_empty()
+}
+
+/// The same for a certificate that may not ask the holders, if there are any.
+async fn add_nodes_view(client: &ClusterClient, listing: &mut Listing) -> bool {
+    let reported = match reported_by_nodes(client).await {
+        Ok(reported) => reported,
+        Err(error) => {
+            listing.doubts.push(one_line(&error));
+            return false;
+        }
+    };
+
+    if reported.is_some() || client.has_threshold_keys() {
+        let doubt = "only an operator's certificate for threshold keys can ask the holders";
+        listing.doubts.push(doubt.to_owned());
+    }
+    if reported.is_some_and(|it| it.has_strays) {
+        listing.warnings.push(STRAYS.to_owned());
+    }
+    listing.warnings.is_empty()
+}
+
+/// The listing, and the entries of threshold keys that it was made from.
+async fn fetch_listing(client: &ClusterClient) -> (Listing, Vec<KeyEntry>) {
     let mut endpoints = Vec::new();
     let mut merged = BTreeMap::new();
+    let mut logged = Vec::new();
 
     for (url, result) in client.ask_each(keys::list).await {
         let error = result.as_ref().err().map(|error| one_line(error));
@@ -90,6 +164,7 @@ async fn fetch_listing(client: &ClusterClient) -> Listing {
             error,
         });
 
+        logged.extend(result.iter().flatten().filter(|it| it.shared).cloned());
         for KeyEntry {
             pubkey,
             data_key,
@@ -111,10 +186,13 @@ async fn fetch_listing(client: &ClusterClient) -> Listing {
         }
     }
 
-    Listing {
+    let listing = Listing {
         data: merged.into_values().collect(),
         endpoints,
-    }
+        doubts: Vec::new(),
+        warnings: Vec::new(),
+    };
+    (listing, logged)
 }
 
 fn print_listing(listing: &Listing) {
@@ -153,7 +231,12 @@ fn print_listing(listing: &Listing) {
         &["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"],
         listing.data.iter().map(row),
     );
-    output::line(&format!("{} keys", listing.data.len()));
+    // Runbooks take "0 keys" as leave to sign elsewhere.
+    if listing.data.is_empty() && !listing.doubts.is_empty() {
+        output::line("the number of keys is unknown");
+    } else {
+        output::line(&format!("{} keys", listing.data.len()));
+    }
     for Endpoint { url, error, .. } in &listing.endpoints {
         if let Some(error) = error {
             output::line(&format!("{url}: {error}"));

@@ -26,6 +26,7 @@ pub struct KeysArgs {
 const EXAMPLES: &str = "Examples:
   consigner keys generate --count 2 --out ./new --network hoodi --password-file pw --mnemonic-out mnemonic
   consigner keys import --dir cluster --from ./new --password-file pw
+  consigner keys repair --dir cluster --from ./validator_keys --password-file pw
   consigner keys list --dir cluster
   consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
   consigner keys rewrap --dir cluster --to vault-transit
@@ -37,6 +38,8 @@ enum KeysCommand {
     Generate(Box<generate::GenerateArgs>),
     /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
+    /// Give all holders shares of the cluster's threshold keys, after a change of hosts; adds no key
+    Repair(Box<import::RepairArgs>),
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not
     /// attested lately
     List(list::ListArgs),
@@ -65,6 +68,7 @@ pub async fn main(args: KeysArgs) -> CommandResult {
     match args.command {
         KeysCommand::Generate(args) => generate::main(*args).await,
         KeysCommand::Import(args) => import::main(*args).await,
+        KeysCommand::Repair(args) => import::repair(*args).await,
         KeysCommand::List(args) => list::main(&args).await,
         KeysCommand::Delete(args) => delete::main(&args).await,
         KeysCommand::Rewrap(args) => rewrap::main(&args).await,

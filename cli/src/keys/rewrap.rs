@@ -6,6 +6,7 @@
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
+use crate::holders::reported_by_nodes;
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
@@ -124,7 +125,7 @@ async fn rewrap(
 
     // First, because `init update --drop-old-master-keys` takes a new data key as the sign that no
     // share needs the old master key.
-    report.shared = rewrap_shares(client, &views, &report.sealer, timeout).await?;
+    report.shared = rewrap_shares(args, client, &views, &report.sealer).await?;
 
     let existing_ids: Vec<String> = views[0]
         .1
@@ -186,17 +187,16 @@ type MemberView = (u64, DataKeys);
 /// Has each holder of threshold keys move its shares. They are not in the log, and a holder takes
 /// its master key only from its own configuration. Returns how many each has moved at least.
 async fn rewrap_shares(
+    args: &RewrapArgs,
     client: &ClusterClient,
     views: &[MemberView],
     sealer: &str,
-    timeout: Duration,
 ) -> Result<Option<u64>> {
     let Some(holders) = client.holders()? else {
-        let status = retry(timeout, CallError::is_transient, || {
-            consigner_api::client::admin::status(client)
-        })
-        .await;
-        if status.is_ok_and(|it| it.reports().any(|node| node.description.holder.is_some())) {
+        let reported = retry(args.patience, CallError::is_transient, || {
+            reported_by_nodes(client)
+        });
+        if reported.await?.is_some() {
             bail!(
                 "the holders' shares would stay under the old master key; use an administrator's certificate for threshold keys"
             );
@@ -205,12 +205,30 @@ async fn rewrap_shares(
     };
     if views.iter().any(|(_, view)| view.in_use != sealer) {
         bail!(
-            "shares move only to the sealer in use; first set keys.sealer.use to {sealer} on every node"
+            "shares move only to the sealer in use; first set keys.sealer.use to {sealer} on every node. \
+             If the old master key is lost, first read \"If a master key is lost\" in docs/concepts/keys.md"
         );
     }
 
-    let answers = holders.inspect(&[], true).await;
-    let answers = answers.all()?;
+    holders.inspect(&[], true).await.all()?;
+    if args.force_new_data_key {
+        for name in holders.renew_own_keys().await? {
+            output::stderr_line(&format!(
+                "warning: holder {name} runs an earlier release, and keeps the key that seals its \
+                 shares. Upgrade the node and repeat the command"
+            ));
+        }
+    }
+
+    let logged = retry(args.patience, CallError::is_transient, || {
+        keys::list(client)
+    })
+    .await?;
+    let census = holders.census(&logged, &[]).await;
+    for stray in census.describe_strays() {
+        output::stderr_line(&format!("warning: {stray}"));
+    }
+    let answers = census.holders.all()?;
     for (member, _) in views {
         if answers.iter().all(|answer| answer.node != *member) {
             bail!(
@@ -225,7 +243,7 @@ async fn rewrap_shares(
         let sealed = answer.counts.sealed;
         if sealed > 0 {
             bail!(
-                "holder {name} cannot unseal {sealed} of its shares; give it the old master key back, or run `consigner keys import` again"
+                "holder {name} cannot unseal {sealed} of its shares; give it the old master key back, or run `consigner keys repair`"
             );
         }
     }

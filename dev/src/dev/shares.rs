@@ -17,7 +17,7 @@ use consigner_keys::development::interop_secret;
 use consigner_keys::source::LoosePermissions;
 use consigner_node::serve::development_keys::raw_secrets;
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::command::{Report, is_dealt, may_sign_elsewhere};
+use consigner_rules::threshold::command::{is_dealt, may_sign_elsewhere};
 use consigner_rules::threshold::threshold;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -95,17 +95,16 @@ async fn deal_missing(
     holders: &Holders<'_>,
     secrets: &BTreeMap<PublicKey, SecretKey>,
 ) -> std::result::Result<Vec<KeyStatus>, CallError> {
-    let listed = listed_keys(admin).await?;
-    let mut missing = Vec::new();
-    let choose = |key, reports: &[Option<Report>]| {
-        let is_complete = is_dealt(reports) && listed.contains(&key);
-        if !is_complete && !may_sign_elsewhere(reports, None) {
-            missing.push(&secrets[&key]);
-        }
-    };
-    holders
-        .survey(&Vec::from_iter(secrets.keys().copied()), choose)
-        .await?;
+    let named = Vec::from_iter(secrets.keys().copied());
+    let census = holders.census(&keys::list(admin).await?, &named).await;
+    census.holders.all()?;
+    holders.pass_on_deletions(&census).await?;
+
+    let missing = census.select(|key| {
+        let is_complete = is_dealt(&key.reports) && key.standing.is_logged();
+        !is_complete && !may_sign_elsewhere(&key.reports, None)
+    });
+    let missing = Vec::from_iter(missing.iter().filter_map(|key| secrets.get(key)));
     if missing.is_empty() {
         return Ok(Vec::new());
     }

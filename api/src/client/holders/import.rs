@@ -1,7 +1,7 @@
 //! Imports threshold keys: asks what the holders would answer, stops them, gives them new shares,
 //! and records the keys in the log. This is the only place where shares are made.
 
-use super::{Answers, Holders, key_error, new_stop, refusal};
+use super::{Answers, Holders, key_error, refusal};
 use crate::client::keys::{self, ImportTerms};
 use crate::client::{CallError, RETRY_TIMEOUT, retry};
 use crate::wire::KeyStatus;
@@ -15,9 +15,9 @@ use consigner_keys::threshold::split;
 use consigner_rules::clock::{SlotClock, is_dated_ahead};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{Floor, History};
+use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
-use consigner_rules::threshold::{HolderSet, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -136,7 +136,14 @@ impl Holders<'_> {
         // Also a key that one holder has missed: the others can sign.
         let dealt = Vec::from_iter(stopped.iter().map(|it| it.history.public_key));
         let record = || keys::record_shared(self.cluster, &dealt, terms);
-        let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await?;
+        let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await;
+        let recorded = recorded.map_err(|error| CallError::Holders {
+            reason: format!(
+                "the holders have their shares, but the log has not confirmed the keys: {}",
+                one_line(&error)
+            ),
+            is_transient: error.is_transient(),
+        })?;
 
         let mut statuses = BTreeMap::from_iter(dealt.into_iter().zip(recorded));
         statuses.extend(
@@ -170,10 +177,13 @@ impl Holders<'_> {
             .collect();
         keys.retain(|key| !failures.contains_key(key));
 
-        let mut stop = new_stop()?;
+        // Dated before the reports, so that any order after them supersedes it.
+        let at_ms = now_ms();
         let answers = self.inspect(&keys, rewrap).await;
-        let ids = Vec::from_iter(answers.all()?.iter().map(|answer| answer.holder.id));
-        stop.next = Some(HolderSet::try_from(ids).map_err(|error| refusal(error.to_string()))?);
+        let stop = Stop {
+            at_ms,
+            ..answers.new_import_stop()?
+        };
 
         let mut ready = BTreeMap::new();
         let mut pause = None;

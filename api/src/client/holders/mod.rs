@@ -1,20 +1,26 @@
 //! Orders to the holders of threshold keys. Each holder is called at its own address and must show
 //! its own name, and any one of them may lie.
 
+mod census;
 mod delete;
 mod import;
+
+pub use census::{Census, CensusKey};
 
 use super::{CallError, ClusterClient, retry};
 use crate::wire::{HolderList, KeyStatus, ListedHolder, path};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
+use consigner_keys::keyholder::shares::{Order, OrderAnswer};
 use consigner_rules::primitives::OrderId;
 use consigner_rules::threshold::command::{Obstacle, Report};
-use consigner_rules::threshold::{HOLDERS, Stop};
+use consigner_rules::threshold::{HOLDERS, HolderSet, Stop};
 use consigner_rules::{Epoch, PublicKey};
 use futures::future::join_all;
 use http::StatusCode;
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -99,27 +105,25 @@ impl Holders<'_> {
         self.listed.iter().map(|holder| holder.name.as_str())
     }
 
-    /// Asks about at most [`ORDER_KEYS_MAX`] keys. With `rewrap`, each holder first seals its shares
+    /// Asks about at most `ORDER_KEYS_MAX` keys. With `rewrap`, each holder first seals its shares
     /// under its current master key.
     pub async fn inspect(&self, keys: &[PublicKey], rewrap: bool) -> Answers {
         let keys = keys.to_vec();
         self.order_all(Order::Inspect { keys, rewrap }).await
     }
 
-    /// Gives `visit` the reports of all holders on each of these distinct keys.
-    pub async fn survey(
-        &self,
-        keys: &[PublicKey],
-        mut visit: impl FnMut(PublicKey, &[Option<Report>]),
-    ) -> Result<(), CallError> {
-        for keys in keys.chunks(ORDER_KEYS_MAX) {
-            let answers = self.inspect(keys, false).await;
-            answers.all()?;
-            for (index, key) in keys.iter().enumerate() {
-                visit(*key, &answers.reports(index));
+    /// Has each holder seal its shares under a new key of its own. Returns the names of those that
+    /// run 0.3.0, which cannot.
+    pub async fn renew_own_keys(&self) -> Result<Vec<&str>, CallError> {
+        let mut unable = Vec::new();
+        for holder in &self.listed {
+            match holder.post(path::HOLDER_OWN_KEY, &json!({})).await {
+                Ok(IgnoredAny) => {}
+                Err(error) if error.is_unknown_path() => unable.push(holder.name.as_str()),
+                Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(unable)
     }
 
     /// Corrects the holders' floors, as `cluster resume` corrects the cluster's.
@@ -154,6 +158,22 @@ impl Holders<'_> {
 
 impl HolderClient {
     async fn order(&self, order: &Order) -> Result<OrderAnswer, CallError> {
+        let answer: OrderAnswer = self.post(path::HOLDER, order).await?;
+        if answer.keys.len() != order.keys().len() {
+            return Err(refusal("its answer does not match the order".to_owned()));
+        }
+        if answer.id_proof.id() != answer.holder.id {
+            let reason = "it claims an id that is not its own; replace that host";
+            return Err(refusal(reason.to_owned()));
+        }
+        Ok(answer)
+    }
+
+    async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+    ) -> Result<T, CallError> {
         if let Some(reasons) = self.outage.get() {
             return Err(CallError::Unreachable(reasons.clone()));
         }
@@ -167,17 +187,8 @@ impl HolderClient {
                 }
             )
         };
-        let post = || {
-            self.client
-                .post_within::<OrderAnswer>(path::HOLDER, order, ORDER_TIMEOUT)
-        };
+        let post = || self.client.post_within(path, request, ORDER_TIMEOUT);
         match retry(ORDER_TIMEOUT, is_too_fast, post).await {
-            Ok(answer) if answer.keys.len() != order.keys().len() => {
-                Err(refusal("its answer does not match the order".to_owned()))
-            }
-            Ok(answer) if answer.id_proof.id() != answer.holder.id => Err(refusal(
-                "it claims an id that is not its own; replace that host".to_owned(),
-            )),
             Err(CallError::Unreachable(reasons)) => Err(CallError::Unreachable(
                 self.outage.get_or_init(|| reasons).clone(),
             )),
@@ -207,6 +218,16 @@ impl Answers {
                 self.failures(None).join("; ")
             ),
             is_transient: errors.all(CallError::is_transient),
+        })
+    }
+
+    /// The stop of an import among these holders.
+    fn new_import_stop(&self) -> Result<Stop, CallError> {
+        let ids = Vec::from_iter(self.all()?.iter().map(|answer| answer.holder.id));
+        let next = HolderSet::try_from(ids).map_err(|error| refusal(error.to_string()))?;
+        Ok(Stop {
+            next: Some(next),
+            ..new_stop()?
         })
     }
 

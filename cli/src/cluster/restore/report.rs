@@ -72,7 +72,8 @@ impl RestoreReport {
         if let Some(shared) = self.shared_keys {
             output::line(&format!(
                 "{shared} threshold keys have their histories back, but no shares: they sign only \
-                 after all nodes have joined and you have run `consigner keys import`"
+                 after all nodes have joined and you have run `consigner keys repair \
+                 --old-holders-stopped`"
             ));
         }
         let keys = keys.saturating_sub(self.shared_keys.map_or(0, NonZeroU64::get));

@@ -83,6 +83,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
         },
         endpoints: vec![],
         overview: None,
+        holder_findings: vec![],
     };
 
     let text = render_tables(&all, 0);
@@ -141,6 +142,7 @@ fn the_exit_code_needs_every_member_ready_and_no_floor_alert() {
             },
             endpoints: vec![],
             overview: None,
+            holder_findings: vec![],
         })
     };
     let open = Description {
@@ -172,6 +174,7 @@ fn a_frame_clears_the_screen_of_a_terminal_only() {
         },
         endpoints: vec![],
         overview: None,
+        holder_findings: vec![],
     });
 
     assert!(render_frame(&status, false, true).starts_with(CLEAR));
@@ -237,6 +240,7 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
         cluster,
         endpoints: vec![],
         overview: None,
+        holder_findings: vec![],
     };
 
     assert!(

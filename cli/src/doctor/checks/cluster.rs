@@ -67,7 +67,7 @@ pub fn check_size(health: &ClusterHealth<'_>) -> CheckResult {
         }
         None if voters < 4 => CheckResult::warn(
             "with fewer than four holders, an intruder on one host can get validators slashed",
-            "add a fourth host, and run `consigner keys import` again",
+            "add a fourth host, and run `consigner keys repair`",
         ),
         None => CheckResult::pass(margin),
     }

@@ -130,6 +130,7 @@ async fn import(
                 "not all keys are imported: {failure}. To retry, run: consigner keys import \
                  --from {out}"
             ));
+            output::stderr_line(&format!("warning: {}", super::import::MAY_SIGN_HERE));
             exit = Exit::Partly;
         }
     }

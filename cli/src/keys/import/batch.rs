@@ -6,11 +6,13 @@
 use super::history::History;
 use super::importer::Importer;
 use super::report::KeyOutcome;
+use crate::beacon::ANOTHER_SIGNER_RUNS;
 use consigner_api::wire::KeyStatus;
+use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use tokio::sync::mpsc;
 
@@ -24,92 +26,83 @@ pub(in crate::keys) struct OpenedKey {
     pub(in crate::keys) secret: SecretKey,
 }
 
-/// Sends batches until the channel closes. After the first failure, stores the reason in
-/// `abort_reason` and reports all remaining keys as unconfirmed.
-pub(super) async fn send_all(
-    importer: &Importer,
-    history: Option<&History>,
-    accept: &[PublicKey],
-    mut batches: mpsc::Receiver<Vec<OpenedKey>>,
-    abort_reason: &OnceLock<String>,
-) -> Vec<KeyOutcome> {
-    let mut outcomes = Vec::new();
-    while let Some(batch) = batches.recv().await {
-        let result = match abort_reason.get() {
-            Some(reason) => Err(reason),
-            None => send_batch(importer, history, accept, &batch)
-                .await
-                .map_err(|error| abort_reason.get_or_init(|| error.to_string())),
-        };
-        match result {
-            Ok(statuses) => outcomes.extend(
-                batch
-                    .into_iter()
-                    .zip(statuses)
-                    .map(|(key, status)| key_outcome(key, status)),
-            ),
-            Err(reason) => outcomes.extend(
-                batch
-                    .into_iter()
-                    .map(|key| unconfirmed_outcome(key, reason)),
-            ),
+/// What all batches of a command share.
+pub(super) struct Sender<'a> {
+    pub(super) importer: &'a Importer,
+    pub(super) history: Option<&'a History>,
+    pub(super) accept: &'a [PublicKey],
+    /// The keys that this cluster itself keeps live.
+    pub(super) signing_here: BTreeSet<PublicKey>,
+}
+
+impl Sender<'_> {
+    /// Sends batches until the channel closes. After the first failure, stores the reason in
+    /// `abort_reason` and reports all remaining keys as unconfirmed.
+    pub(super) async fn send_all(
+        &self,
+        mut batches: mpsc::Receiver<Vec<OpenedKey>>,
+        abort_reason: &OnceLock<String>,
+    ) -> Vec<KeyOutcome> {
+        let mut outcomes = Vec::new();
+        while let Some(batch) = batches.recv().await {
+            let result = match abort_reason.get() {
+                Some(reason) => Err(reason),
+                None => self
+                    .send_batch(&batch)
+                    .await
+                    .map_err(|error| abort_reason.get_or_init(|| error.to_string())),
+            };
+            let batch = batch.into_iter();
+            match result {
+                Ok(statuses) => outcomes.extend(
+                    batch
+                        .zip(statuses)
+                        .map(|(key, status)| key_outcome(key, status)),
+                ),
+                Err(reason) => outcomes.extend(batch.map(|key| unconfirmed_outcome(key, reason))),
+            }
         }
+        outcomes
     }
-    outcomes
-}
 
-/// Sends the keys that do not sign elsewhere, and returns a status for each key of the batch.
-async fn send_batch(
-    importer: &Importer,
-    history: Option<&History>,
-    accept: &[PublicKey],
-    batch: &[OpenedKey],
-) -> Result<Vec<KeyStatus>> {
-    let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));
-    let elsewhere = ask_chain(importer, history, &keys).await?;
+    /// Returns a status for each key of the batch.
+    async fn send_batch(&self, batch: &[OpenedKey]) -> Result<Vec<KeyStatus>> {
+        let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));
+        // Decryption can take hours, during which a beacon node may see what it had missed.
+        if let Some((key, _)) = self.signing_elsewhere(&keys).await?.pop_first() {
+            bail!(
+                "{key} has become live, so {ANOTHER_SIGNER_RUNS}. Stop that signer now: the keys that \
+                 are already imported sign here"
+            );
+        }
+        self.importer.refresh_justified().await?;
 
-    let to_send = || {
-        let batch = batch.iter();
-        batch.filter(|opened| !elsewhere.contains_key(&opened.public_key))
-    };
-    let secrets: Vec<&SecretKey> = to_send().map(|opened| &opened.secret).collect();
-    let interchange =
-        history.map(|history| history.interchange_for(to_send().map(|opened| &opened.public_key)));
-    let accept = Vec::from_iter(accept.iter().filter(|key| keys.contains(key)).copied());
+        let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
+        let interchange = self.history.map(|history| history.interchange_for(&keys));
+        let accept = Vec::from_iter(self.accept.iter().filter(|key| keys.contains(key)).copied());
+        Ok(self
+            .importer
+            .send(&secrets, interchange.as_deref(), &accept)
+            .await?)
+    }
 
-    let mut answers = importer
-        .send(&secrets, interchange.as_deref(), &accept)
-        .await?
-        .into_iter();
-    let status_of = |key| match elsewhere.get(key) {
-        Some(reason) => Some(KeyStatus {
-            pubkey: None,
-            status: "error".to_owned(),
-            message: Some(reason.clone()),
-        }),
-        None => answers.next(),
-    };
-    Ok(keys.iter().filter_map(status_of).collect())
-}
+    /// Those of the keys that beacon nodes have seen with another signer, if any were named.
+    pub(super) async fn signing_elsewhere(
+        &self,
+        keys: &[PublicKey],
+    ) -> Result<BTreeMap<PublicKey, String>> {
+        let Some(chain) = &self.importer.chain else {
+            return Ok(BTreeMap::new());
+        };
 
-/// If beacon nodes were named, reads the justified epoch, and returns the keys that sign elsewhere.
-pub(super) async fn ask_chain(
-    importer: &Importer,
-    history: Option<&History>,
-    keys: &[PublicKey],
-) -> Result<BTreeMap<PublicKey, String>> {
-    let Some(chain) = &importer.chain else {
-        return Ok(BTreeMap::new());
-    };
-
-    let live = chain.live_keys(keys).await?;
-    let histories = history.map(|history| history.part_for(keys).reduce());
-    let elsewhere = chain
-        .signing_elsewhere(live, histories.unwrap_or_default())
-        .await?;
-
-    importer.refresh_justified().await?;
-    Ok(elsewhere)
+        let mut keys = keys.to_vec();
+        keys.retain(|key| !self.signing_here.contains(key));
+        let live = chain.live_keys(&keys).await?;
+        let histories = self.history.map(|history| history.part_for(&keys).reduce());
+        chain
+            .signing_elsewhere(live, histories.unwrap_or_default())
+            .await
+    }
 }
 
 fn key_outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {

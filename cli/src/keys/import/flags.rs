@@ -1,4 +1,4 @@
-//! The flags of `consigner keys import`, and the sources that they name.
+//! The flags of `consigner keys import` and `keys repair`, and the sources that they name.
 
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, JustifiedArgs};
@@ -22,7 +22,25 @@ use std::time::Duration;
 #[command(after_help = EXAMPLES)]
 pub(in crate::keys) struct ImportArgs {
     #[command(flatten)]
-    pub(super) access: AccessArgs,
+    pub(super) additions: AdditionArgs,
+    #[command(flatten)]
+    pub(super) common: CommonArgs,
+}
+
+/// `consigner keys repair`.
+#[derive(Debug, Args)]
+#[command(after_help = REPAIR_EXAMPLES)]
+pub(in crate::keys) struct RepairArgs {
+    #[command(flatten)]
+    pub(super) common: CommonArgs,
+}
+
+/// The flags about new keys, which a repair therefore lacks.
+#[derive(Debug, Default, Args)]
+pub(super) struct AdditionArgs {
+    /// Import only the public keys in this file, and skip the sources' other keys
+    #[arg(long, value_name = "FILE")]
+    pub(super) pubkey_file: Option<PathBuf>,
     /// The keys' signing history: files (EIP-3076) or a directory of them; merged before a key is
     /// enabled
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
@@ -31,6 +49,16 @@ pub(in crate::keys) struct ImportArgs {
     /// by two signers; confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
+}
+
+/// The flags of both commands.
+#[derive(Debug, Args)]
+pub(super) struct CommonArgs {
+    #[command(flatten)]
+    pub(super) access: AccessArgs,
+    /// Do not ask for confirmation at a terminal
+    #[arg(long)]
+    pub(super) yes: bool,
     /// For threshold keys: replace the shares even of keys that all holders have, which makes stolen
     /// shares worthless. Each key pauses until the next epoch
     #[arg(long)]
@@ -188,8 +216,19 @@ const EXAMPLES: &str = "Examples:
   consigner keys import --dir cluster --vault-kv https://vault:8200 --vault-path validators
 
 Keys are decrypted on this machine and never written to its disk. Stop the other signer first. The command may be
-stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was done, 2 usage, 3 some keys failed (each
+stopped and repeated. If it was stopped or has failed, run `keys delete` before these keys sign elsewhere.
+Exit codes: 0 the cluster holds every key, 1 this run added no key, 2 usage, 3 some keys failed or are unconfirmed (each
 is reported with file and reason).";
+
+const REPAIR_EXAMPLES: &str = "Examples:
+  consigner keys repair --dir cluster --from ./validator_keys --password-file ./password
+  consigner keys repair --dir restored --from ./validator_keys --password-file ./password --old-holders-stopped
+
+Only keys that the cluster has get new shares, so the sources may also hold keys that sign elsewhere. A key is reported
+as imported if it got new shares, as duplicate if it needed none, and as skipped if it is not the cluster's. The command
+may be stopped and repeated.
+Exit codes: 0 every holder has a share of every key, 1 nothing was done, 2 usage, 3 some keys failed, or their keystores
+are missing.";
 
 impl SourceArgs {
     /// With `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and

@@ -14,6 +14,7 @@ use consigner_api::wire::{KeyStatus, LACKS_MARK};
 use consigner_base::bail;
 use consigner_base::error::{Error, one_line};
 use consigner_keys::SecretKey;
+use consigner_keys::keyholder::Recipient;
 use consigner_rules::PublicKey;
 use futures::future::join_all;
 use http::StatusCode;
@@ -86,6 +87,7 @@ pub(in crate::keys) struct Importer {
     /// What the chain last reported.
     justified_on_chain: Cell<Option<u64>>,
     weakest_used: Cell<Option<Encryption>>,
+    may_have_delivered: Cell<bool>,
 }
 
 impl Importer {
@@ -107,6 +109,7 @@ impl Importer {
             chain,
             justified_on_chain: Cell::new(None),
             weakest_used: Cell::new(None),
+            may_have_delivered: Cell::new(false),
         }
     }
 
@@ -227,6 +230,15 @@ impl Importer {
         self.weakest_used.get()
     }
 
+    pub(super) const fn splits_keys(&self) -> bool {
+        self.threshold.is_some()
+    }
+
+    /// Whether any secret was sent without being clearly refused.
+    pub(super) fn may_have_delivered(&self) -> bool {
+        self.may_have_delivered.get()
+    }
+
     /// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in
     /// order.
     pub(in crate::keys) async fn send(
@@ -247,10 +259,16 @@ impl Importer {
         secrets: &[&SecretKey],
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, SendError> {
+        let import = async |client: &ClusterClient, recipient: Option<&Recipient>| {
+            let result = keys::import(client, secrets, recipient, terms).await;
+            let is_refused = matches!(&result, Err(CallError::Status { status, .. }) if status.is_client_error());
+            if !secrets.is_empty() && !is_refused {
+                self.may_have_delivered.set(true);
+            }
+            result
+        };
         if let Some(client) = &self.threshold {
-            return keys::import(client, secrets, None, terms)
-                .await
-                .map_err(SendError::Call);
+            return import(client, None).await.map_err(SendError::Call);
         }
 
         self.call_trusted_node(async |node, accepted| {
@@ -262,7 +280,7 @@ impl Importer {
                     .map_or(current, |before| before.min(current));
                 self.weakest_used.set(Some(weakest));
             }
-            keys::import(node, secrets, accepted.recipient(), terms).await
+            import(node, accepted.recipient()).await
         })
         .await
     }

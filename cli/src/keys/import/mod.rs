@@ -1,62 +1,78 @@
-//! `consigner keys import`: decrypts keys on this machine, so that no signing node spends CPU and
-//! memory on scrypt, and sends them in batches.
+//! `consigner keys import` and `keys repair`: decrypt keys on this machine, so that no signing node
+//! spends CPU and memory on scrypt, and send them in batches.
 //!
 //! ```text
-//! flags -> SourceConfig -> gather -> skip what the cluster holds -> decrypt -> batches -> POST /admin/v1/keys/import
+//! flags -> gather -> select -> ask the chain and the operator -> decrypt -> batches
 //! ```
-//! Running the command again resumes the import, because keys that the cluster already holds are
-//! not decrypted again. No secret is written to disk.
+//! Running a command again resumes it, because keys that need nothing are not decrypted again. No
+//! secret is written to disk.
 
 mod batch;
 mod flags;
 mod history;
 mod importer;
+mod opening;
 mod report;
+mod selection;
 mod shares;
 
 use super::harden_or_warn;
+use crate::beacon::ANOTHER_SIGNER_RUNS;
+use crate::confirm::confirm_at_terminal;
 use crate::exit::{CommandResult, failed, usage};
+use crate::history::read_key_list;
+use crate::holders::Inventory;
 use crate::output;
-use crate::progress::{Progress, format_duration};
-pub(super) use batch::{BATCH, OpenedKey};
+pub(super) use batch::BATCH;
+#[cfg(feature = "postgres")]
+pub(super) use batch::OpenedKey;
+use batch::Sender;
 use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{CallError, ClusterClient, keys};
-use consigner_base::error::{Context as _, one_line};
-use consigner_key_services::fetcher;
-use consigner_keys::source::{
-    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome, Progress as LoadingProgress,
-};
+use consigner_base::error::{Context as _, Result, one_line};
+use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::threshold;
-pub(super) use flags::ImportArgs;
 #[cfg(feature = "postgres")]
 pub(super) use flags::SourceArgs;
+use flags::{AdditionArgs, CommonArgs};
+pub(super) use flags::{ImportArgs, RepairArgs};
 use history::History;
 use http::StatusCode;
 pub(super) use importer::{Importer, SendError};
-use report::{ImportReport, KeyOutcome};
-use shares::Survey;
+#[cfg(feature = "postgres")]
+pub(super) use opening::decrypt_next;
+use opening::{Opening, TWO_SIGNERS};
+pub(super) use report::MAY_SIGN_HERE;
+use report::{ImportReport, KeyOutcome, SKIPPED};
+use selection::{Scope, Selection};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
-/// A partial batch is sent after this long, so that less decryption work is lost if the command is
-/// interrupted.
-const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
+const NOTHING_SENT: &str = "nothing was sent";
 
-const TWO_SIGNERS: &str =
-    "the slashing protection file proves that two signers ran with this key: stop the other signer";
+pub(super) async fn main(args: ImportArgs) -> CommandResult {
+    let scope = match &args.additions.pubkey_file {
+        Some(file) => Scope::Named(BTreeSet::from_iter(read_key_list(file).map_err(usage)?)),
+        None => Scope::All,
+    };
+    run(args.common, &args.additions, scope).await
+}
 
-pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
+pub(super) async fn repair(args: RepairArgs) -> CommandResult {
+    run(args.common, &AdditionArgs::default(), Scope::Repair).await
+}
+
+async fn run(mut args: CommonArgs, additions: &AdditionArgs, scope: Scope) -> CommandResult {
     harden_or_warn();
     args.source.take_aws_profile(&mut args.access);
     let config = args.source.config().map_err(usage)?;
 
-    let history = args
+    let history = additions
         .slashing_protection
         .as_deref()
         .map(History::read)
@@ -66,13 +82,7 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
         output::stderr_line(&import_warning);
     }
 
-    let report = import(
-        &args,
-        &config,
-        history.as_ref(),
-        &args.old_holders.apply_to(args.access.admin_client()?),
-    )
-    .await?;
+    let report = import(&args, additions, scope, &config, history.as_ref()).await?;
     for warning in &report.warnings {
         output::stderr_line(&format!("warning: {warning}"));
     }
@@ -89,86 +99,32 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
     Ok(report.exit_code())
 }
 
-/// Imports everything that the sources offer. Fails only before the first key is sent.
+/// Imports what the sources offer within the scope. Fails only before the first key is sent.
 async fn import(
-    args: &ImportArgs,
+    args: &CommonArgs,
+    additions: &AdditionArgs,
+    scope: Scope,
     config: &SourceConfig,
     history: Option<&History>,
-    client: &ClusterClient,
 ) -> CommandResult<ImportReport> {
-    let mut importer = Importer::new(
-        client,
-        args.enclave.trust(&args.access)?,
-        args.justified,
-        args.beacon
-            .connect(client)
-            .await
-            .context("nothing was sent")?,
-    );
-    let entries = keys::list(client).await?;
-    importer
-        .check_and_rank_nodes()
-        .await
-        .context("nothing was sent")?;
-
-    // The keys that need no import. For threshold keys, the log is not trusted to say which.
-    let (cluster_keys, survey) = match client.holders()? {
-        Some(holders) => {
-            let survey = Survey::take(client, &holders, &entries, args.fresh_shares)
-                .await
-                .context("nothing was sent")?;
-            let count = holders.names().len();
-            output::stderr_line(&format!(
-                "each key is split among {count} holders, of which {} sign",
-                threshold(count)
-            ));
-            (survey.complete.clone(), survey)
-        }
-        None if args.fresh_shares => {
-            return Err(usage(
-                "--fresh-shares: this certificate is not for a cluster with threshold keys",
-            ));
-        }
-        None => (
-            entries.iter().map(|entry| entry.pubkey).collect(),
-            Survey::default(),
-        ),
-    };
-    if let Some(cost) = survey.describe_cost() {
-        output::stderr_line(&cost);
-    }
-
-    let mut gathered = source::gather(config, LoosePermissions::Warn).await;
-    gathered.candidates.sort_by_key(|it| {
-        !it.public_key
-            .is_some_and(|key| survey.silent.contains(&key))
-    });
-    let candidates = &gathered.candidates;
-
-    // Ask with one new key whether the cluster accepts imports, to fail before minutes of
-    // decryption. Errors other than 409 are ignored, because older nodes do not support this check.
-    if let Some(new_key) = candidates
-        .iter()
-        .filter_map(|candidate| candidate.public_key)
-        .find(|key| !cluster_keys.contains(key))
-        && let Err(
-            refusal @ CallError::Status {
-                status: StatusCode::CONFLICT,
-                ..
-            },
-        ) = keys::objections(client, &[new_key], ImportTerms::default()).await
-    {
-        return Err(refusal.into());
-    }
-
-    // Likewise find out now whether the beacon nodes answer every question.
-    let known_keys = candidates.iter().filter_map(|it| it.public_key);
-    batch::ask_chain(&importer, history, &Vec::from_iter(known_keys.take(BATCH)))
-        .await
-        .context("nothing was sent")?;
+    let client = &args.old_holders.apply_to(args.access.admin_client()?);
+    let importer = connect(args, client).await?;
+    let gathered = source::gather(config, LoosePermissions::Warn).await;
+    let offered = Vec::from_iter(gathered.candidates.iter().filter_map(|it| it.public_key));
 
     let mut report = ImportReport::default();
-    report.warnings = describe_unread_files(args, &gathered.leftovers);
+    report.warnings = describe_unread_files(additions, &gathered.leftovers);
+    let inventory = Inventory::take(client, &offered).await?;
+    if let Some(census) = &inventory.census {
+        let count = census.holders.all().context(NOTHING_SENT)?.len();
+        output::stderr_line(&format!(
+            "each key is split among {count} holders, of which {} sign",
+            threshold(count)
+        ));
+        report
+            .warnings
+            .extend(shares::warnings(client, census).await);
+    }
     for (source, error) in gathered.failures() {
         report.sources_failed += 1;
         report.add(
@@ -177,9 +133,130 @@ async fn import(
         );
     }
 
-    let mut conflicting = history
-        .map(|history| history.conflicting_keys(&args.accept))
-        .unwrap_or_default();
+    let selection = Arc::new(Selection::new(&inventory, scope, args.fresh_shares));
+    let mut opening = Opening::new(
+        gathered.candidates,
+        args.source.pool(),
+        Arc::clone(&selection),
+    );
+    check_imports_are_accepted(client, opening.named.keys().next()).await?;
+    importer.refresh_justified().await.context(NOTHING_SENT)?;
+    if importer.chain.is_some() || selection.has_repairs() {
+        opening.name_all().await;
+    }
+
+    let sender = Sender {
+        importer: &importer,
+        history,
+        accept: &additions.accept,
+        signing_here: inventory.signing_here(),
+    };
+    let to_send = Vec::from_iter(opening.named.keys().copied());
+    let elsewhere = sender
+        .signing_elsewhere(&to_send)
+        .await
+        .context(NOTHING_SENT)?;
+    if !elsewhere.is_empty() {
+        for (key, reason) in elsewhere {
+            let origin = opening.named.remove(&key).unwrap_or_default();
+            report.add(
+                KeyOutcome::failed(origin, Some(key), reason),
+                args.access.json,
+            );
+        }
+        report.stopped = Some(format!("{NOTHING_SENT}: {ANOTHER_SIGNER_RUNS}"));
+        return Ok(report);
+    }
+
+    ask_operator(&selection, &to_send, args.yes)?;
+    prepare_holders(client, &inventory, &selection)
+        .await
+        .context(NOTHING_SENT)?;
+
+    let abort_reason = OnceLock::new();
+    let outcomes = send(&sender, opening, &selection, &offered, &abort_reason).await?;
+    report.stopped = abort_reason.into_inner();
+    conclude(&mut report, outcomes, &sender, &selection, args.access.json);
+    Ok(report)
+}
+
+async fn connect(args: &CommonArgs, client: &ClusterClient) -> CommandResult<Importer> {
+    let trust = args.enclave.trust(&args.access)?;
+    let chain = args.beacon.connect(client).await.context(NOTHING_SENT)?;
+    let mut importer = Importer::new(client, trust, args.justified, chain);
+    importer
+        .check_and_rank_nodes()
+        .await
+        .context(NOTHING_SENT)?;
+
+    if args.fresh_shares && !client.has_threshold_keys() {
+        return Err(usage(
+            "--fresh-shares: this certificate is not for a cluster with threshold keys",
+        ));
+    }
+    Ok(importer)
+}
+
+/// Asks with one key, to fail before minutes of decryption. Errors other than 409 are ignored,
+/// because older nodes do not support this check.
+async fn check_imports_are_accepted(client: &ClusterClient, key: Option<&PublicKey>) -> Result<()> {
+    let Some(key) = key else {
+        return Ok(());
+    };
+    match keys::objections(client, &[*key], ImportTerms::default()).await {
+        Err(
+            refusal @ CallError::Status {
+                status: StatusCode::CONFLICT,
+                ..
+            },
+        ) => Err(refusal.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn ask_operator(selection: &Selection, to_send: &[PublicKey], yes: bool) -> CommandResult<()> {
+    if let Some(cost) = selection.describe_cost() {
+        output::stderr_line(&cost);
+    }
+    let Some((question, keys)) = selection.question(to_send) else {
+        return Ok(());
+    };
+    for key in keys {
+        output::stderr_line(&format!("  {key}"));
+    }
+    confirm_at_terminal(yes, &question)
+}
+
+/// Tells the holders what they must know even if the command is interrupted.
+async fn prepare_holders(
+    client: &ClusterClient,
+    inventory: &Inventory,
+    selection: &Selection,
+) -> Result<()> {
+    if let Some((holders, census)) = client.holders()?.zip(inventory.census.as_ref()) {
+        holders.pass_on_deletions(census).await?;
+        if selection.is_repair() {
+            holders.announce(census, &selection.unconfirmed).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends the keys and their histories. Fails only before the first key is sent.
+async fn send(
+    sender: &Sender<'_>,
+    opening: Opening,
+    selection: &Selection,
+    offered: &[PublicKey],
+    abort_reason: &OnceLock<String>,
+) -> Result<Vec<KeyOutcome>> {
+    let Sender {
+        importer,
+        history,
+        accept,
+        ..
+    } = *sender;
+    let mut conflicting = BTreeSet::new();
     let mut merged_keys = BTreeSet::new();
     if let Some(history) = history {
         // Send an import without keys first, so that a history of another chain is rejected early.
@@ -187,73 +264,73 @@ async fn import(
             .send(&[], Some(&history.interchange_for([])), &[])
             .await?;
         merged_keys.extend(
-            candidates
+            offered
                 .iter()
-                .filter_map(|candidate| candidate.public_key)
-                .filter(|key| cluster_keys.contains(key)),
+                .filter(|key| selection.complete.contains(key)),
         );
-        let two_signers = history.merge_for(&merged_keys, &importer).await?;
-        conflicting.extend(
-            two_signers
-                .into_iter()
-                .filter(|key| !args.accept.contains(key)),
-        );
+
+        conflicting = history.conflicting_keys(accept);
+        let two_signers = history.merge_for(&merged_keys, importer).await?;
+        conflicting.extend(two_signers.into_iter().filter(|key| !accept.contains(key)));
     }
 
-    let loading = Loading::new(
-        gathered.candidates,
-        args.source.pool(),
-        Some(fetcher()),
-        move |key: &PublicKey| cluster_keys.contains(key),
-    );
     // Decryption goes on while threshold keys wait for the end of an epoch.
-    let queued_batches = if client.has_threshold_keys() { 8 } else { 1 };
-    let (sender, batches) = mpsc::channel(queued_batches);
-    let abort_reason = OnceLock::new();
-    let (mut outcomes, sent_outcomes) = futures::join!(
-        decrypt_all(loading, &conflicting, sender, &abort_reason),
-        batch::send_all(&importer, history, &args.accept, batches, &abort_reason)
+    let queued_batches = if importer.splits_keys() { 8 } else { 1 };
+    let (queue, batches) = mpsc::channel(queued_batches);
+    let (unsent, sent) = futures::join!(
+        opening.forward(&conflicting, queue, abort_reason),
+        sender.send_all(batches, abort_reason)
     );
 
+    let mut outcomes = Vec::from_iter(unsent.into_iter().map(|it| selection.explain(it)));
     let unsent_keys = outcomes
         .iter()
+        .filter(|outcome| outcome.status != SKIPPED)
         .filter_map(|outcome| outcome.pubkey)
         .filter(|key| !merged_keys.contains(key))
         .collect();
-    outcomes.extend(sent_outcomes);
+    outcomes.extend(sent);
     if let Some(history) = history {
-        merge_unsent(&importer, history, &unsent_keys, &mut outcomes).await;
+        merge_unsent(importer, history, &unsent_keys, &mut outcomes).await;
     }
+    Ok(outcomes)
+}
 
-    for key in args.accept.iter().filter(|key| {
-        outcomes
-            .iter()
-            .all(|outcome| outcome.pubkey.as_ref() != Some(key))
-    }) {
+/// Reports the outcomes, and the keys that should have been among them.
+fn conclude(
+    report: &mut ImportReport,
+    mut outcomes: Vec<KeyOutcome>,
+    sender: &Sender<'_>,
+    selection: &Selection,
+    is_quiet: bool,
+) {
+    let found = BTreeSet::from_iter(outcomes.iter().filter_map(|outcome| outcome.pubkey));
+    for key in sender.accept.iter().filter(|key| !found.contains(key)) {
         output::stderr_line(&format!(
             "warning: --accept names {key}, which is not in any key source"
         ));
     }
-
-    if abort_reason.get().is_none() {
-        let found = outcomes
-            .iter()
-            .filter_map(|outcome| outcome.pubkey)
-            .collect();
-        report.warnings.extend(survey.describe_missing(&found));
+    if report.stopped.is_none() {
+        let (errors, warnings) = selection.describe_missing(&found);
+        outcomes.extend(errors);
+        report.warnings.extend(warnings);
     }
-    report.warnings.extend(survey.warnings);
 
-    outcomes
-        .into_iter()
-        .for_each(|outcome| report.add(outcome, args.access.json));
-    report.encryption = importer.weakest_encryption();
-    report.stopped = abort_reason.into_inner();
-    Ok(report)
+    report.encryption = sender.importer.weakest_encryption();
+    report.may_have_delivered = sender.importer.may_have_delivered();
+    let has_failed_keys = outcomes
+        .iter()
+        .any(|it| it.status == "error" && it.pubkey.is_some());
+    for outcome in outcomes {
+        report.add(outcome, is_quiet);
+    }
+    if has_failed_keys {
+        output::stderr_line(&format!("warning: {MAY_SIGN_HERE}"));
+    }
 }
 
 /// Describes the files that neither a source nor `--slashing-protection` has read.
-fn describe_unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
+fn describe_unread_files(args: &AdditionArgs, leftovers: &[Leftover]) -> Vec<String> {
     let histories: Vec<_> = args
         .slashing_protection
         .iter()
@@ -308,104 +385,5 @@ async fn merge_unsent(
                 "its signing history was not merged; pass the file again: {error}"
             )),
         }
-    }
-}
-
-/// Decrypts the keys and forwards them in batches, until `abort_reason` is set. Returns the
-/// outcomes of the keys that were not forwarded.
-async fn decrypt_all(
-    mut loading: Loading,
-    conflicting: &BTreeSet<PublicKey>,
-    batches: mpsc::Sender<Vec<OpenedKey>>,
-    abort_reason: &OnceLock<String>,
-) -> Vec<KeyOutcome> {
-    let mut progress = Progress::new("imported", "keys", 0);
-    let mut unsent = Vec::new();
-    let mut batch = Vec::new();
-    let mut last_sent = Instant::now();
-
-    while abort_reason.get().is_none()
-        && let Some(opened) = decrypt_next(&mut loading, &mut progress).await
-    {
-        match opened {
-            Ok(key) if conflicting.contains(&key.public_key) => {
-                let reason = format!("{TWO_SIGNERS}, then pass the key with --accept");
-                unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), reason));
-            }
-            Ok(key) => batch.push(key),
-            Err(mut outcome) => {
-                if outcome.status == "duplicate"
-                    && outcome.pubkey.is_some_and(|key| conflicting.contains(&key))
-                {
-                    outcome.append(TWO_SIGNERS);
-                }
-                unsent.push(outcome);
-            }
-        }
-
-        if batch.len() >= BATCH || (!batch.is_empty() && last_sent.elapsed() > BATCH_AGE_MAX) {
-            let _receiver_outlives_us = batches.send(std::mem::take(&mut batch)).await;
-            last_sent = Instant::now();
-        }
-    }
-
-    if !batch.is_empty() {
-        let _receiver_outlives_us = batches.send(batch).await;
-    }
-    unsent
-}
-
-/// Returns the next decrypted key, or why it is skipped. Prints progress and warnings.
-pub(super) async fn decrypt_next(
-    loading: &mut Loading,
-    progress: &mut Progress,
-) -> Option<Result<OpenedKey, KeyOutcome>> {
-    let Loaded {
-        origin,
-        public_key,
-        warnings,
-        outcome,
-    } = loading.next().await?;
-
-    let reached = loading.progress();
-    progress.show(|| describe_progress(&reached));
-    for warning in warnings {
-        progress.finish();
-        output::stderr_line(&format!("warning: {warning}"));
-    }
-
-    Some(match outcome {
-        Outcome::Secret(secret) => {
-            let public_key = public_key.unwrap_or_else(|| secret.public_key());
-            Ok(OpenedKey {
-                origin,
-                public_key,
-                secret,
-            })
-        }
-        Outcome::Known => Err(KeyOutcome::duplicate(
-            origin,
-            public_key,
-            "already in the cluster".to_owned(),
-        )),
-        Outcome::Duplicate { of } => Err(KeyOutcome::duplicate(
-            origin,
-            public_key,
-            format!("same as {of}"),
-        )),
-        Outcome::Failed(error) => Err(KeyOutcome::failed(origin, public_key, one_line(&error))),
-    })
-}
-
-/// Describes the progress of the decryption; sending adds little time.
-fn describe_progress(progress: &LoadingProgress) -> String {
-    let head = format!("{} of {} keys", progress.done, progress.total);
-    match progress.remaining() {
-        Some(left) => format!(
-            "{head}, {:.1} decrypted per second, {} left",
-            progress.secrets_per_s(),
-            format_duration(left)
-        ),
-        None => head,
     }
 }

@@ -6,6 +6,12 @@ use crate::output;
 use consigner_rules::PublicKey;
 use serde::Serialize;
 
+pub(super) const DUPLICATE: &str = "duplicate";
+pub(super) const SKIPPED: &str = "skipped";
+
+pub(in crate::keys) const MAY_SIGN_HERE: &str = "a key that failed may sign here all the same. Run `consigner keys delete` for it \
+     before it signs elsewhere";
+
 /// What happened to one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(in crate::keys) struct KeyOutcome {
@@ -13,7 +19,7 @@ pub(in crate::keys) struct KeyOutcome {
     pub(in crate::keys) origin: String,
     /// The validator, if known.
     pub(in crate::keys) pubkey: Option<PublicKey>,
-    /// `imported`, `duplicate` or `error`.
+    /// `imported`, `duplicate`, `skipped` or `error`.
     pub(in crate::keys) status: &'static str,
     /// The reason for the status.
     pub(in crate::keys) message: Option<String>,
@@ -26,6 +32,8 @@ pub(in crate::keys) struct ImportReport {
     imported: usize,
     duplicate: usize,
     error: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped: Option<usize>,
     /// Files that look like keys or histories, and were not read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<String>,
@@ -36,6 +44,9 @@ pub(in crate::keys) struct ImportReport {
     /// Errors that are about a whole source, not about a key.
     #[serde(skip)]
     pub(super) sources_failed: usize,
+    /// Whether a key may have reached the cluster, whatever the answers were.
+    #[serde(skip)]
+    pub(super) may_have_delivered: bool,
 }
 
 impl KeyOutcome {
@@ -60,8 +71,17 @@ impl KeyOutcome {
         Self {
             origin,
             pubkey,
-            status: "duplicate",
+            status: DUPLICATE,
             message: Some(reason),
+        }
+    }
+
+    /// Keeps the message unless there is another reason.
+    pub(super) fn skipped(self, reason: Option<&str>) -> Self {
+        Self {
+            status: SKIPPED,
+            message: reason.map(str::to_owned).or(self.message),
+            ..self
         }
     }
 
@@ -91,7 +111,8 @@ impl ImportReport {
     pub(super) fn add(&mut self, outcome: KeyOutcome, quiet: bool) {
         match outcome.status {
             "imported" => self.imported += 1,
-            "duplicate" => self.duplicate += 1,
+            DUPLICATE => self.duplicate += 1,
+            SKIPPED => *self.skipped.get_or_insert(0) += 1,
             _ => self.error += 1,
         }
 
@@ -108,9 +129,13 @@ impl ImportReport {
 
     pub(in crate::keys) fn print_totals(&self) {
         self.encryption.into_iter().for_each(Encryption::print);
+        let skipped = self.skipped.map(|count| format!(", {count} skipped"));
         output::line(&format!(
-            "{} imported, {} duplicate, {} error",
-            self.imported, self.duplicate, self.error
+            "{} imported, {} duplicate, {} error{}",
+            self.imported,
+            self.duplicate,
+            self.error,
+            skipped.unwrap_or_default()
         ));
         if let Some(reason) = &self.stopped {
             output::stderr_line(&format!(
@@ -123,7 +148,7 @@ impl ImportReport {
     pub(in crate::keys) fn exit_code(&self) -> Exit {
         match (&self.stopped, self.imported + self.duplicate, self.error) {
             (None, _, 0) => Exit::Done,
-            (Some(_), 0, _) => Exit::Failed,
+            (Some(_), 0, _) if !self.may_have_delivered => Exit::Failed,
             (None, 0, errors) if errors == self.sources_failed => Exit::Failed,
             _ => Exit::Partly,
         }

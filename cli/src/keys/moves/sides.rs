@@ -5,15 +5,19 @@ use super::signers::Signers;
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::history::DbArgs;
+use crate::holders::Inventory;
 use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
+use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, KeySelection};
-use consigner_api::client::{ClusterClient, keys};
 use consigner_base::bail;
-use consigner_base::error::Result;
+use consigner_base::error::{Context as _, Result};
 use consigner_rules::interchange::Interchange;
+use consigner_rules::threshold::census::Standing;
+use consigner_rules::threshold::threshold;
 use consigner_rules::{Network, PublicKey, Root};
 use consigner_storage::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The flags that `take-over` and `hand-back` share.
@@ -65,15 +69,23 @@ impl SidesArgs {
 
         let web3signer_records = web3signer::read(&database).await?;
         let moves = moves::recorded_moves(&database, way).await?;
-        let cluster_keys = keys::list(&client).await?;
+        let inventory = Inventory::take(&client, &[]).await?;
+        let mut cluster_keys = BTreeSet::from_iter(inventory.whole_keys());
+        if let Some(census) = &inventory.census {
+            let needed = threshold(census.holders.0.len());
+            census
+                .holders
+                .at_least(needed)
+                .context("nothing was changed")?;
+            // A key in dispute has neither arrived nor left.
+            cluster_keys.extend(census.select(|key| match way {
+                Way::Over => key.standing == Standing::Held,
+                Way::Back => key.standing.is_logged() || key.standing == Standing::Stray,
+            }));
+        }
         let cluster = client.instance().unwrap_or_default().to_owned();
 
-        let signers = Signers::new(
-            &web3signer_records,
-            moves,
-            cluster_keys.iter().map(|entry| entry.pubkey).collect(),
-            cluster.clone(),
-        );
+        let signers = Signers::new(&web3signer_records, moves, cluster_keys, cluster.clone());
         Ok(Sides {
             database,
             web3signer_records,

@@ -5,7 +5,7 @@ use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, MoveReport, UNCHANGE
 use super::sides::{Sides, SidesArgs};
 use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
-use crate::beacon::{BeaconArgs, JustifiedArgs};
+use crate::beacon::{ANOTHER_SIGNER_RUNS, BeaconArgs, JustifiedArgs};
 use crate::confirm::require_confirmation;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
@@ -223,12 +223,19 @@ async fn run_preflight(
     let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
 
     if let Some(chain) = &importer.chain {
-        let live = chain.live_keys(moving).await?;
+        let mut new = moving.to_vec();
+        new.retain(|key| !sides.signers.is_held(key));
+        let live = chain.live_keys(&new).await?;
         // Web3Signer has kept signing since its records were first read.
         let validators = web3signer::read(&sides.database).await?.validators;
         let histories = validators.into_iter().filter_map(|it| it.history);
         let elsewhere = chain.signing_elsewhere(live, histories).await?;
-        result.refused.extend(elsewhere);
+        if !elsewhere.is_empty() {
+            result
+                .refused
+                .extend(new.iter().map(|key| (*key, ANOTHER_SIGNER_RUNS.to_owned())));
+            result.refused.extend(elsewhere);
+        }
     }
 
     importer.refresh_justified().await?;

@@ -416,7 +416,7 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
-async fn a_key_that_was_live_beyond_its_history_moves_only_with_a_flag_and_a_floor() {
+async fn if_one_key_was_live_beyond_its_history_all_move_only_with_a_flag_and_a_floor() {
     let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let postgres = Postgres::start(server.path());
     let _node = production_node(dir.path());
@@ -428,7 +428,7 @@ async fn a_key_that_was_live_beyond_its_history_moves_only_with_a_flag_and_a_flo
     site.postgres.sql(DATABASE, &attest);
     site.postgres.sql(DATABASE, &create_moves_table());
     let beacon = Beacon {
-        validators: site.keys.iter().map(|key| (*key, u64::MAX)).collect(),
+        validators: vec![(site.keys[1], u64::MAX)],
         ..Beacon::default()
     };
     let url = beacon.serve();
@@ -437,7 +437,7 @@ async fn a_key_that_was_live_beyond_its_history_moves_only_with_a_flag_and_a_flo
     flags.extend(["--yes", "--beacon-url", &url]);
     let (code, printed) = site.run("take-over", &flags);
     assert!(
-        code != 0 && printed.contains("signs elsewhere"),
+        code == 1 && printed.contains("signs elsewhere"),
         "{printed}"
     );
 

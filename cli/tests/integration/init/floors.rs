@@ -2,8 +2,9 @@
 //! beacon node, and what the operator is told.
 
 use super::beacon::Beacon;
-use super::site::{Site, assert_says, history_until};
+use super::site::{Site, assert_says, ended, history_until};
 use crate::common::{mainnet, patiently};
+use consigner_api::client::keys;
 use consigner_base::time::now_ms;
 use consigner_dev::signing::{Duty, Signed, Vote, public_keys};
 use consigner_keys::development::interop_secret;
@@ -13,6 +14,7 @@ use consigner_testkit::need;
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::{eventually, until};
 use serde_json::Value;
+use std::process::Command;
 use std::time::Duration;
 
 const IMPORT: &str = "keys import --dir cluster --web3signer-config keys";
@@ -31,13 +33,17 @@ fn single_node() -> Site {
     );
 
     wait_for_room();
-    // For a node that has a host to itself, `init` names the system's directory.
-    let mut run = site.command("run --config cluster/node1/consigner.yaml");
-    run.env("CONSIGNER_NODE_DATA_DIR", site.path("data"));
-    site.spawn("node1", &mut run);
+    site.spawn("node1", &mut on_node(&site, "run"));
     site.ends(0, "cluster init --dir cluster --wait 2min");
     site.ends(0, "cluster status --dir cluster --wait 2min");
     site
+}
+
+/// For a node that has a host to itself, `init` names the system's directory.
+fn on_node(site: &Site, line: &str) -> Command {
+    let mut command = site.command(&format!("{line} --config cluster/node1/consigner.yaml"));
+    command.env("CONSIGNER_NODE_DATA_DIR", site.path("data"));
+    command
 }
 
 async fn vote(site: &Site, public_key: PublicKey, source: u64, target: u64) -> Signed {
@@ -140,15 +146,18 @@ async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
 
     let url = beacon(|it| it.lacks_liveness = true);
     let line = format!("{IMPORT} --slashing-protection history.json --beacon-url {url}");
-    assert_says(&site.ends(1, &line), &["--allow-live-keys"]);
+    let said = site.ends(1, &line);
+    assert_says(&said, &["Repeat the command", "--track-liveness"]);
+    assert!(!said.contains("--allow-live-keys"), "{said}");
     assert_eq!(watermarks(&site), [] as [Value; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_signs_elsewhere_is_neither_imported_nor_resumed_without_the_flag() {
-    let site = single_node();
-    let secrets = [0, 1, 2].map(interop_secret);
-    let [stopped, running, undeposited] = secrets.each_ref().map(|it| it.public_key());
+async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
+    let mut site = single_node();
+    // The live key comes after the first batch.
+    let secrets = Vec::from_iter((0..102).map(interop_secret));
+    let [stopped, running] = [0, 99].map(|number| secrets[number].public_key());
     let epoch = current_epoch();
     site.write_keys(&secrets);
     site.write(
@@ -163,23 +172,43 @@ async fn a_key_that_signs_elsewhere_is_neither_imported_nor_resumed_without_the_
     let url = beacon.serve();
 
     let import = format!("{IMPORT} --slashing-protection history.json --beacon-url {url}");
-    let said = site.ends(3, &import);
+    let said = site.ends(1, &import);
     assert_says(
         &said,
         &[
+            &running.to_string(),
             "signs elsewhere",
-            "no deposit for 1 of these 3 keys",
-            "2 imported, 0 duplicate, 1 error",
+            "no deposit for 100 of these 102 keys",
+            "nothing was sent",
         ],
     );
-    let held = site.ends(0, "keys list --dir cluster");
-    assert_says(&held, &[&stopped.to_string(), &undeposited.to_string()]);
-    assert!(!held.contains(&running.to_string()), "{held}");
+    assert_eq!(watermarks(&site), [] as [Value; 0]);
 
-    let said = site.ends(0, &format!("{import} --allow-live-keys"));
-    assert_says(&said, &["1 imported, 2 duplicate"]);
+    site.write("keys.txt", &running.to_string());
+    let said = site.ends(
+        0,
+        &format!("{import} --pubkey-file keys.txt --allow-live-keys"),
+    );
+    assert_says(&said, &["1 imported, 0 duplicate, 0 error, 101 skipped"]);
 
-    // The floor of that import covers the epoch, but it is no record of a signature.
+    // Now the cluster itself can be why the key is live, although it has no record of that.
+    site.ends(0, &format!("{RESUME} --beacon-url {url}"));
+    assert_says(&site.ends(0, &import), &["101 imported, 1 duplicate"]);
+
+    // A restored cluster has signed nothing yet.
+    site.kill("node1");
+    site.shell("mv cluster lost; mv data lost");
+    site.ends(0, "init restore --dir lost --to cluster");
+    ended(
+        0,
+        &mut on_node(&site, "cluster restore --survivor lost/data --yes"),
+    );
+    site.spawn("node1", &mut on_node(&site, "run"));
+    let admin = site.client("admin", &site.host(1));
+    until("the restored keys", async || {
+        keys::list(&admin).await.is_ok()
+    })
+    .await;
     let said = site.ends(1, &format!("{RESUME} --beacon-url {url}"));
     assert_says(&said, &[&running.to_string(), "1 of the cluster's keys"]);
     site.ends(0, &format!("{RESUME} --beacon-url {url} --allow-live-keys"));

@@ -110,6 +110,7 @@ impl Liar {
             ),
             (Lie::KeysAreWhole, path::KEYS) => (response, key_list(&self.keys[..1], false)),
             (_, path::HOLDER) => (response, json!(self.follow(&body, &lie).await)),
+            (_, path::HOLDER_KEYS) => (response, json!({"data": []})),
             (_, path::KEYS) => (response, key_list(&self.keys, true)),
             (_, path::KEYS_IMPORT) => {
                 let import: ImportKeys<String> = serde_json::from_str(&body).unwrap();

@@ -3,18 +3,22 @@
 use super::cluster::{Cluster, IMPORT};
 use crate::init::site::assert_says;
 
-/// Runs the printed commands, with the test's files in place of the operator's.
-pub fn follow(cluster: &mut Cluster, steps: &str) {
-    for line in steps
+/// The printed commands, with the test's files in place of the operator's.
+pub fn printed_commands(steps: &str) -> impl Iterator<Item = String> {
+    let commands = steps
         .lines()
-        .filter_map(|it| it.strip_prefix("  consigner "))
-    {
-        let line = line
-            .replace(
-                "--from validator_keys --password-file password.txt",
-                "--web3signer-config keys",
-            )
-            .replace("cluster restore", "cluster restore --yes");
+        .filter_map(|it| it.strip_prefix("  consigner "));
+    commands.map(|line| {
+        line.replace(
+            "--from validator_keys --password-file password.txt",
+            "--web3signer-config keys",
+        )
+        .replace("cluster restore", "cluster restore --yes")
+    })
+}
+
+pub fn follow(cluster: &mut Cluster, steps: &str) {
+    for line in printed_commands(steps) {
         match line.strip_prefix("run --config cluster/") {
             Some(path) => cluster.site.start(path.split_once('/').unwrap().0),
             None => drop(cluster.site.ends(0, &line)),
@@ -107,7 +111,7 @@ async fn replace_a_wiped_host(cluster: &mut Cluster) {
         cluster.site.host(4)
     );
     let steps = cluster.site.ends(0, &replace);
-    let (join, import) = steps.split_once("Import all keys again").unwrap();
+    let (join, import) = steps.split_once("Repair the keys").unwrap();
 
     follow(cluster, join);
     cluster.assert_all_sign(4, &cluster.chain.randao(1)).await;

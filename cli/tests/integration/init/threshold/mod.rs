@@ -4,11 +4,12 @@ pub(super) mod cluster;
 mod files;
 #[path = "../../../../../chaos-tests/tests/integration/common/image.rs"]
 mod image;
-mod life;
+pub(super) mod life;
 #[cfg(feature = "postgres")]
 mod moves;
 mod orders;
-mod relay;
+pub(super) mod relay;
+mod repair;
 mod secrets;
 mod signing;
 mod tap;

@@ -108,7 +108,7 @@ pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
         );
     }
     cluster
-        .until_unavailable(key, &["consigner keys import"])
+        .until_unavailable(key, &["consigner keys repair"])
         .await;
     cluster.until_status_says("import is unfinished").await;
 
@@ -272,7 +272,7 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
     let [key, other, _] = cluster.keys();
     cluster.kill("node4");
     cluster
-        .until_status_says("NEW_ID`. Then run `consigner keys import`")
+        .until_status_says("NEW_ID`. Then run `consigner keys repair`")
         .await;
     let target = cluster.until_votes(key).await;
 

@@ -35,20 +35,7 @@ pub struct Relay {
 
 impl Relay {
     pub async fn to(site: &Site, place: u16) -> Arc<Self> {
-        let file = |name: &str| site.path(&format!("cluster/node{place}/tls/{name}"));
-        let tls = ListenerTls::from(ServerTls {
-            cert: file(&format!("node{place}-api.pem")),
-            key: file(&format!("node{place}-api.key")),
-            client_ca: file("admins-ca.pem"),
-        });
-        let options = ListenerOptions {
-            name: "relay".into(),
-            addr: "127.0.0.1:0".parse().unwrap(),
-            tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
-            limits: ListenerLimits::default(),
-        };
-        let listener = HttpListener::bind(options).await.unwrap();
-
+        let listener = listen_as(site, place, "127.0.0.1:0").await;
         let relay = Arc::new(Self {
             address: listener.local_addr().to_string(),
             bodies: Mutex::default(),
@@ -86,11 +73,8 @@ impl Relay {
             answer.body = forged.clone();
         }
 
-        let mut response = Response::new(self.record(answer.body, Self::name_own_key).into());
-        *response.status_mut() = answer.status;
-        *response.headers_mut() = answer.headers;
-        response.headers_mut().remove(http::header::CONTENT_LENGTH);
-        Ok(response)
+        answer.body = self.record(answer.body, Self::name_own_key);
+        Ok(pass_on(answer))
     }
 
     fn record(&self, body: Bytes, edit: fn(&Self, &mut Value)) -> Bytes {
@@ -139,4 +123,30 @@ impl Relay {
             .push(secret.expose_hex().to_string());
         Parcel::of_secret(key, &secret, self.keyholder.get().unwrap()).unwrap()
     }
+}
+
+/// Listens for administrators, with the certificate of the node at this place.
+pub async fn listen_as(site: &Site, place: u16, address: &str) -> HttpListener {
+    let file = |name: &str| site.path(&format!("cluster/node{place}/tls/{name}"));
+    let tls = ListenerTls::from(ServerTls {
+        cert: file(&format!("node{place}-api.pem")),
+        key: file(&format!("node{place}-api.key")),
+        client_ca: file("admins-ca.pem"),
+    });
+    let options = ListenerOptions {
+        name: "relay".into(),
+        addr: address.parse().unwrap(),
+        tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
+        limits: ListenerLimits::default(),
+    };
+    HttpListener::bind(options).await.unwrap()
+}
+
+/// A node's answer, whose body may have been changed.
+pub fn pass_on(answer: consigner_net::Response) -> Response<Full<Bytes>> {
+    let mut response = Response::new(answer.body.into());
+    *response.status_mut() = answer.status;
+    *response.headers_mut() = answer.headers;
+    response.headers_mut().remove(http::header::CONTENT_LENGTH);
+    response
 }

@@ -1,0 +1,184 @@
+//! Decrypts the keys of the sources, and gathers them into batches.
+
+use super::batch::{BATCH, OpenedKey};
+use super::report::KeyOutcome;
+use super::selection::Selection;
+use crate::output;
+use crate::progress::{Progress, format_duration};
+use consigner_base::error::one_line;
+use consigner_key_services::fetcher;
+use consigner_keys::DecryptPool;
+use consigner_keys::source::{
+    Candidate, Loaded, Loading, Material, Outcome, Progress as LoadingProgress, SourceError,
+};
+use consigner_rules::PublicKey;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+
+/// A partial batch is sent after this long, so that less decryption work is lost if the command is
+/// interrupted.
+const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
+
+pub(super) const TWO_SIGNERS: &str =
+    "the slashing protection file proves that two signers ran with this key: stop the other signer";
+
+/// Yields only the keys that the selection sends.
+pub(super) struct Opening {
+    /// The keys to send, with their origins. Complete only after [`Self::name_all`].
+    pub(super) named: BTreeMap<PublicKey, String>,
+    has_unnamed: bool,
+    opened_early: VecDeque<Result<OpenedKey, KeyOutcome>>,
+    loading: Loading,
+    progress: Progress,
+}
+
+impl Opening {
+    pub(super) fn new(
+        mut candidates: Vec<Candidate>,
+        pool: DecryptPool,
+        selection: Arc<Selection>,
+    ) -> Self {
+        candidates.sort_by_key(|it| !it.public_key.is_some_and(|key| selection.is_silent(&key)));
+
+        // A key that its client has disabled is expected to sign elsewhere.
+        let enabled = candidates
+            .iter()
+            .filter(|it| !matches!(it.material, Material::Failed(SourceError::Disabled(_))));
+        let named = enabled
+            .filter_map(|it| Some((it.public_key?, it.origin.clone())))
+            .filter(|(key, _)| selection.sends(key))
+            .collect();
+        let has_unnamed = candidates
+            .iter()
+            .any(|it| it.public_key.is_none() && !matches!(it.material, Material::Failed(_)));
+
+        let stays = move |key: &PublicKey| !selection.sends(key);
+        Self {
+            named,
+            has_unnamed,
+            opened_early: VecDeque::new(),
+            loading: Loading::new(candidates, pool, Some(fetcher()), stays),
+            progress: Progress::new("imported", "keys", 0),
+        }
+    }
+
+    /// Decrypts everything now, if a wallet or a remote secret shows its keys no sooner.
+    pub(super) async fn name_all(&mut self) {
+        while self.has_unnamed
+            && let Some(opened) = decrypt_next(&mut self.loading, &mut self.progress).await
+        {
+            if let Ok(key) = &opened {
+                self.named.insert(key.public_key, key.origin.clone());
+            }
+            self.opened_early.push_back(opened);
+        }
+        self.progress.finish();
+    }
+
+    async fn next(&mut self) -> Option<Result<OpenedKey, KeyOutcome>> {
+        match self.opened_early.pop_front() {
+            Some(opened) => Some(opened),
+            None => decrypt_next(&mut self.loading, &mut self.progress).await,
+        }
+    }
+
+    /// Decrypts the keys and forwards them in batches, until `abort_reason` is set. Returns the
+    /// outcomes of the keys that were not forwarded.
+    pub(super) async fn forward(
+        mut self,
+        conflicting: &BTreeSet<PublicKey>,
+        batches: mpsc::Sender<Vec<OpenedKey>>,
+        abort_reason: &OnceLock<String>,
+    ) -> Vec<KeyOutcome> {
+        let mut unsent = Vec::new();
+        let mut batch = Vec::new();
+        let mut last_sent = Instant::now();
+
+        while abort_reason.get().is_none()
+            && let Some(opened) = self.next().await
+        {
+            match opened {
+                Ok(key) if conflicting.contains(&key.public_key) => {
+                    let reason = format!("{TWO_SIGNERS}, then pass the key with --accept");
+                    unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), reason));
+                }
+                Ok(key) => batch.push(key),
+                Err(mut outcome) => {
+                    if outcome.status == "duplicate"
+                        && outcome.pubkey.is_some_and(|key| conflicting.contains(&key))
+                    {
+                        outcome.append(TWO_SIGNERS);
+                    }
+                    unsent.push(outcome);
+                }
+            }
+
+            if batch.len() >= BATCH || (!batch.is_empty() && last_sent.elapsed() > BATCH_AGE_MAX) {
+                let _receiver_outlives_us = batches.send(std::mem::take(&mut batch)).await;
+                last_sent = Instant::now();
+            }
+        }
+
+        if !batch.is_empty() {
+            let _receiver_outlives_us = batches.send(batch).await;
+        }
+        unsent
+    }
+}
+
+/// Returns the next decrypted key, or why it is skipped. Prints progress and warnings.
+pub(in crate::keys) async fn decrypt_next(
+    loading: &mut Loading,
+    progress: &mut Progress,
+) -> Option<Result<OpenedKey, KeyOutcome>> {
+    let Loaded {
+        origin,
+        public_key,
+        warnings,
+        outcome,
+    } = loading.next().await?;
+
+    let reached = loading.progress();
+    progress.show(|| describe_progress(&reached));
+    for warning in warnings {
+        progress.finish();
+        output::stderr_line(&format!("warning: {warning}"));
+    }
+
+    Some(match outcome {
+        Outcome::Secret(secret) => {
+            let public_key = public_key.unwrap_or_else(|| secret.public_key());
+            Ok(OpenedKey {
+                origin,
+                public_key,
+                secret,
+            })
+        }
+        Outcome::Known => Err(KeyOutcome::duplicate(
+            origin,
+            public_key,
+            "already in the cluster".to_owned(),
+        )),
+        Outcome::Duplicate { of } => Err(KeyOutcome::duplicate(
+            origin,
+            public_key,
+            format!("same as {of}"),
+        )),
+        Outcome::Failed(error) => Err(KeyOutcome::failed(origin, public_key, one_line(&error))),
+    })
+}
+
+/// Describes the progress of the decryption; sending adds little time.
+fn describe_progress(progress: &LoadingProgress) -> String {
+    let head = format!("{} of {} keys", progress.done, progress.total);
+    match progress.remaining() {
+        Some(left) => format!(
+            "{head}, {:.1} decrypted per second, {} left",
+            progress.secrets_per_s(),
+            format_duration(left)
+        ),
+        None => head,
+    }
+}

@@ -1,0 +1,243 @@
+//! Chooses which keys of the sources an import or a repair sends, and accounts for the others.
+
+use super::report::{DUPLICATE, KeyOutcome};
+use crate::holders::Inventory;
+use consigner_api::client::holders::Census;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::census::{Standing, spare_holders};
+use consigner_rules::threshold::command::is_dealt;
+use std::collections::{BTreeMap, BTreeSet};
+
+const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
+     delete`, and import it again with the history that the deletion writes";
+
+/// Which keys the operator means.
+pub(super) enum Scope {
+    /// Every key of the sources.
+    All,
+    Named(BTreeSet<PublicKey>),
+    /// Those that the cluster has.
+    Repair,
+}
+
+pub(super) struct Selection {
+    scope: Scope,
+    wants_fresh_shares: bool,
+    /// The cluster has these, and they need nothing.
+    pub(super) complete: BTreeSet<PublicKey>,
+    /// The cluster's keys that need new shares, each with whether it signs now.
+    due: BTreeMap<PublicKey, bool>,
+    /// Those among them that only the log vouches for.
+    pub(super) unconfirmed: Vec<PublicKey>,
+    /// The keys that are not sent, and count as errors.
+    refused: BTreeMap<PublicKey, String>,
+    /// The other keys that the log lacks, but the holders have.
+    strays: BTreeMap<PublicKey, String>,
+}
+
+impl Selection {
+    pub(super) fn new(inventory: &Inventory, scope: Scope, wants_fresh_shares: bool) -> Self {
+        let mut selection = Self {
+            scope,
+            wants_fresh_shares,
+            complete: BTreeSet::new(),
+            due: BTreeMap::new(),
+            unconfirmed: Vec::new(),
+            refused: BTreeMap::new(),
+            strays: BTreeMap::new(),
+        };
+
+        if inventory.census.is_none() || selection.is_repair() {
+            selection.complete.extend(inventory.whole_keys());
+        } else {
+            selection.refused.extend(
+                inventory
+                    .whole_keys()
+                    .map(|key| (key, HELD_WHOLE.to_owned())),
+            );
+        }
+        if let Some(census) = &inventory.census {
+            selection.add_threshold_keys(census);
+        }
+        selection
+    }
+
+    fn add_threshold_keys(&mut self, census: &Census) {
+        let repairable = census.repairable();
+        for (key, entry) in &census.keys {
+            if !repairable.contains(key) {
+                let dispute = census.dispute(key).map(|reason| (*key, reason));
+                if self.is_repair() {
+                    self.refused.extend(dispute);
+                } else if entry.standing == Standing::Stray {
+                    self.strays.extend(dispute);
+                } else if entry.standing == Standing::Unconfirmed {
+                    self.due.insert(*key, false);
+                    self.unconfirmed.push(*key);
+                }
+            } else if is_dealt(&entry.reports) && !self.wants_fresh_shares {
+                self.complete.insert(*key);
+            } else {
+                self.due
+                    .insert(*key, spare_holders(&entry.reports, 0).is_some());
+                self.unconfirmed
+                    .extend((entry.standing == Standing::Unconfirmed).then_some(*key));
+            }
+        }
+    }
+
+    pub(super) const fn is_repair(&self) -> bool {
+        matches!(self.scope, Scope::Repair)
+    }
+
+    pub(super) fn has_repairs(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(super) fn sends(&self, key: &PublicKey) -> bool {
+        self.is_meant(key) && !self.complete.contains(key) && !self.refused.contains_key(key)
+    }
+
+    /// Whether the cluster has this key, but cannot sign with it.
+    pub(super) fn is_silent(&self, key: &PublicKey) -> bool {
+        self.due.get(key) == Some(&false)
+    }
+
+    fn is_meant(&self, key: &PublicKey) -> bool {
+        match &self.scope {
+            Scope::All => true,
+            Scope::Named(keys) => keys.contains(key),
+            Scope::Repair => {
+                self.due.contains_key(key)
+                    || self.complete.contains(key)
+                    || self.refused.contains_key(key)
+            }
+        }
+    }
+
+    /// What the operator must hear before these keys are sent, with the keys that it concerns.
+    pub(super) fn question(&self, to_send: &[PublicKey]) -> Option<(String, Vec<PublicKey>)> {
+        if self.is_repair() {
+            let question = format!(
+                "The holders are new, so the log alone says that the {} keys above are the \
+                 cluster's. If one of them signs elsewhere, run `consigner keys delete` for it first.",
+                self.unconfirmed.len()
+            );
+            return (!self.unconfirmed.is_empty()).then(|| (question, self.unconfirmed.clone()));
+        }
+
+        // Unless all the cluster's keys are unconfirmed, such a key may be a forged entry.
+        let is_doubtful = |key: &PublicKey| {
+            self.unconfirmed.len() < self.due.len() && self.unconfirmed.binary_search(key).is_ok()
+        };
+        let (repaired, added): (Vec<PublicKey>, Vec<PublicKey>) = to_send
+            .iter()
+            .partition(|key| self.due.contains_key(key) && !is_doubtful(key));
+        let question = format!(
+            "This import repairs {} keys, and also adds the {} keys above. A key that signs \
+             elsewhere gets slashed. To add none, run `consigner keys repair` instead.",
+            repaired.len(),
+            added.len()
+        );
+        (!repaired.is_empty() && !added.is_empty()).then_some((question, added))
+    }
+
+    /// What the command will cost, if it stops keys that sign.
+    pub(super) fn describe_cost(&self) -> Option<String> {
+        let signing = self
+            .due
+            .iter()
+            .filter(|(key, signs)| **signs && self.sends(key))
+            .count();
+        (signing > 0).then(|| {
+            format!(
+                "up to {signing} keys that sign now get new shares; each then signs no vote and no \
+                 block until the next epoch"
+            )
+        })
+    }
+
+    /// Gives the reason why a key of the sources was not opened, if that was this selection.
+    pub(super) fn explain(&self, outcome: KeyOutcome) -> KeyOutcome {
+        let Some(key) = outcome.pubkey else {
+            // If one of the cluster's keys was in there, it is reported as missing.
+            return if self.is_repair() {
+                outcome.skipped(None)
+            } else {
+                outcome
+            };
+        };
+
+        if !self.is_meant(&key) {
+            let reason = if self.is_repair() {
+                "not a key of this cluster"
+            } else {
+                "not in --pubkey-file"
+            };
+            return outcome.skipped(Some(reason));
+        }
+        match self.refused.get(&key) {
+            Some(reason) => KeyOutcome::failed(outcome.origin, Some(key), reason.clone()),
+            None if self.is_repair()
+                && self.complete.contains(&key)
+                && outcome.status != DUPLICATE =>
+            {
+                outcome.skipped(None)
+            }
+            None => outcome,
+        }
+    }
+
+    /// The errors and the warnings about keys that need something, but are not among `found`.
+    pub(super) fn describe_missing(
+        &self,
+        found: &BTreeSet<PublicKey>,
+    ) -> (Vec<KeyOutcome>, Vec<String>) {
+        let mut errors = BTreeMap::new();
+        let mut warnings = Vec::new();
+        match &self.scope {
+            Scope::All => {}
+            Scope::Named(keys) => {
+                let missing = keys
+                    .difference(found)
+                    .filter(|key| !self.complete.contains(key));
+                errors.extend(
+                    missing.map(|key| (*key, format!("the keystore of {key} was not found"))),
+                );
+            }
+            Scope::Repair => errors.extend(
+                self.refused
+                    .clone()
+                    .into_iter()
+                    .filter(|(key, _)| !found.contains(key)),
+            ),
+        }
+
+        for (key, signs) in self.due.iter().filter(|(key, _)| !found.contains(key)) {
+            let effect = if *signs {
+                "it keeps its old shares"
+            } else {
+                "it cannot sign"
+            };
+            let reason = format!(
+                "the keystore of {key} was not found, so {effect}. Run `consigner keys repair` with \
+                 that keystore, or `consigner keys delete` if the validator has no more duties"
+            );
+            if self.is_meant(key) && (self.is_repair() || self.wants_fresh_shares) {
+                errors.insert(*key, reason);
+            } else if !self.wants_fresh_shares {
+                warnings.push(reason);
+            }
+        }
+
+        let strays = self
+            .strays
+            .iter()
+            .filter(|(key, _)| !(found.contains(key) && self.sends(key)));
+        warnings.extend(strays.map(|(key, reason)| format!("{key}: {reason}")));
+        let errors = errors
+            .into_iter()
+            .map(|(key, reason)| KeyOutcome::failed("-".to_owned(), Some(key), reason));
+        (errors.collect(), warnings)
+    }
+}
