@@ -114,7 +114,7 @@ const EXAMPLES: &str = "Examples:
   consigner connect --listen unix:/run/consigner/connect.sock --dir ./consigner-dev
   consigner connect --dir ./consigner-dev --keymanager-listen 127.0.0.1:9900
 
-Then, on the same machine:
+Then start the client on the same machine, with a new data folder and no keystores:
   Prysm      --validators-external-signer-url=http://127.0.0.1:9900
              --validators-external-signer-public-keys=http://127.0.0.1:9900/api/v1/eth2/publicKeys
   Nimbus     --web3-signer-url=http://127.0.0.1:9900
@@ -123,7 +123,7 @@ Then, on the same machine:
   Vero       --remote-signer-url http://127.0.0.1:9900
   Teku       --validators-external-signer-url=http://127.0.0.1:9900
              --validators-external-signer-public-keys=external-signer
-  Lighthouse url: http://127.0.0.1:9900 in validator_definitions.yml
+  Lighthouse url: http://127.0.0.1:9900 in validator_definitions.yml, and --disable-auto-discover
 
 Certificates and the token are read again when they change, and on SIGHUP; SIGTERM lets requests finish.
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";

@@ -239,8 +239,9 @@ impl<'s> Translation<'s> {
         let message = format!(
             "THE HISTORY IN THIS DATABASE IS NOT READ, and Consigner cannot stop a Web3Signer \
              that still uses the database. Consigner therefore does not sign with those keys yet. \
-             Move the keys with `consigner keys take-over --web3signer-db {url}`, then leave this \
-             option out (docs/getting-started/migration.md)"
+             Move the keys with `consigner keys take-over --web3signer-db {url}`. Leave this \
+             option out only once Web3Signer is retired, and the key sources hold no key that signs \
+             elsewhere (docs/getting-started/migration.md)"
         );
 
         self.warn(given, &message);
