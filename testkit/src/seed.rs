@@ -2,6 +2,7 @@
 //! the scheduled run chooses another each time.
 
 use proptest::test_runner::{Config, RngSeed};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::ops::Range;
 
 /// The variable that chooses a seed, and its older name.
@@ -41,5 +42,24 @@ pub fn cases(cases: u32) -> Config {
         rng_seed: RngSeed::Fixed(seed()),
         failure_persistence: None,
         ..Config::default()
+    }
+}
+
+/// Draws the steps of a test from [`seed`].
+#[derive(Debug)]
+pub struct Dice(DefaultHasher);
+
+impl Dice {
+    /// The same seed and toolchain give the same draws.
+    pub fn seeded() -> Self {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_u64(seed());
+        Self(hasher)
+    }
+
+    /// A number from 0 to `limit - 1`.
+    pub fn below(&mut self, limit: usize) -> usize {
+        self.0.write_u8(0);
+        self.0.finish() as usize % limit
     }
 }

@@ -12,6 +12,7 @@ mod floors;
 mod key_tools;
 mod long_exits;
 mod machines;
+mod operator;
 mod revocation;
 mod runbooks;
 mod running;

@@ -1,0 +1,230 @@
+//! What the operator does, and what it concludes from each command.
+
+use super::Operator;
+use super::front::{Fault, Lie};
+use crate::init::threshold::life::printed_commands;
+use consigner_rules::PublicKey;
+use consigner_rules::interchange::Interchange;
+use consigner_testkit::wait::until;
+use std::collections::BTreeSet;
+
+const LIST: &str = "keys list --dir cluster";
+
+impl Operator {
+    pub async fn import(&mut self) {
+        let Some(key) = self.draw_key(&self.here.clone()) else {
+            return;
+        };
+        let was_elsewhere = self.judge.elsewhere.contains(&key);
+        let history = self.judge.stop_elsewhere(key, &self.cluster);
+        self.cluster.site.write("history.json", &history);
+        self.deleted.remove(&key);
+
+        let import = self.import_command(&[key].into());
+        let fault = self.draw_fault(&[Lie::RefusesToRecord, Lie::ForgetsDeletions]);
+        let said = self
+            .run(
+                &format!("{import} --slashing-protection history.json"),
+                fault,
+            )
+            .await;
+        match said.code {
+            Some(0) => drop(self.here.insert(key)),
+            // The help says that this run has added no key.
+            Some(1) if was_elsewhere => self.judge.start_elsewhere(key, None),
+            _ => {}
+        }
+    }
+
+    /// The manual says that a deleted key stays out unless it comes with its history.
+    pub async fn import_old_folder(&mut self) {
+        let import = self.import_command(&(&self.here | &self.deleted));
+        let fault = self.draw_fault(&[Lie::ForgetsDeletions, Lie::InventsKeys]);
+        self.run(&import, fault).await;
+    }
+
+    pub async fn move_away(&mut self) {
+        if let Some(key) = self.draw_key(&self.judge.elsewhere.clone()) {
+            let lies = [
+                Lie::ForgesHistory(0),
+                Lie::ForgesHistory(u64::MAX),
+                Lie::HidesKeys,
+            ];
+            let fault = self.draw_fault(&lies);
+            self.delete(key, fault).await;
+        }
+    }
+
+    /// Returns the listed keys. If the command succeeds, the others are not here.
+    pub async fn list(&mut self) -> Vec<PublicKey> {
+        let fault = self.draw_fault(&[Lie::HidesKeys]);
+        let said = self.run(LIST, fault).await;
+        let (listed, absent): (Vec<_>, Vec<_>) = self
+            .cluster
+            .keys()
+            .into_iter()
+            .partition(|key| said.text.contains(&key.to_string()));
+        for key in absent.into_iter().filter(|_| said.code == Some(0)) {
+            self.here.remove(&key);
+            self.judge.start_elsewhere(key, None);
+        }
+        listed
+    }
+
+    pub async fn retire(&mut self) {
+        for key in self.list().await {
+            let fault = self.draw_fault(&[Lie::ForgesHistory(0)]);
+            self.delete(key, fault).await;
+        }
+        self.list().await;
+    }
+
+    /// The first host stays, since it is the one that lies.
+    pub async fn replace(&mut self, count: usize) {
+        let others = Vec::from_iter(self.nodes.keys().copied().skip(1));
+        let first = self.dice.below(others.len());
+        for place in others.into_iter().cycle().skip(first).take(count) {
+            // A host is taken away only while the status allows it.
+            if self
+                .run("cluster status --dir cluster", Fault::default())
+                .await
+                .code
+                != Some(0)
+            {
+                self.settle().await;
+            }
+
+            let new = self.nodes.values().max().unwrap() + 1;
+            let old = self.nodes.insert(place, new).unwrap();
+            self.cluster.kill(&format!("node{old}"));
+            let host = self.cluster.site.host(place);
+            let steps = self
+                .must(&format!("init node --dir cluster {host} --replaces {old}"))
+                .await;
+            self.follow(
+                &steps,
+                &[Lie::ForgetsDeletions, Lie::InventsKeys, Lie::HidesKeys],
+            )
+            .await;
+        }
+        self.import_old_folder().await;
+    }
+
+    pub async fn back_up(&mut self) {
+        self.settle().await;
+        self.cluster
+            .site
+            .write("PASSPHRASE", "a passphrase for the test");
+        self.cluster.site.shell("rm -f BACKUP");
+        self.must("cluster backup --dir cluster --to BACKUP --passphrase-file PASSPHRASE")
+            .await;
+        self.in_backup = self.here.clone();
+    }
+
+    pub async fn restore(&mut self) {
+        for id in self.nodes.values() {
+            self.cluster.kill(&format!("node{id}"));
+        }
+        self.cluster.site.shell("mv cluster lost");
+        let mut steps = self.must("init restore --dir lost --to cluster").await;
+        for key in &self.in_backup - &self.here {
+            steps = steps.replace(
+                "--resume-at-epoch",
+                &format!("--deleted {key} --resume-at-epoch"),
+            );
+        }
+
+        let are_disks_left = self.has_shares && self.dice.below(2) == 0;
+        for id in self.nodes.values().skip(1).filter(|_| are_disks_left) {
+            self.cluster.site.shell(&format!(
+                "mkdir -m 700 cluster/node{id}/data; cp -p lost/node{id}/data/keyholder-watermarks cluster/node{id}/data"
+            ));
+        }
+        self.deleted.clear();
+        // New holders must believe the log, which is why the manual has the operator check it.
+        self.follow(&steps, &[Lie::ForgetsDeletions, Lie::RefusesToRecord])
+            .await;
+        self.settle().await;
+    }
+
+    /// Brings every key to where the operator wants it, while no fault happens.
+    pub async fn settle(&mut self) {
+        let listed = self.run(LIST, Fault::default()).await.text;
+        for key in self.cluster.keys() {
+            let has_left =
+                self.judge.elsewhere.contains(&key) && !listed.contains(&key.to_string());
+            if !self.here.contains(&key) && !has_left {
+                self.delete(key, Fault::default()).await;
+            }
+        }
+
+        if !self.here.is_empty() {
+            let accept = String::from_iter(self.here.iter().map(|key| format!(" --accept {key}")));
+            self.must(&(self.import_command(&self.here) + &accept))
+                .await;
+        }
+        self.cluster.until_ready();
+    }
+
+    /// Runs the commands that `init` has printed. The one about keys gets all keystores, and a fault.
+    async fn follow(&mut self, steps: &str, lies: &[Lie]) {
+        for line in printed_commands(steps) {
+            if let Some(path) = line.strip_prefix("run --config cluster/") {
+                self.start(path.split_once('/').unwrap().0);
+            } else if line.starts_with("keys ") {
+                let fault = self.draw_fault(lies);
+                self.run(&line, fault).await;
+                self.try_to_slash().await;
+            } else if line.starts_with("cluster status") {
+                self.cluster.until_status_says("The only node serves").await;
+            } else if line.starts_with("cluster join-token") {
+                // It fails while the others elect a leader in place of the lost host.
+                until(&line, async || {
+                    self.run(&line, Fault::default()).await.code == Some(0)
+                })
+                .await;
+            } else {
+                self.must(&line).await;
+            }
+        }
+    }
+
+    async fn delete(&mut self, key: PublicKey, fault: Fault) {
+        let line =
+            format!("keys delete --dir cluster {key} --slashing-protection-out exported.json");
+        let said = self.run(&line, fault).await;
+        self.here.remove(&key);
+
+        let row = said
+            .text
+            .lines()
+            .find_map(|line| line.strip_prefix(&key.to_string()));
+        let Some(status @ ("deleted" | "not_active" | "not_found")) =
+            row.and_then(|it| it.split_whitespace().next())
+        else {
+            return;
+        };
+        self.deleted.extend((status == "deleted").then_some(key));
+        let file = Interchange::parse(self.cluster.site.read("exported.json")).unwrap();
+        self.judge.start_elsewhere(key, file.reduce().first());
+    }
+
+    fn draw_key(&mut self, except: &BTreeSet<PublicKey>) -> Option<PublicKey> {
+        let keys = &BTreeSet::from(self.cluster.keys()) - except;
+        keys.iter().nth(self.dice.below(keys.len().max(1))).copied()
+    }
+
+    /// Fills a folder with just these keys.
+    fn import_command(&self, keys: &BTreeSet<PublicKey>) -> String {
+        let chosen = (0..)
+            .zip(self.cluster.keys())
+            .filter(|(_, key)| keys.contains(key));
+        let copies = String::from_iter(
+            chosen.map(|(number, _)| format!("; cp -p keys/{number}.yaml chosen")),
+        );
+        self.cluster
+            .site
+            .shell(&format!("rm -rf chosen; mkdir chosen{copies}"));
+        "keys import --dir cluster --web3signer-config chosen".to_owned()
+    }
+}

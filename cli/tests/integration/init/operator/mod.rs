@@ -1,0 +1,240 @@
+//! A seeded operator moves keys in and out, replaces hosts and restores the cluster, while commands
+//! are killed and one node lies. It knows only what the commands print and their exit codes, and
+//! runs a key in a second signer as soon as they say that it may.
+
+#![expect(
+    clippy::print_stdout,
+    reason = "a failed test shows what the operator saw"
+)]
+
+mod front;
+mod jobs;
+mod judge;
+
+use super::threshold::cluster::Cluster;
+use consigner_rules::PublicKey;
+use consigner_testkit::capacity::wait_for_room;
+use consigner_testkit::process::Process;
+use consigner_testkit::seed::Dice;
+use consigner_testkit::wait::eventually;
+use front::{Fault, Front, Lie};
+use judge::Judge;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::sync::Arc;
+
+#[derive(Debug, Clone, Copy)]
+enum Job {
+    Import,
+    /// Imports a folder from which the keystores of deleted keys were never removed.
+    ImportOldFolder,
+    Delete,
+    List,
+    Retire,
+    /// Replaces this many hosts, each with its repair.
+    Replace(usize),
+    BackUp,
+    Restore,
+}
+
+/// Each run does these in another order.
+const JOBS: [(Job, usize); 9] = [
+    (Job::Import, 7),
+    (Job::ImportOldFolder, 2),
+    (Job::Delete, 4),
+    (Job::List, 3),
+    (Job::Retire, 1),
+    (Job::Replace(1), 1),
+    (Job::Replace(3), 1),
+    (Job::BackUp, 1),
+    (Job::Restore, 1),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn whole_keys_never_sign_in_two_places() {
+    play(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn threshold_keys_never_sign_in_two_places_though_a_node_lies() {
+    play(true).await;
+}
+
+async fn play(has_shares: bool) {
+    let mut operator = Operator::install(has_shares).await;
+    let mut jobs = Vec::from_iter(JOBS.into_iter().flat_map(|(job, times)| vec![job; times]));
+    while !jobs.is_empty() {
+        let job = jobs.swap_remove(operator.dice.below(jobs.len()));
+        println!("\n=== {job:?}");
+        match job {
+            Job::Import => operator.import().await,
+            Job::ImportOldFolder => operator.import_old_folder().await,
+            Job::Delete => operator.move_away().await,
+            Job::List => drop(operator.list().await),
+            Job::Retire => operator.retire().await,
+            Job::Replace(count) => operator.replace(count).await,
+            Job::BackUp => operator.back_up().await,
+            Job::Restore => operator.restore().await,
+        }
+        operator.try_to_slash().await;
+    }
+
+    operator.settle().await;
+    operator.until_all_vote().await;
+    operator.try_to_slash().await;
+}
+
+struct Operator {
+    cluster: Cluster,
+    front: Arc<Front>,
+    judge: Judge,
+    dice: Dice,
+    has_shares: bool,
+    /// The id of the node at each place.
+    nodes: BTreeMap<u16, u64>,
+    /// The keys that a command has confirmed. Those that are neither here nor elsewhere run nowhere.
+    here: BTreeSet<PublicKey>,
+    /// The keys that this cluster has reported as deleted, and that have stayed out.
+    deleted: BTreeSet<PublicKey>,
+    in_backup: BTreeSet<PublicKey>,
+}
+
+/// How a command has ended.
+struct Said {
+    /// `None` if it was killed.
+    code: Option<i32>,
+    text: String,
+}
+
+impl Operator {
+    async fn install(has_shares: bool) -> Self {
+        let (hosts, flags) = if has_shares {
+            (4, "--threshold")
+        } else {
+            (3, "")
+        };
+        let cluster = Cluster::init(hosts, flags);
+        let keys = cluster.keys();
+        let mut operator = Self {
+            front: Front::serve(&cluster.site, keys.to_vec()).await,
+            cluster,
+            judge: Judge::default(),
+            dice: Dice::seeded(),
+            has_shares,
+            nodes: (1..=hosts).zip(1..).collect(),
+            here: BTreeSet::new(),
+            deleted: BTreeSet::new(),
+            in_backup: BTreeSet::new(),
+        };
+
+        wait_for_room();
+        for node in operator.cluster.nodes() {
+            operator.start(&node);
+        }
+        operator
+            .must("cluster init --dir cluster --wait 2min")
+            .await;
+        operator.cluster.until_ready();
+
+        // In a gradual migration, a key still signs where it always has.
+        let (elsewhere, here) = keys.split_at(operator.dice.below(2));
+        operator.judge.elsewhere.extend(elsewhere);
+        operator.here.extend(here);
+        operator.back_up().await;
+        operator.until_all_vote().await;
+        operator
+    }
+
+    fn start(&mut self, node: &str) {
+        let site = &mut self.cluster.site;
+        let mut run = site.command(&format!("run --config cluster/{node}/consigner.yaml"));
+        if node == "node1" {
+            run.env("CONSIGNER_API_LISTEN", &self.front.node_address);
+        }
+        site.spawn(node, &mut run);
+    }
+
+    async fn try_to_slash(&mut self) {
+        let keys = self.cluster.keys();
+        self.judge
+            .try_to_slash(&self.cluster, &self.front, &keys)
+            .await;
+    }
+
+    async fn until_all_vote(&mut self) {
+        let keys = self.cluster.keys();
+        self.judge.until_all_vote(&self.cluster, &keys).await;
+    }
+
+    /// `lies` are those that could mislead the command.
+    fn draw_fault(&mut self, lies: &[Lie]) -> Fault {
+        let changes = if self.has_shares { 3 } else { 1 };
+        Fault {
+            lie: lies
+                .get(self.dice.below(lies.len() + 1))
+                .copied()
+                .filter(|_| self.has_shares),
+            dies_at: (self.dice.below(4) == 0).then(|| self.dice.below(changes)),
+            arrives: self.dice.below(2) == 0,
+        }
+    }
+
+    async fn must(&mut self, line: &str) -> String {
+        let said = self.run(line, Fault::default()).await;
+        assert_eq!(said.code, Some(0), "{line}");
+        said.text
+    }
+
+    /// Adds `--old-holders-stopped` if the command asks for it, since that is always true here.
+    async fn run(&mut self, line: &str, fault: Fault) -> Said {
+        const WAIVER: &str = "--old-holders-stopped";
+        if fault.lie == Some(Lie::HidesKeys) {
+            self.front
+                .write_to_log(&Vec::from_iter(self.here.first().copied()), false)
+                .await;
+        } else if fault.lie == Some(Lie::InventsKeys) {
+            self.front
+                .write_to_log(&Vec::from_iter(self.judge.elsewhere.clone()), true)
+                .await;
+        }
+
+        let said = self.run_once(line, fault);
+        if said.code != Some(0)
+            && said.text.contains(&format!("pass {WAIVER}"))
+            && !line.contains(WAIVER)
+        {
+            return self.run_once(&format!("{line} {WAIVER}"), fault);
+        }
+        said
+    }
+
+    fn run_once(&self, line: &str, fault: Fault) -> Said {
+        let site = &self.cluster.site;
+        site.shell("rm -f exported.json");
+        let file = File::create(site.path("said")).unwrap();
+        self.front.set(fault);
+        let mut command = site.command(line);
+        command
+            .stdin(std::process::Stdio::null())
+            .stdout(file.try_clone().unwrap())
+            .stderr(file);
+
+        let mut child = Process(command.spawn().unwrap());
+        let status = eventually(line, || {
+            if self.front.is_holding() {
+                child.kill().unwrap();
+            }
+            child.try_wait().unwrap()
+        });
+        self.front.set(Fault::default());
+
+        let text = site.read("said");
+        println!("$ consigner {line}\n{fault:?}, {status}\n{text}");
+        Said {
+            code: status.code(),
+            text,
+        }
+    }
+}
