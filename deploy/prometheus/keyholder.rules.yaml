@@ -52,7 +52,7 @@ groups:
           summary: "The holder {{ $labels.holder }} gave {{ $labels.instance }} a wrong partial signature"
           description: >-
             That holder's host is faulty or was broken into. No wrong signature reaches a client, and the other holders sign without
-            it. Reinstall the host and import the keys again (docs/runbooks/replace-a-holder.md).
+            it. Reinstall the host and run `consigner keys repair` (docs/runbooks/replace-a-holder.md).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderanswerswrongly
       - alert: ConsignerHolderLacksShares
         expr: consigner_holder_shares_missing > 0
@@ -61,8 +61,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot sign for some threshold keys"
           description: >-
-            The cluster can lose one host fewer than planned. If this host is new or has lost its shares, run `consigner keys import`
-            with all keystores. Otherwise `consigner cluster status` says why its shares are not unsealed.
+            The cluster can lose one host fewer than planned. If this host is new or has lost its shares, run `consigner keys repair`
+            with the keystores. Otherwise `consigner cluster status` says why its shares are sealed, or why it refuses votes.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderlacksshares
       - alert: ConsignerImportUnfinished
         # A running import stops each batch for a fraction of a second.
@@ -72,7 +72,8 @@ groups:
         annotations:
           summary: "An import has stopped threshold keys on {{ $labels.instance }}, and has not brought their new shares"
           description: >-
-            These keys may sign nothing until you repeat `consigner keys import`. It takes the stopped keys first.
+            These keys may sign nothing until you repeat the import or the repair. `consigner keys repair` is enough for the keys that the
+            cluster had before, and takes the stopped ones first.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerimportunfinished
       - alert: ConsignerTooFewHolders
         # If no holder has a share, none knows the threshold, which is at least 2.
@@ -88,5 +89,5 @@ groups:
           summary: "Too few holders have all their shares, so threshold keys do not sign"
           description: >-
             Bring back the missing nodes and keyholders; `consigner cluster status` names them. If their shares are lost, or an import
-            was interrupted, run `consigner keys import` with all keystores (docs/runbooks/replace-a-holder.md).
+            was interrupted, run `consigner keys repair` with the keystores (docs/runbooks/replace-a-holder.md).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertoofewholders
