@@ -52,7 +52,7 @@ pub(crate) fn parse_lifetime(text: &str) -> Result<Duration, String> {
         .checked_sub(time::now_ms())
         .ok_or("that date (UTC) has passed")?;
     // Rounded up, so that it does not end before the date.
-    Ok(Duration::from_secs(left_ms / 1000 + 1))
+    Ok(Duration::from_secs(left_ms.div_ceil(1000).max(1)))
 }
 
 #[cfg(test)]
