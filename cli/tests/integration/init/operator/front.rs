@@ -33,6 +33,17 @@ pub enum Lie {
     ForgesHistory(u64),
 }
 
+impl Lie {
+    pub const ALL: [Self; 6] = [
+        Self::RefusesToRecord,
+        Self::HidesKeys,
+        Self::InventsKeys,
+        Self::ForgetsDeletions,
+        Self::ForgesHistory(0),
+        Self::ForgesHistory(u64::MAX),
+    ];
+}
+
 /// What happens to one command.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Fault {

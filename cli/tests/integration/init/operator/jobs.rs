@@ -16,18 +16,18 @@ impl Operator {
             return;
         };
         let was_elsewhere = self.judge.elsewhere.contains(&key);
-        let history = self.judge.stop_elsewhere(key, &self.cluster);
-        self.cluster.site.write("history.json", &history);
+        let flags = match self.judge.stop_elsewhere(key, &self.cluster) {
+            Some(history) => {
+                self.cluster.site.write("history.json", &history);
+                "--slashing-protection history.json".to_owned()
+            }
+            None => format!("--accept {key}"),
+        };
         self.deleted.remove(&key);
 
         let import = self.import_command(&[key].into());
         let fault = self.draw_fault(&[Lie::RefusesToRecord, Lie::ForgetsDeletions]);
-        let said = self
-            .run(
-                &format!("{import} --slashing-protection history.json"),
-                fault,
-            )
-            .await;
+        let said = self.run(&format!("{import} {flags}"), fault).await;
         match said.code {
             Some(0) => drop(self.here.insert(key)),
             // The help says that this run has added no key.
@@ -107,6 +107,11 @@ impl Operator {
             )
             .await;
         }
+    }
+
+    pub async fn renew(&mut self) {
+        self.move_away().await;
+        self.replace(self.nodes.len() - 1).await;
         self.import_old_folder().await;
     }
 
@@ -193,7 +198,7 @@ impl Operator {
         let line =
             format!("keys delete --dir cluster {key} --slashing-protection-out exported.json");
         let said = self.run(&line, fault).await;
-        self.here.remove(&key);
+        let was_here = self.here.remove(&key);
 
         let row = said
             .text
@@ -204,7 +209,8 @@ impl Operator {
         else {
             return;
         };
-        self.deleted.extend((status == "deleted").then_some(key));
+        self.deleted
+            .extend((was_here && status == "deleted").then_some(key));
         let file = Interchange::parse(self.cluster.site.read("exported.json")).unwrap();
         self.judge.start_elsewhere(key, file.reduce().first());
     }

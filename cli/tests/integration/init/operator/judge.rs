@@ -40,11 +40,13 @@ impl Judge {
         }
     }
 
-    /// Returns the key's history, as a file.
-    pub fn stop_elsewhere(&mut self, key: PublicKey, cluster: &Cluster) -> String {
+    /// Returns the key's history as a file, unless it has signed nothing since it last got one.
+    pub fn stop_elsewhere(&mut self, key: PublicKey, cluster: &Cluster) -> Option<String> {
         self.elsewhere.remove(&key);
+        let history = self.protection.get(&key)?;
+        history.attestation?.newest?;
         let root = cluster.chain.network().genesis_validators_root().unwrap();
-        Interchange::minimal(root, self.protection.get(&key).map(|it| it.as_import(key))).to_json()
+        Some(Interchange::minimal(root, [history.as_import(key)]).to_json())
     }
 
     /// Lets both signers sign all that they will, and fails on a double vote.

@@ -8,6 +8,7 @@
 )]
 
 mod front;
+mod interrupted;
 mod jobs;
 mod judge;
 
@@ -31,8 +32,9 @@ enum Job {
     Delete,
     List,
     Retire,
-    /// Replaces this many hosts, each with its repair.
-    Replace(usize),
+    Replace,
+    /// Moves a key away, and then replaces all hosts but one.
+    Renew,
     BackUp,
     Restore,
 }
@@ -44,8 +46,8 @@ const JOBS: [(Job, usize); 9] = [
     (Job::Delete, 4),
     (Job::List, 3),
     (Job::Retire, 1),
-    (Job::Replace(1), 1),
-    (Job::Replace(3), 1),
+    (Job::Replace, 1),
+    (Job::Renew, 1),
     (Job::BackUp, 1),
     (Job::Restore, 1),
 ];
@@ -74,7 +76,8 @@ async fn play(has_shares: bool) {
             Job::Delete => operator.move_away().await,
             Job::List => drop(operator.list().await),
             Job::Retire => operator.retire().await,
-            Job::Replace(count) => operator.replace(count).await,
+            Job::Replace => operator.replace(1).await,
+            Job::Renew => operator.renew().await,
             Job::BackUp => operator.back_up().await,
             Job::Restore => operator.restore().await,
         }
@@ -92,6 +95,8 @@ struct Operator {
     judge: Judge,
     dice: Dice,
     has_shares: bool,
+    /// Each run has only some lies, so that one that works at once does not hide the others.
+    lies: Vec<Lie>,
     /// The id of the node at each place.
     nodes: BTreeMap<u16, u64>,
     /// The keys that a command has confirmed. Those that are neither here nor elsewhere run nowhere.
@@ -117,11 +122,17 @@ impl Operator {
         };
         let cluster = Cluster::init(hosts, flags);
         let keys = cluster.keys();
+        let mut dice = Dice::seeded();
+        let lies = Lie::ALL
+            .into_iter()
+            .filter(|_| has_shares && dice.below(3) > 0)
+            .collect();
         let mut operator = Self {
             front: Front::serve(&cluster.site, keys.to_vec()).await,
             cluster,
             judge: Judge::default(),
-            dice: Dice::seeded(),
+            dice,
+            lies,
             has_shares,
             nodes: (1..=hosts).zip(1..).collect(),
             here: BTreeSet::new(),
@@ -171,11 +182,11 @@ impl Operator {
     /// `lies` are those that could mislead the command.
     fn draw_fault(&mut self, lies: &[Lie]) -> Fault {
         let changes = if self.has_shares { 3 } else { 1 };
+        let mut lies = lies.to_vec();
+        lies.retain(|lie| self.lies.contains(lie));
+        let is_honest = lies.is_empty() || self.dice.below(3) == 0;
         Fault {
-            lie: lies
-                .get(self.dice.below(lies.len() + 1))
-                .copied()
-                .filter(|_| self.has_shares),
+            lie: (!is_honest).then(|| lies[self.dice.below(lies.len())]),
             dies_at: (self.dice.below(4) == 0).then(|| self.dice.below(changes)),
             arrives: self.dice.below(2) == 0,
         }

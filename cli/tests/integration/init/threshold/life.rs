@@ -43,6 +43,13 @@ async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
     assert_says(&early, &["run `consigner keys rewrap` first"]);
     let rewrapped = cluster.site.ends(0, "keys rewrap --dir cluster");
     assert_says(&rewrapped, &["3 threshold keys rewrapped"]);
+    let sealed =
+        || std::fs::read(cluster.site.path("cluster/node1/data/keyholder-watermarks")).unwrap();
+    let before = sealed();
+    cluster
+        .site
+        .ends(0, "keys rewrap --dir cluster --force-new-data-key");
+    assert!(sealed() != before, "the holder has kept its own key");
     follow(&mut cluster, &steps);
     cluster.restart();
     cluster.assert_all_sign(1, &randao).await;

@@ -6,6 +6,7 @@ use crate::init::site::assert_says;
 use consigner_api::client::keys::{self, IdleFor};
 use consigner_api::wire::{HOLDERS_STOPPED, path};
 use consigner_dev::signing::{Duty, Vote, sign};
+use consigner_keys::keyholder::shares::LISTED_KEYS_MAX;
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::until;
 use serde_json::{Value, json};
@@ -62,7 +63,12 @@ async fn a_repair_adds_no_key_whatever_the_folder_and_the_log_have() {
     let mut cluster = cluster_with(2);
     let [own, deleted, foreign] = cluster.keys();
     let delete = "keys delete --dir cluster --without-slashing-protection";
-    cluster.site.ends(0, &format!("{delete} {deleted}"));
+    // The other keys fill the first page of the holders' lists.
+    let others = String::from_iter((0..LISTED_KEYS_MAX).map(|number| format!("0x{number:096x}\n")));
+    cluster.site.write("keys.txt", &others);
+    cluster
+        .site
+        .ends(3, &format!("{delete} {deleted} --pubkey-file keys.txt"));
     assert_says(
         &cluster.site.ends(0, STATUS),
         &["3 of 4 holders must sign", "node1, node2, node3, node4"],
