@@ -3,8 +3,8 @@
 //!
 //! A doubt counts both ways: the key is not reported as absent, and no repair deals it.
 
-use super::command::Report;
-use super::{HolderSet, threshold};
+use super::command::{Report, has_enough_holders};
+use super::{HolderSet, Stop, threshold};
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use crate::timeline::operator::is_long_ago;
 
@@ -89,19 +89,47 @@ pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -
     are_others_stopped && claims(reports).count() >= WITNESSES
 }
 
-/// (l) Whether the holder at this position is to be told of a deletion. One witness is enough, since
-/// it may be the last, and a holder without a record has no share to lose.
-pub fn has_missed_deletion(reports: &[Option<Report>], position: usize) -> bool {
-    let has_no_record = |report: &Report| report.record.last_stop.is_none();
-    knows_of_deletion(reports) && reports[position].as_ref().is_some_and(has_no_record)
+/// (l) The deletion of which the holder at this position is to be told.
+///
+/// A holder without a record has no share to lose, so one witness is enough: it may be the last. Any
+/// other holder gets only an order that the operator has really given.
+pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<Stop> {
+    let Some(last) = &reports[position].as_ref()?.record.last_stop else {
+        let has_share = |report: &Report| report.record.share.is_some();
+        let is_credible = knows_of_deletion(reports) && !are_enough(reports, has_share);
+        return is_credible.then_some(Stop::EARLIER_DELETION);
+    };
+
+    let stops = || {
+        reports
+            .iter()
+            .flatten()
+            .filter_map(|it| it.record.last_stop.as_ref())
+    };
+    let missed = stops().find(|stop| {
+        stop.next.is_none()
+            && stop.at_ms > last.at_ms
+            && stops().filter(|it| it == stop).count() >= WITNESSES
+    });
+    missed.filter(|_| last.next.is_some()).cloned()
 }
 
-/// Whether the key was given to these very holders, so that what it signs is the cluster's own work.
-/// That is not so after a restore.
+/// Whether these very holders can sign with the key, or could in the epochs that beacon nodes report
+/// on. Only then can the cluster be why the key is live.
 pub fn is_signer(reports: &[Option<Report>]) -> bool {
-    let has_had_share = |report: &&Report| report.record.accepted_as == Some(report.holder.id);
-    Standing::of(reports, true) == Standing::Held
-        && reports.iter().flatten().filter(has_had_share).count() >= WITNESSES
+    let could_sign = |Report { holder, record, .. }: &Report| {
+        let is_recent = |(stop, clock): (&Stop, SlotClock)| {
+            clock.epoch_at(stop.at_ms).saturating_add(1) >= clock.epoch_at(holder.now_ms)
+        };
+        record.accepted_as == Some(holder.id)
+            && (record.share.is_some()
+                || record
+                    .last_stop
+                    .as_ref()
+                    .zip(holder.clock)
+                    .is_some_and(is_recent))
+    };
+    Standing::of(reports, true) == Standing::Held && are_enough(reports, could_sign)
 }
 
 /// How many more holders may fail before the key stops attesting; `None` if too few can sign now.
@@ -174,4 +202,11 @@ fn is_confirmed(reports: &[Option<Report>]) -> bool {
 fn knows_of_deletion(reports: &[Option<Report>]) -> bool {
     let mut reports = reports.iter().flatten();
     reports.any(|report| report.record.deleted_at_ms().is_some())
+}
+
+/// Whether the holders that match are a threshold of one import.
+fn are_enough(reports: &[Option<Report>], matches: impl Fn(&Report) -> bool) -> bool {
+    has_enough_holders(&Vec::from_iter(
+        reports.iter().map(|it| it.clone().filter(&matches)),
+    ))
 }

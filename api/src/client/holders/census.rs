@@ -8,20 +8,19 @@ use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, ORDER_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::census::{
-    Standing, has_missed_deletion, may_finish_repair, may_trust_log,
+    Standing, may_finish_repair, may_trust_log, missed_deletion,
 };
 use consigner_rules::threshold::command::Report;
 use consigner_rules::threshold::holder::Waivers;
 use futures::future::join_all;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The most validators that a holder may list, deleted ones included.
 const KEYS_MAX: usize = 500_000;
 
 const UNCONFIRMED: &str = "too few holders confirm this key, and any one node can put it into the log. If it may \
      sign elsewhere, run `consigner keys delete` for it. If it belongs here and has no other signer, \
-     run `consigner keys import --pubkey-file` for it. After a restore, or if most holders are new, \
-     run `consigner keys repair --old-holders-stopped` instead";
+     run `consigner keys import --pubkey-file` for it";
 
 /// What the holders and the log say about every threshold key that any of them knows.
 pub struct Census {
@@ -93,18 +92,25 @@ impl Holders<'_> {
         census
     }
 
-    /// Tells new holders of the deletions that the others know of.
+    /// Tells each holder of the deletions that it has missed, because it is new or was away.
     pub async fn pass_on_deletions(&self, census: &Census) -> Result<(), CallError> {
         let calls = self
             .listed
             .iter()
             .enumerate()
             .map(async |(position, holder)| {
-                let missed = census.select(|key| has_missed_deletion(&key.reports, position));
-                for batch in missed.chunks(ORDER_KEYS_MAX) {
-                    holder
-                        .order(&stop_order(Stop::EARLIER_DELETION, batch, false))
-                        .await?;
+                let mut missed: HashMap<Stop, Vec<PublicKey>> = HashMap::new();
+                for (key, entry) in &census.keys {
+                    if let Some(stop) = missed_deletion(&entry.reports, position) {
+                        missed.entry(stop).or_default().push(*key);
+                    }
+                }
+                for (stop, keys) in missed {
+                    for batch in keys.chunks(ORDER_KEYS_MAX) {
+                        holder
+                            .order(&stop_order(stop.clone(), batch, false))
+                            .await?;
+                    }
                 }
                 Ok(())
             });
@@ -215,10 +221,16 @@ impl Census {
             ),
             Standing::PartlyDeleted => format!(
                 "according to {}, the key was deleted here, so it may sign elsewhere. Run \
-                 `consigner keys delete` for it, because the log still lists it",
+                 `consigner keys delete` for it, because the log still lists it. Only if it belongs \
+                 here and has no other signer, run `consigner keys import` with --pubkey-file and \
+                 --accept for it instead",
                 names(|it| it.record.deleted_at_ms().is_some())
             ),
-            Standing::Unconfirmed => UNCONFIRMED.to_owned(),
+            Standing::Unconfirmed if self.are_others_stopped => UNCONFIRMED.to_owned(),
+            Standing::Unconfirmed => format!(
+                "{UNCONFIRMED}. After a restore, or if most holders are new, run `consigner keys \
+                 repair --old-holders-stopped` instead"
+            ),
         })
     }
 

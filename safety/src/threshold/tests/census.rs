@@ -6,8 +6,8 @@ use crate::threshold::census::Standing::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    confirmed_clock, has_missed_deletion, is_floor_stuck, is_signer, may_finish_repair,
-    may_trust_log, spare_holders,
+    confirmed_clock, is_floor_stuck, is_signer, may_finish_repair, may_trust_log, missed_deletion,
+    spare_holders,
 };
 use crate::threshold::holder::OrderRefusal;
 use crate::timeline::LONG_GAP_MS;
@@ -136,12 +136,43 @@ fn an_awaited_key_needs_the_waiver_and_two_witnesses() {
 }
 
 #[test]
-fn only_a_holder_without_a_record_is_told_of_a_deletion() {
-    for (witness, expected) in [(Deleted, vec![1]), (Told, vec![1]), (Dealt, vec![])] {
-        let reports = reports(&[witness, New, Awaiting, Dealt, Silent]);
-        let told = (0..5).filter(|position| has_missed_deletion(&reports, *position));
-        assert_eq!(Vec::from_iter(told), expected);
+fn a_new_holder_is_told_of_a_deletion_unless_the_key_signs() {
+    for (states, is_told) in [
+        ([New, Deleted, Dealt, Dealt, Dealt, Stopped], true),
+        ([New, Told, New, New, New, Silent], true),
+        ([New, Deleted, Dealt, Dealt, Dealt, Dealt], false),
+        ([New, Dealt, New, New, New, Silent], false),
+        ([Silent, Deleted, New, New, New, New], false),
+    ] {
+        let expected = is_told.then_some(Stop::EARLIER_DELETION);
+        assert_eq!(
+            missed_deletion(&reports(&states), 0),
+            expected,
+            "{states:?}"
+        );
     }
+}
+
+#[test]
+fn a_share_is_taken_only_by_a_later_deletion_that_two_holders_have_followed() {
+    for (states, is_told) in [
+        ([Dealt, Deleted, Deleted, New], true),
+        ([Dealt, Deleted, Told, Told], false),
+        ([Dealt, Redealt, Redealt, Redealt], false),
+        ([Redealt, Deleted, Deleted, Deleted], false),
+        ([Told, Deleted, Deleted, Deleted], false),
+    ] {
+        let expected = is_told.then_some(deletion(NOW_MS + 1));
+        assert_eq!(
+            missed_deletion(&reports(&states), 0),
+            expected,
+            "{states:?}"
+        );
+    }
+
+    let mut same_time = reports(&[Deleted; 4]);
+    same_time[0] = Some(after(holder(0), &import(NOW_MS + 1, 0..4)));
+    assert_eq!(missed_deletion(&same_time, 0), None);
 }
 
 #[test]
@@ -163,13 +194,23 @@ fn an_earlier_deletion_changes_no_record() {
 #[test]
 fn the_cluster_is_the_signer_only_of_a_key_that_these_holders_have_kept() {
     for (states, expected) in [
-        ([Dealt, Stopped, New, Silent], true),
+        ([Dealt, Dealt, Dealt, New], true),
+        ([Redealt, Stopped, Stopped, Silent], true),
+        ([Dealt, Dealt, New, New], false),
         ([Dealt, Restored, Restored, Restored], false),
         ([Dealt, Dealt, Dealt, Deleted], false),
         ([Dealt, Dealt, Returning, Returning], false),
         ([Returning; 4], false),
     ] {
         assert_eq!(is_signer(&reports(&states)), expected, "{states:?}");
+    }
+
+    for (state, epochs, expected) in [(Stopped, 1, true), (Stopped, 2, false), (Dealt, 2, true)] {
+        let mut later = reports(&[state; 4]);
+        for report in later.iter_mut().flatten() {
+            report.holder.now_ms += epochs * EPOCH_MS;
+        }
+        assert_eq!(is_signer(&later), expected, "{state:?} {epochs}");
     }
 }
 

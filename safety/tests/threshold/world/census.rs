@@ -7,7 +7,7 @@ use super::liar::Lie;
 use super::{Action, Group, LIAR, World, members};
 use crate::scenario::{Kind, Plan, Rule, Scenario};
 use consigner_safety::threshold::census::{
-    Standing, has_missed_deletion, may_finish_repair, may_trust_log,
+    Standing, may_finish_repair, may_trust_log, missed_deletion,
 };
 use consigner_safety::threshold::command::Report;
 use consigner_safety::threshold::holder::{Record, Waivers};
@@ -126,18 +126,22 @@ impl World {
 
         let reports = self.inspect(scenario, list, Lie::Silence);
         for (position, host) in members(list).enumerate() {
-            if has_missed_deletion(&reports, position) {
-                self.tell_of_deletion(scenario, host).unwrap();
+            if let Some(stop) = missed_deletion(&reports, position) {
+                // A holder whose clock is behind may refuse.
+                self.tell_of_deletion(scenario, host, &stop);
             }
         }
     }
 
-    pub(super) fn tell_of_deletion(&mut self, scenario: &Scenario, host: usize) -> Option<()> {
+    pub(super) fn tell_of_deletion(
+        &mut self,
+        scenario: &Scenario,
+        host: usize,
+        stop: &Stop,
+    ) -> Option<()> {
         let holder = self.holder(scenario, host);
         let record = &mut self.host_mut(host).record;
-        record
-            .stop(&holder, &Stop::EARLIER_DELETION, Waivers::default())
-            .ok()
+        record.stop(&holder, stop, Waivers::default()).ok()
     }
 
     /// The holders' reports, once for each claim of the liar.

@@ -146,9 +146,10 @@ impl World {
             self.kill(scenario, &[Kind::Delete]);
         }
         match plan.kind {
-            Kind::Import | Kind::TakeIn | Kind::Repair => self.pass_on_deletion(scenario, list),
+            Kind::Import | Kind::Repair => self.pass_on_deletion(scenario, list),
             Kind::Resume => self.all_ahead_ms = 0,
-            Kind::Delete | Kind::List => {}
+            // Neither `keys take-over` nor an import of 0.3.0 passes deletions on.
+            Kind::TakeIn | Kind::Delete | Kind::List => {}
         }
     }
 

@@ -18,6 +18,7 @@ use commands::Command;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::primitives::{Epoch, HolderId, PublicKey};
 use consigner_safety::slashing::{AgreedDuty, History};
+use consigner_safety::threshold::Stop;
 use consigner_safety::threshold::holder::Holder;
 use host::Host;
 use liar::Lie;
@@ -201,7 +202,9 @@ impl World {
             }
             Action::FindAbsent => self.find_absent(scenario)?,
             Action::Refuse => self.skip_key(scenario),
-            Action::TellOfDeletion { host } => self.tell_of_deletion(scenario, host)?,
+            Action::TellOfDeletion { host } => {
+                self.tell_of_deletion(scenario, host, &Stop::EARLIER_DELETION)?
+            }
             Action::Order { command, host } => {
                 self.deliver_order(scenario, scenario.plans[command], command, host)?;
             }

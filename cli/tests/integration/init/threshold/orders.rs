@@ -298,7 +298,12 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
     cluster.until_ready();
     let site = &cluster.site;
     assert!(records(cluster, key).await[3].share.is_some());
-    site.ends(0, &format!("{delete} --without-slashing-protection"));
+    site.ends(
+        0,
+        &format!("keys delete --dir cluster {other} --without-slashing-protection"),
+    );
+    assert!(records(cluster, other).await[3].share.is_none());
+    // An import passes on the deletion that was not repeated.
     assert_says(&site.ends(3, IMPORT), &["was deleted", "2 error"]);
     assert!(
         records(cluster, key)
