@@ -2,6 +2,7 @@
 
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Chain, JustifiedArgs};
+use crate::confirm::confirm_at_terminal;
 use crate::exit::{CommandResult, Exit, failed};
 use crate::holders::{UNMARKED, reported_by_nodes};
 use crate::output;
@@ -72,9 +73,8 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     if let Some(chain) = chain.context("nothing was changed")? {
         // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one:
         // otherwise it could raise a floor that already lets votes pass.
-        let justified = if awaits_resume(&client).await? {
-            // A running cluster makes its own keys live, even while a floor refuses their votes.
-            refuse_keys_that_sign_elsewhere(&chain, &client).await?;
+        let is_paused = awaits_resume(&client).await?;
+        let justified = if is_paused {
             request.at.get_or_insert(Number::Text("now".to_owned()));
             chain.justified().await.map(Some)
         } else {
@@ -82,6 +82,10 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         };
         let justified = justified.context("nothing was changed")?;
         request.justified_epoch = request.justified_epoch.max(justified);
+
+        if request.at.is_some() || request.justified_epoch.is_some() {
+            check_live_keys(&chain, &client, is_paused).await?;
+        }
     }
 
     if request.at.is_none() && request.justified_epoch.is_none() {
@@ -202,18 +206,40 @@ async fn awaits_resume(client: &ClusterClient) -> Result<bool, CallError> {
     Ok(times.any(|time| time.awaits_resume))
 }
 
-async fn refuse_keys_that_sign_elsewhere(
+/// A running cluster makes its own keys live, even while a floor refuses their votes. So only for a
+/// paused one does a live key prove another signer.
+async fn check_live_keys(
     chain: &Chain,
     client: &ClusterClient,
+    is_paused: bool,
 ) -> CommandResult<()> {
     let held = Vec::from_iter(keys::list(client).await?.iter().map(|entry| entry.pubkey));
-    let live = chain
-        .live_keys(&held)
-        .await
-        .context("nothing was changed")?;
+    let live = match chain.live_keys(&held).await {
+        Err(error) if !is_paused => {
+            output::stderr_line(&format!(
+                "warning: the command goes on without knowing which keys are live: {error}"
+            ));
+            return Ok(());
+        }
+        live => live.context("nothing was changed")?,
+    };
     let elsewhere = chain.signing_elsewhere(live, []).await?;
     if elsewhere.is_empty() {
         return Ok(());
+    }
+
+    if !is_paused {
+        for key in elsewhere.keys().take(NAMED_MAX) {
+            output::stderr_line(&format!("  {key}"));
+        }
+        let statement = format!(
+            "{} of {} keys were live without a vote from here. The cluster's own aggregates and sync \
+             committee messages do that. But if you have started another signer meanwhile, as during an \
+             outage, stop it before these keys attest here.",
+            elsewhere.len(),
+            held.len()
+        );
+        return confirm_at_terminal(false, &statement);
     }
 
     for (key, reason) in elsewhere.iter().take(NAMED_MAX) {

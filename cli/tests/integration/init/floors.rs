@@ -192,7 +192,8 @@ async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
     assert_says(&said, &["1 imported, 0 duplicate, 0 error, 101 skipped"]);
 
     // Now the cluster itself can be why the key is live, although it has no record of that.
-    site.ends(0, &format!("{RESUME} --beacon-url {url}"));
+    let said = site.ends(0, &format!("{RESUME} --beacon-url {url} --at-epoch now"));
+    assert_says(&said, &["1 of 1 keys were live", "own aggregates"]);
     assert_says(&site.ends(0, &import), &["101 imported, 1 duplicate"]);
 
     // A restored cluster has signed nothing yet.
