@@ -102,6 +102,8 @@ async fn add_holders_view(
 ) -> bool {
     let census = match client.holders() {
         Ok(Some(holders)) => holders.census(logged, &[]).await,
+        // All keys are whole.
+        Ok(None) if logged.is_empty() && !listing.data.is_empty() => return true,
         Ok(None) => return add_nodes_view(client, listing).await,
         Err(error) => {
             listing.doubts.push(one_line(&error));
