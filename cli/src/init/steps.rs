@@ -615,6 +615,14 @@ impl Steps<'_> {
             print_step("Wait until it is ready:", [self.wait_command()]);
         }
         self.print_deploy_balancer("Give HAProxy its new configuration", "restart");
+        if self.plan.has_threshold_keys {
+            print_step(
+                "Before you start a node that joins, copy keyholder-watermarks from its host's old data directory into the\n\
+                 new one, with `cp -p`, unless that host was broken into. The file knows what was signed and deleted since\n\
+                 the backup.",
+                [],
+            );
+        }
         if !others.is_empty() {
             print_step(
                 "Let the other nodes join:",
@@ -625,7 +633,8 @@ impl Steps<'_> {
         }
         if self.plan.has_threshold_keys {
             print_step(
-                "A backup has no shares, so nothing signs until you repair the keys:",
+                "A backup has no shares, so nothing signs until you repair the keys. First compare `consigner keys list` with\n\
+                 your own list of validators, and delete each key that may sign elsewhere. Then run:",
                 [format!(
                     "{} --old-holders-stopped",
                     self.keys_command("repair")

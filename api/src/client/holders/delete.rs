@@ -169,8 +169,8 @@ impl Stopped {
         let record = Vec::from_iter(block.into_iter().chain(vote)).join(", ");
         let advice = if self.has_records() {
             "The history of `keys delete` has the holders' values instead, which cover all that they \
-             have signed. If you have not put that record there yourself, a node has forged it, and \
-             the next signer can use this history"
+             have signed. Repeating the command changes nothing. The next signer can use this history, \
+             unless an earlier signer has really signed that record: then give it that one's too"
         } else {
             "The holders have no record of the key, so this history lacks it. Get one with \
              `consigner history export` from another node"

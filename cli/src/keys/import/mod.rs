@@ -124,6 +124,12 @@ async fn import(
         report
             .warnings
             .extend(shares::warnings(client, census).await);
+        if let (Scope::Repair, whole @ 1..) = (&scope, inventory.whole_keys().count()) {
+            report.warnings.push(format!(
+                "{whole} keys are still whole on every host, so no repair protects them from an \
+                 intruder; `consigner keys list` names them"
+            ));
+        }
     }
     for (source, error) in gathered.failures() {
         report.sources_failed += 1;

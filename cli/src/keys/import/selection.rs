@@ -47,7 +47,7 @@ impl Selection {
             strays: BTreeMap::new(),
         };
 
-        if inventory.census.is_none() || selection.is_repair() {
+        if inventory.census.is_none() || (selection.is_repair() && !wants_fresh_shares) {
             selection.complete.extend(inventory.whole_keys());
         } else {
             selection.refused.extend(
