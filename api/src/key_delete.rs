@@ -17,6 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 const STOPS_NO_HOLDER: &str = "this call cannot stop the holders of a threshold key: run `consigner keys delete` with an \
      administrator's certificate of this cluster";
 
+const STOPS_NO_SOURCE: &str = "the cluster has never had this key, but a key source may still bring it, because \
+     it has failed or is being read. Take the key out of every node's sources, mend what /healthcheck \
+     reports, and repeat the call";
+
 /// The answer to a deletion.
 #[derive(Debug, Serialize)]
 pub(crate) struct Deletion {
@@ -54,21 +58,30 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
     admin.recheck_authorization().await?;
     admin.key_access()?.require_keys(&keys)?;
 
-    if !are_holders_stopped {
-        // Holders may have shares of a key that the log lacks, so only a whole key is safe.
-        let is_holder = admin.app.signer.holder_admins().is_some();
-        admin.app.cluster.read(|state| {
-            let may_have_shares =
-                |key: &PublicKey| state.holds_shared(key) || (is_holder && !state.holds(key));
-            keys.retain(|key| !may_have_shares(key));
-            for item in items
-                .iter_mut()
-                .filter(|it| it.as_ref().is_ok_and(may_have_shares))
-            {
-                *item = Err(STOPS_NO_HOLDER.to_owned());
-            }
-        });
+    let app = &admin.app;
+    let is_holder = app.signer.holder_admins().is_some();
+    let may_import_more = app.reload.as_ref().is_some_and(|it| it.may_import_more());
+    if may_import_more {
+        app.barrier().await?;
     }
+    app.cluster.read(|state| {
+        let obstacle = |key: &PublicKey| {
+            // Holders may have shares of a key that the log lacks, so only a whole key is safe.
+            let may_have_shares = state.holds_shared(key) || (is_holder && !state.holds(key));
+            if may_have_shares && !are_holders_stopped {
+                return Some(STOPS_NO_HOLDER);
+            }
+            // The log records a deletion only for a key that it holds.
+            (may_import_more && !state.holds(key) && state.deletions(key) == 0)
+                .then_some(STOPS_NO_SOURCE)
+        };
+        keys.retain(|key| obstacle(key).is_none());
+        for item in &mut items {
+            if let Some(reason) = item.as_ref().ok().and_then(obstacle) {
+                *item = Err(reason.to_owned());
+            }
+        }
+    });
 
     let mut deletion = run_to_completion(async move { delete_all(&admin, keys).await }).await?;
     let mut statuses = deletion.data.into_iter();

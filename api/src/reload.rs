@@ -13,6 +13,12 @@ pub trait Reloader: Send + Sync {
     /// Whether the first reading of the sources may still add keys to the cluster. Call it after a
     /// barrier. Must not block.
     fn are_keys_arriving(&self) -> bool;
+
+    /// Whether the sources may have keys that are yet to be imported, as after a failure. Must not
+    /// block.
+    fn may_import_more(&self) -> bool {
+        self.are_keys_arriving()
+    }
 }
 
 /// The result for one source, for `/healthcheck`.

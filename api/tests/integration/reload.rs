@@ -1,6 +1,6 @@
 //! `/reload`, with the answers of Web3Signer.
 
-use crate::support::keystores::{KEYSTORES, enabled};
+use crate::support::keystores::{KEYSTORES, delete_keys, enabled};
 use crate::support::{Node, get, post};
 use consigner_api::wire::path;
 use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader, router};
@@ -38,7 +38,7 @@ impl Reloader for Scripted {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_keys_are_listed_while_more_are_arriving() {
+async fn no_key_is_listed_or_called_absent_while_more_are_arriving() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), Root([0x11; 32]), &[]).await;
     let reloader = Arc::new(Scripted::default());
     let shared = reloader.clone();
@@ -53,6 +53,11 @@ async fn no_keys_are_listed_while_more_are_arriving() {
             let answer = get(route).by("admin").through(&router).await;
             assert_eq!(answer.status, status, "{route}: {}", answer.body);
         }
+
+        let unknown = consigner_keys::development::interop_secret(0).public_key();
+        let answer = delete_keys(KEYSTORES, &[unknown]).through(&router).await;
+        let expected = if status == 200 { "not_found" } else { "error" };
+        assert_eq!(answer.json()["data"][0]["status"], expected);
     }
 }
 

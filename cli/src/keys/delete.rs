@@ -77,6 +77,15 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
     }
 
     print_deletion(args, &public_keys, &deletion);
+    // Holders record the deletion of any key, but the log only that of a key which it holds.
+    let was_absent =
+        |result: &KeyStatus| matches!(result.status.as_str(), "not_active" | "not_found");
+    if !client.has_threshold_keys() && deletion.data.iter().any(was_absent) {
+        output::stderr_line(
+            "note: if an import of these keys was cut off in the last ten minutes, a slow network can \
+             still deliver it. Then repeat this command after that time, before they sign elsewhere",
+        );
+    }
     if args.slashing_protection_out.is_some() {
         crate::history::report_floors(&client, &KeySelection::These(public_keys)).await;
     }

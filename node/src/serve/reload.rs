@@ -124,6 +124,13 @@ impl Reloader for ApiReloader {
         }
     }
 
+    fn may_import_more(&self) -> bool {
+        self.0
+            .sources
+            .as_ref()
+            .is_some_and(|sources| sources.may_import_more())
+    }
+
     fn are_keys_arriving(&self) -> bool {
         let sources = self.0.sources.as_ref();
         sources.is_some_and(|sources| sources.are_keys_arriving())

@@ -128,6 +128,10 @@ impl Sources {
         first_run.are_keys_arriving(is_cluster_empty, Instant::now())
     }
 
+    pub(super) fn may_import_more(&self) -> bool {
+        !self.config.awaits_history && self.last_run().state != ReloadState::Completed
+    }
+
     fn expect_keys(&self) {
         self.first_run.lock().expect_keys(Instant::now());
     }
