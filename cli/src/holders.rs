@@ -4,7 +4,6 @@ use consigner_api::client::holders::Census;
 use consigner_api::client::{CallError, ClusterClient, admin, keys};
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::holder_health::HolderHealth;
-use consigner_api::wire::KeyEntry;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::census::is_signer;
 use std::collections::BTreeSet;
@@ -14,8 +13,8 @@ pub(crate) const UNMARKED: &str = "this certificate is not marked for threshold 
 
 /// The cluster's keys.
 pub(crate) struct Inventory {
-    /// One node's word.
-    pub(crate) logged: Vec<KeyEntry>,
+    /// The keys that need no holders.
+    whole: BTreeSet<PublicKey>,
     /// `None` unless the certificate is marked for threshold keys.
     pub(crate) census: Option<Census>,
 }
@@ -27,20 +26,23 @@ impl Inventory {
         named: &[PublicKey],
     ) -> Result<Self, CallError> {
         let logged = keys::list(client).await?;
-        let census = match client.holders()? {
-            Some(holders) => Some(holders.census(&logged, named).await),
-            None => None,
+        let Some(holders) = client.holders()? else {
+            return Ok(Self {
+                whole: logged.iter().map(|it| it.pubkey).collect(),
+                census: None,
+            });
         };
-        Ok(Self { logged, census })
+
+        let census = Some(holders.census(&logged, named).await);
+        let whole = logged.iter().filter(|it| !it.shared).map(|it| it.pubkey);
+        Ok(Self {
+            whole: holders.confirm_whole(whole.collect()).await,
+            census,
+        })
     }
 
-    /// The keys about which no holder is asked.
     pub(crate) fn whole_keys(&self) -> impl Iterator<Item = PublicKey> {
-        let whole = self
-            .logged
-            .iter()
-            .filter(|it| !it.shared || self.census.is_none());
-        whole.map(|it| it.pubkey)
+        self.whole.iter().copied()
     }
 
     /// The keys that are live because this cluster signs with them. Records cannot tell that:

@@ -15,7 +15,7 @@ use consigner_base::time::{now_ms, unix_ms};
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use consigner_rules::command::Floor;
-use consigner_rules::threshold::census::confirmed_clock;
+use consigner_rules::threshold::census::confirmed;
 use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
@@ -102,7 +102,7 @@ async fn read_cluster(client: &ClusterClient) -> Result<(Root, SlotClock, i64)> 
             match Vec::from_iter(answers.map(|it| it.holder.clock)).as_slice() {
                 // As on a restored cluster's first node. Then no other holder gets an order either.
                 [] | [_] => clock,
-                clocks => confirmed_clock(&Vec::from_iter(clocks.iter().flatten().copied()))
+                clocks => confirmed(&Vec::from_iter(clocks.iter().flatten().copied()))
                     .context("no two holders agree on the chain's clock: correct network and genesis-time on the nodes")?,
             }
         }

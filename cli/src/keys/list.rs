@@ -120,7 +120,7 @@ async fn add_holders_view(
         .retain(|it| strays.binary_search(&it.pubkey).is_err());
     listing
         .data
-        .extend(strays.into_iter().map(|pubkey| ListedKey {
+        .extend(strays.iter().copied().map(|pubkey| ListedKey {
             pubkey,
             data_key: String::new(),
             sealer: None,
@@ -128,8 +128,8 @@ async fn add_holders_view(
             open_on: Vec::new(),
         }));
     listing.doubts = census.doubts();
-    listing.warnings = census.describe_strays();
-    listing.doubts.is_empty() && listing.warnings.is_empty()
+    listing.warnings = census.describe_disputes();
+    listing.doubts.is_empty() && strays.is_empty()
 }
 
 /// The same for a certificate that may not ask the holders, if there are any.

@@ -225,8 +225,8 @@ async fn rewrap_shares(
     })
     .await?;
     let census = holders.census(&logged, &[]).await;
-    for stray in census.describe_strays() {
-        output::stderr_line(&format!("warning: {stray}"));
+    for dispute in census.describe_disputes() {
+        output::stderr_line(&format!("warning: {dispute}"));
     }
     let answers = census.holders.all()?;
     for (member, _) in views {

@@ -170,11 +170,10 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     floor.target > latest.unwrap_or_default().target || refused.count() >= WITNESSES
 }
 
-/// The chain's clock, if two holders agree on it.
-pub fn confirmed_clock(clocks: &[SlotClock]) -> Option<SlotClock> {
-    let is_shared =
-        |clock: &SlotClock| clocks.iter().filter(|it| *it == clock).count() >= WITNESSES;
-    clocks.iter().copied().find(is_shared)
+/// The answer on which two hosts agree, given one from each.
+pub fn confirmed<T: Copy + PartialEq>(answers: &[T]) -> Option<T> {
+    let is_shared = |answer: &T| answers.iter().filter(|it| *it == answer).count() >= WITNESSES;
+    answers.iter().copied().find(is_shared)
 }
 
 /// For each holder whose last order was an import, the holders of that import. Its share may be

@@ -2,13 +2,13 @@
 //! member can add a key to the log or take one out.
 
 use super::{Answers, HolderClient, Holders, refusal};
-use crate::client::CallError;
+use crate::client::{CallError, ClusterClient, keys};
 use crate::wire::{Data, KeyEntry, ListHolderKeys, path};
 use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, ORDER_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::census::{
-    Standing, may_finish_repair, may_trust_log, missed_deletion,
+    Standing, confirmed, may_finish_repair, may_trust_log, missed_deletion,
 };
 use consigner_rules::threshold::command::Report;
 use consigner_rules::threshold::holder::Waivers;
@@ -90,6 +90,33 @@ impl Holders<'_> {
             }
         }
         census
+    }
+
+    /// Those of the keys that two nodes have open as whole keys.
+    pub async fn confirm_whole(&self, mut whole: BTreeSet<PublicKey>) -> BTreeSet<PublicKey> {
+        if whole.is_empty() {
+            return whole;
+        }
+
+        let reachable = self.listed.iter().filter(|it| it.outage.get().is_none());
+        let calls = reachable.map(async |holder| {
+            // The list is longer than any answer to an order.
+            let node = ClusterClient {
+                http: self.cluster.http.only_to(&holder.name),
+                ..holder.client.clone()
+            };
+            let entries = keys::list(&node).await.unwrap_or_default().into_iter();
+            BTreeSet::from_iter(
+                entries
+                    .filter(|it| it.open && !it.shared)
+                    .map(|it| it.pubkey),
+            )
+        });
+        let lists = join_all(calls).await;
+        whole.retain(|key| {
+            confirmed(&Vec::from_iter(lists.iter().filter_map(|it| it.get(key)))).is_some()
+        });
+        whole
     }
 
     /// Tells each holder of the deletions that it has missed, because it is new or was away.
@@ -234,14 +261,11 @@ impl Census {
         })
     }
 
-    /// A line for each key that can sign here although the log lacks it.
+    /// A line for each [`Self::dispute`].
     #[must_use]
-    pub fn describe_strays(&self) -> Vec<String> {
-        let strays = self
-            .select(|key| key.standing == Standing::Stray)
-            .into_iter();
-        strays
-            .filter_map(|key| Some(format!("{key}: {}", self.dispute(&key)?)))
+    pub fn describe_disputes(&self) -> Vec<String> {
+        let keys = self.keys.keys();
+        keys.filter_map(|key| Some(format!("{key}: {}", self.dispute(key)?)))
             .collect()
     }
 

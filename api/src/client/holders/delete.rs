@@ -3,18 +3,23 @@
 
 use super::{Holders, key_error, new_stop, refusal};
 use crate::client::{CallError, keys};
-use crate::wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
+use crate::wire::{DeleteKeys, Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::interchange::Interchange;
+use consigner_rules::threshold::census::{Standing, confirmed};
 use consigner_rules::threshold::command::{Report, check_deletion, is_timely, merge_logged};
 use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::threshold;
-use consigner_rules::{HistoryImport, PublicKey};
+use consigner_rules::{HistoryImport, PublicKey, Root};
+use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
 const IN_FUTURE: &str =
     "the history lies in the future, so the next signer will not sign until then";
+
+const NOT_HELD: &str = "the holders did not have this key. Unless it was whole, or its deletion was \
+     interrupted, it may have another signer already";
 
 /// A key that can no longer sign.
 struct Stopped {
@@ -22,6 +27,8 @@ struct Stopped {
     /// The holders that may still have their shares.
     missed: Vec<String>,
     reports: Vec<Option<Report>>,
+    /// Whether the holders had the key until this command.
+    was_held: bool,
     /// The log's record, if the holders cannot account for it.
     untimely: Option<HistoryImport>,
 }
@@ -74,11 +81,34 @@ impl Holders<'_> {
             .flatten()
             .filter(Stopped::has_records)
             .map(|it| it.history);
-        let export = Interchange::for_other_signers(*file.genesis_validators_root(), histories);
+        let root = self
+            .confirmed_root()
+            .await
+            .unwrap_or(*file.genesis_validators_root());
+        let export = Interchange::for_other_signers(root, histories);
         Ok(Deletion {
             data,
             slashing_protection: export.to_json(),
         })
+    }
+
+    /// The chain, by the word of two nodes. The next signer would refuse a history of another.
+    async fn confirmed_root(&self) -> Option<Root> {
+        let nothing = DeleteKeys {
+            pubkeys: Vec::new(),
+        };
+        let answers = self
+            .listed
+            .iter()
+            .map(|it| it.post::<Deletion>(path::KEYS_DELETE, &nothing));
+        let files = join_all(answers)
+            .await
+            .into_iter()
+            .flatten()
+            .flat_map(|it| Interchange::parse(it.slashing_protection));
+        confirmed(&Vec::from_iter(
+            files.map(|it| *it.genesis_validators_root()),
+        ))
     }
 
     async fn stop_for_deletion(
@@ -87,6 +117,9 @@ impl Holders<'_> {
     ) -> Result<BTreeMap<PublicKey, Result<Stopped, String>>, CallError> {
         let mut outcomes = BTreeMap::new();
         for batch in Vec::from_iter(BTreeSet::from_iter(keys)).chunks(ORDER_KEYS_MAX) {
+            let before = self
+                .inspect(&Vec::from_iter(batch.iter().map(|key| **key)), false)
+                .await;
             let order = Order::Stop {
                 stop: new_stop()?,
                 keys: batch
@@ -107,6 +140,7 @@ impl Holders<'_> {
                         history,
                         missed: answers.failures(Some(index)),
                         reports,
+                        was_held: Standing::of(&before.reports(index), true) == Standing::Held,
                         untimely: None,
                     }),
                     Err(obstacle) => Err(format!(
@@ -142,6 +176,9 @@ impl Stopped {
         }
 
         let mut remarks = Vec::from_iter(answer.message.take());
+        if answer.status == "deleted" && !self.was_held {
+            remarks.push(NOT_HELD.to_owned());
+        }
         if let Some(logged) = &self.untimely {
             "error".clone_into(&mut answer.status);
             remarks.push(self.describe_untimely(logged));

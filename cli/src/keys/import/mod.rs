@@ -170,7 +170,9 @@ async fn import(
                 args.access.json,
             );
         }
-        report.stopped = Some(format!("{NOTHING_SENT}: {ANOTHER_SIGNER_RUNS}"));
+        report.stopped = Some(format!(
+            "{NOTHING_SENT}: {ANOTHER_SIGNER_RUNS}. Stop it first"
+        ));
         return Ok(report);
     }
 

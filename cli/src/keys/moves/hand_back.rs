@@ -56,7 +56,14 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
         match sides.signers.decide_hand_back(&key) {
             MoveDecision::Moves => leaving.push(key),
             MoveDecision::Unchanged => already_moved.push(key),
-            MoveDecision::Left(reason) => report.add(MoveOutcome::new(key, LEFT, Some(reason))),
+            MoveDecision::Left(reason) => {
+                let dispute = sides
+                    .inventory
+                    .census
+                    .as_ref()
+                    .and_then(|it| it.dispute(&key));
+                report.add(MoveOutcome::new(key, LEFT, dispute.or(Some(reason))));
+            }
         }
     }
 

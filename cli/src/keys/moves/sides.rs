@@ -45,6 +45,7 @@ pub(super) struct Sides {
     /// The cluster's instance id.
     pub(super) cluster: String,
     pub(super) signers: Arc<Signers>,
+    pub(super) inventory: Inventory,
 }
 
 impl Sides {
@@ -77,10 +78,10 @@ impl SidesArgs {
                 .holders
                 .at_least(needed)
                 .context("nothing was changed")?;
-            // A key in dispute has neither arrived nor left.
-            cluster_keys.extend(census.select(|key| match way {
-                Way::Over => key.standing == Standing::Held,
-                Way::Back => key.standing.is_logged() || key.standing == Standing::Stray,
+            // A key that the log lacks has not arrived, but its holders can still hand it back.
+            cluster_keys.extend(census.select(|key| {
+                let is_logged = key.standing.is_logged() || matches!(way, Way::Back);
+                Standing::of(&key.reports, is_logged) == Standing::Held
             }));
         }
         let cluster = client.instance().unwrap_or_default().to_owned();
@@ -92,6 +93,7 @@ impl SidesArgs {
             client,
             cluster,
             signers: Arc::new(signers),
+            inventory,
         })
     }
 

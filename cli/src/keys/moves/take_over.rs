@@ -83,6 +83,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         client,
         cluster,
         signers,
+        ..
     } = &sides;
 
     let mut importer = Importer::new(
@@ -224,7 +225,8 @@ async fn run_preflight(
 
     if let Some(chain) = &importer.chain {
         let mut new = moving.to_vec();
-        new.retain(|key| !sides.signers.is_held(key));
+        let signing_here = sides.inventory.signing_here();
+        new.retain(|key| !signing_here.contains(key));
         let live = chain.live_keys(&new).await?;
         // Web3Signer has kept signing since its records were first read.
         let validators = web3signer::read(&sides.database).await?.validators;

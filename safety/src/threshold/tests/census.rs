@@ -6,7 +6,7 @@ use crate::threshold::census::Standing::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    confirmed_clock, is_floor_stuck, is_signer, may_finish_repair, may_trust_log, missed_deletion,
+    confirmed, is_floor_stuck, is_signer, may_finish_repair, may_trust_log, missed_deletion,
     spare_holders,
 };
 use crate::threshold::holder::OrderRefusal;
@@ -270,7 +270,7 @@ fn a_floor_is_stuck_if_its_source_refuses_a_recent_vote_of_two_holders() {
 #[test]
 fn one_holder_cannot_confirm_a_clock() {
     let [forged, real] = [1, 32].map(|slots| SlotClock::new(0, 12_000, slots).unwrap());
-    assert_eq!(confirmed_clock(&[]), None);
-    assert_eq!(confirmed_clock(&[forged, real]), None);
-    assert_eq!(confirmed_clock(&[forged, real, real]), Some(real));
+    assert_eq!(confirmed::<SlotClock>(&[]), None);
+    assert_eq!(confirmed(&[forged, real]), None);
+    assert_eq!(confirmed(&[forged, real, real]), Some(real));
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use consigner_api::client::ClusterClient;
 use consigner_api::wire::{HOLDERS_STOPPED, path};
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
-use consigner_rules::PublicKey;
+use consigner_rules::{PublicKey, Root};
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
 use http::{Request, Response, StatusCode};
@@ -29,7 +29,7 @@ pub enum Lie {
     InventsKeys,
     /// Neither its log nor its holder knows of a deletion.
     ForgetsDeletions,
-    /// Answers a deletion with a single vote, at this epoch.
+    /// Answers a deletion with a single vote, at this epoch and on another chain.
     ForgesHistory(u64),
 }
 
@@ -186,7 +186,7 @@ impl Front {
             path::KEYS_IMPORT => {
                 request["shared"][0].is_string() || request["encrypted"]["keys"][0].is_object()
             }
-            route => route == path::KEYS_DELETE,
+            route => route == path::KEYS_DELETE && request["pubkeys"][0].is_string(),
         };
         let mut state = self.state.lock().unwrap();
         let dies = is_change && state.fault.dies_at == Some(state.changes);
@@ -245,6 +245,7 @@ fn forge(lie: Lie, route: &str, request: &Value, mut truth: Value) -> Value {
             for validator in file["data"].as_array_mut().unwrap() {
                 validator["signed_attestations"] = json!([vote]);
             }
+            file["metadata"]["genesis_validators_root"] = json!(Root([0; 32]));
             truth["slashing_protection"] = file.to_string().into();
             truth
         }

@@ -212,6 +212,15 @@ impl Operator {
         self.deleted
             .extend((was_here && status == "deleted").then_some(key));
         let file = Interchange::parse(self.cluster.site.read("exported.json")).unwrap();
+        file.check_genesis(
+            &self
+                .cluster
+                .chain
+                .network()
+                .genesis_validators_root()
+                .unwrap(),
+        )
+        .unwrap();
         self.judge.start_elsewhere(key, file.reduce().first());
     }
 

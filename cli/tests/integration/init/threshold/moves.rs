@@ -5,9 +5,10 @@ use super::relay::Relay;
 use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
 use crate::init::site::assert_says;
+use consigner_api::wire::path;
 use consigner_rules::threshold::command::is_dealt;
 use consigner_testkit::postgres::{Postgres, ROLE};
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
@@ -92,4 +93,20 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
 
     assert_says(&site.ends(0, &take_over), &["1 moved"]);
     assert!(is_dealt(&reports().await));
+
+    // The key leaves for a third signer, and one member lists it again.
+    site.ends(
+        0,
+        &format!("keys delete --dir cluster {key} --without-slashing-protection"),
+    );
+    let entry = json!({"keys": [], "shared": [key], "accept": [key]});
+    admin
+        .post::<Value>(path::KEYS_IMPORT, &entry)
+        .await
+        .unwrap();
+    assert_says(
+        &site.ends(1, &format!("keys hand-back {key} {flags}")),
+        &["was deleted here"],
+    );
+    assert_eq!(sql("SELECT count(*) FROM validators WHERE enabled"), "0");
 }
