@@ -192,13 +192,20 @@ async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
     assert_says(&said, &["1 imported, 0 duplicate, 0 error, 101 skipped"]);
 
     // Now the cluster itself can be why the key is live, although it has no record of that.
-    let said = site.ends(0, &format!("{RESUME} --beacon-url {url} --at-epoch now"));
+    let said = site.ends(
+        0,
+        &format!(
+            "{RESUME} --beacon-url {url} --justified-epoch {}",
+            epoch - 20
+        ),
+    );
     assert_says(&said, &["1 of 1 keys were live", "own aggregates"]);
     assert_says(&site.ends(0, &import), &["101 imported, 1 duplicate"]);
 
     // A restored cluster has signed nothing yet.
     site.kill("node1");
-    site.shell("mv cluster lost; mv data lost");
+    std::fs::rename(site.path("cluster"), site.path("lost")).unwrap();
+    std::fs::rename(site.path("data"), site.path("lost/data")).unwrap();
     site.ends(0, "init restore --dir lost --to cluster");
     ended(
         0,

@@ -110,7 +110,7 @@ fn marks_lists_and_names_follow_every_change() {
         ("update --remove 3", "node1 node4 node5 node6"),
     ] {
         let steps = site.ends(0, &format!("init {change} --dir cluster"));
-        assert_says(&steps, &["Import all keys again"]);
+        assert_says(&steps, &["consigner keys repair"]);
         for folder in folders {
             assert_eq!(listed(&site, &format!("cluster/{folder}")), nodes);
         }
@@ -125,7 +125,7 @@ fn marks_lists_and_names_follow_every_change() {
     assert_says(&config(), &[r#"threshold: {admins: ["second"]}"#]);
 
     let restored = site.ends(0, "init restore --dir cluster --to restored");
-    assert_says(&restored, &["import all keys again"]);
+    assert_says(&restored, &["consigner keys repair"]);
     assert_eq!(listed(&site, "restored/admins/second"), "node1 node5 node6");
 }
 
