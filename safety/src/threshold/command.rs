@@ -168,6 +168,22 @@ pub fn check_deletion(
     Ok(merged.as_import(key))
 }
 
+/// The history to export if the holders are too new to check the log's, as after a restore. It
+/// reaches the present. `None` if two of them have had a share.
+pub fn history_without_witnesses(
+    reports: &[Option<Report>],
+    key: PublicKey,
+) -> Option<HistoryImport> {
+    let witnesses = reports
+        .iter()
+        .flatten()
+        .filter(|it| it.record.accepted_as.is_some());
+    if witnesses.count() >= 2 {
+        return None;
+    }
+    check_deletion(reports, key, true).ok()
+}
+
 /// Adds the log's record to the history of a deletion, which it can only raise. `None` if the record
 /// lies in the future, and would silence the key at its next signer.
 pub fn merge_logged(

@@ -8,7 +8,9 @@ use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::threshold::census::{Standing, confirmed};
-use consigner_rules::threshold::command::{Report, check_deletion, is_timely, merge_logged};
+use consigner_rules::threshold::command::{
+    Report, check_deletion, history_without_witnesses, is_timely, merge_logged,
+};
 use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey, Root};
@@ -47,6 +49,7 @@ impl Holders<'_> {
 
         let mut outcomes = self.stop_for_deletion(keys).await?;
         let stopped = Vec::from_iter(keys.iter().filter(|key| outcomes[key].is_ok()).copied());
+        let mut unwitnessed = self.histories_without_witnesses(&outcomes).await;
         let path = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
         let logged = keys::delete_from_log(self.cluster, &path, &stopped).await;
         let logged = logged.map_err(|error| CallError::Holders {
@@ -61,6 +64,14 @@ impl Holders<'_> {
 
         let file = Interchange::parse(&logged.slashing_protection)
             .map_err(|error| refusal(one_line(&error)))?;
+        for (key, answer) in stopped.iter().zip(&logged.data) {
+            if let Some(Ok(stopped)) = outcomes.get_mut(key)
+                && (answer.status != "not_found" || stopped.has_records())
+                && let Some(history) = unwitnessed.remove(key)
+            {
+                stopped.history = history;
+            }
+        }
         for history in file.reduce() {
             if let Some(Ok(stopped)) = outcomes.get_mut(&history.public_key) {
                 stopped.merge(history);
@@ -90,6 +101,24 @@ impl Holders<'_> {
             data,
             slashing_protection: export.to_json(),
         })
+    }
+
+    /// Leaves out whole keys, whose records only the log ever has. Call it while the log lists them.
+    async fn histories_without_witnesses(
+        &self,
+        outcomes: &BTreeMap<PublicKey, Result<Stopped, String>>,
+    ) -> BTreeMap<PublicKey, HistoryImport> {
+        let mut histories = BTreeMap::from_iter(outcomes.iter().filter_map(|(key, outcome)| {
+            Some((
+                *key,
+                history_without_witnesses(&outcome.as_ref().ok()?.reports, *key)?,
+            ))
+        }));
+        let whole = self
+            .confirm_whole(histories.keys().copied().collect())
+            .await;
+        histories.retain(|key, _| !whole.contains(key));
+        histories
     }
 
     /// The chain, by the word of two nodes. The next signer would refuse a history of another.

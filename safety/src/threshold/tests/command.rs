@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::threshold::command::{
-    Obstacle, check_deletion, check_import, confirmed_marks, has_enough_holders, is_dealt,
-    is_timely, may_sign_elsewhere, merge_logged,
+    Obstacle, check_deletion, check_import, confirmed_marks, has_enough_holders,
+    history_without_witnesses, is_dealt, is_timely, may_sign_elsewhere, merge_logged,
 };
 
 fn too_few(silent: &[usize], ahead: &[usize]) -> Result<HistoryImport, Obstacle> {
@@ -329,5 +329,19 @@ fn the_log_adds_no_root_to_an_export() {
     for own in [nothing(), FLOOR.as_import(KEY)] {
         let merged = merge_logged(&dealt(4), &own, &logged.as_import(KEY));
         assert_eq!(merged, Some(FLOOR.as_import(KEY)));
+    }
+}
+
+#[test]
+fn an_export_of_new_holders_reaches_the_present() {
+    for (witnesses, expected) in [(0, Some(FLOOR)), (1, Some(FLOOR)), (2, None)] {
+        let mut reports = dealt(4);
+        for number in witnesses..4 {
+            reports[usize::from(number)] = Some(new_report(holder(number)));
+        }
+        assert_eq!(
+            history_without_witnesses(&reports, KEY),
+            expected.map(|it| it.as_import(KEY))
+        );
     }
 }
