@@ -464,7 +464,8 @@ impl Steps<'_> {
         print_step(
             "The cluster's present keys stay whole, and keep signing. To split them, make sure that you have all their\n\
              keystores, put some public keys of `consigner keys list` into keys.txt, and run this. They sign nothing from\n\
-             the deletion until the epoch after their import. When all are split, erase old disks and backups.",
+             the deletion until the epoch after their import. When all are split, take a new backup, and erase the\n\
+             old backups and disks.",
             [
                 format!(
                     "consigner keys delete {profile} --pubkey-file keys.txt --slashing-protection-out history.json"
@@ -597,6 +598,11 @@ impl Steps<'_> {
              until the new cluster is signing.",
             [],
         );
+        print_step(
+            "If you have run any of the keys in another signer meanwhile, stop that one too, or name those keys with\n\
+             --deleted below. A key that the backup has whole signs as soon as the first node runs.",
+            [],
+        );
 
         print_step(
             "With Consigner installed on each host, restore the first node. Fill in your backup \
@@ -633,8 +639,8 @@ impl Steps<'_> {
         }
         if self.plan.has_threshold_keys {
             print_step(
-                "A backup has no shares, so nothing signs until you repair the keys. First compare `consigner keys list` with\n\
-                 your own list of validators, and delete each key that may sign elsewhere. Then run:",
+                "A backup has no shares, so no threshold key signs until you repair it. First compare `consigner keys list`\n\
+                 with your own list of validators, and delete each key that may sign elsewhere. Then run:",
                 [format!(
                     "{} --old-holders-stopped",
                     self.keys_command("repair")

@@ -14,7 +14,7 @@ use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::census::Standing;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// `consigner keys list`.
 #[derive(Debug, Args)]
@@ -102,8 +102,7 @@ async fn add_holders_view(
 ) -> bool {
     let census = match client.holders() {
         Ok(Some(holders)) => holders.census(logged, &[]).await,
-        // All keys are whole.
-        Ok(None) if logged.is_empty() && !listing.data.is_empty() => return true,
+        Ok(None) if !logged.is_empty() && logged.iter().all(|it| !it.shared) => return true,
         Ok(None) => return add_nodes_view(client, listing).await,
         Err(error) => {
             listing.doubts.push(one_line(&error));
@@ -115,18 +114,15 @@ async fn add_holders_view(
     }
 
     let strays = census.select(|key| key.standing == Standing::Stray);
-    listing
-        .data
-        .retain(|it| strays.binary_search(&it.pubkey).is_err());
-    listing
-        .data
-        .extend(strays.iter().copied().map(|pubkey| ListedKey {
-            pubkey,
-            data_key: String::new(),
-            sealer: None,
-            shared: true,
-            open_on: Vec::new(),
-        }));
+    let listed = BTreeSet::from_iter(listing.data.iter().map(|it| it.pubkey));
+    let unlisted = strays.iter().copied().filter(|key| !listed.contains(key));
+    listing.data.extend(unlisted.map(|pubkey| ListedKey {
+        pubkey,
+        data_key: String::new(),
+        sealer: None,
+        shared: true,
+        open_on: Vec::new(),
+    }));
     listing.doubts = census.doubts();
     listing.warnings = census.describe_disputes();
     listing.doubts.is_empty() && strays.is_empty()
@@ -152,7 +148,7 @@ async fn add_nodes_view(client: &ClusterClient, listing: &mut Listing) -> bool {
     listing.warnings.is_empty()
 }
 
-/// The listing, and the entries of threshold keys that it was made from.
+/// The listing, and the entries that it was made from.
 async fn fetch_listing(client: &ClusterClient) -> (Listing, Vec<KeyEntry>) {
     let mut endpoints = Vec::new();
     let mut merged = BTreeMap::new();
@@ -166,7 +162,7 @@ async fn fetch_listing(client: &ClusterClient) -> (Listing, Vec<KeyEntry>) {
             error,
         });
 
-        logged.extend(result.iter().flatten().filter(|it| it.shared).cloned());
+        logged.extend(result.iter().flatten().cloned());
         for KeyEntry {
             pubkey,
             data_key,

@@ -29,6 +29,8 @@ pub struct Census {
     pub holders: Answers,
     /// The holders that run 0.3.0, and so only count the keys that nobody has named.
     with_unnamed_keys: Vec<String>,
+    /// The keys that the log calls whole.
+    whole: BTreeSet<PublicKey>,
     are_others_stopped: bool,
 }
 
@@ -40,11 +42,17 @@ pub struct CensusKey {
 impl Holders<'_> {
     /// Covers the threshold keys among the `logged`, those that a holder lists, and the `named`.
     pub async fn census(&self, logged: &[KeyEntry], named: &[PublicKey]) -> Census {
+        let whole = logged
+            .iter()
+            .filter(|it| !it.shared)
+            .map(|it| it.pubkey)
+            .collect();
         let logged = BTreeSet::from_iter(logged.iter().filter(|it| it.shared).map(|it| it.pubkey));
         let mut census = Census {
             keys: BTreeMap::new(),
             holders: self.inspect(&[], false).await,
             with_unnamed_keys: Vec::new(),
+            whole,
             are_others_stopped: self.cluster.are_old_holders_stopped,
         };
         // Each refused call would add a line to every node's audit log.
@@ -237,6 +245,15 @@ impl Census {
             let matching = holders.filter(|(_, report)| report.as_ref().is_some_and(matches));
             Vec::from_iter(matching.map(|((name, _), _)| name.as_str())).join(", ")
         };
+
+        let with_record = names(|it| it.record.last_stop.is_some());
+        if self.whole.contains(key) && !with_record.is_empty() {
+            return Some(format!(
+                "the log has this key whole, so it signs here, but according to {with_record} it was \
+                 deleted or split, perhaps after a backup. Run `consigner keys delete` for it now. If \
+                 it belongs here and has no other signer, then import it with that history"
+            ));
+        }
 
         Some(match standing {
             Standing::Held | Standing::Unknown | Standing::Absent => return None,
