@@ -5,7 +5,7 @@ use crate::wire::{Finding, Level};
 use consigner_raft::{HolderStatus, NodeStatus};
 use consigner_rules::threshold::{HOLDERS, threshold};
 
-const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
+pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
 
 pub const STRAYS: &str = "keys that the log lacks can sign here";
 
@@ -143,7 +143,7 @@ impl HolderHealth {
             );
         }
 
-        // Fewer have only missed a deletion.
+        // A deletion may miss the spare holders, so extra shares on that many are normal.
         let with_strays = names(reports, |_, it| it.open > it.keys);
         let has_strays = with_strays.len() > holders - needed;
         if has_strays {

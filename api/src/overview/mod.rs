@@ -96,7 +96,7 @@ fn build_overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overvie
         network: app.identity.network.clone(),
         members: sections::members(&health, &app.cluster.known_members()),
         minutes: merge::minutes(status, now_ms),
-        keys: sections::keys(status, validators.total),
+        keys: sections::keys(status, health.holders.as_ref(), validators.total),
         validators,
         archive: sections::archive(app, status, now_ms),
         certificates: sections::certificates(

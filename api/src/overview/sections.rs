@@ -65,7 +65,7 @@ fn key_problem(node: &NodeStatus) -> Option<String> {
 }
 
 /// The keys section, for a cluster that holds `total` keys.
-pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
+pub(super) fn keys(status: &ClusterStatus, holders: Option<&HolderHealth>, total: u64) -> Section {
     let details: Vec<String> = status.reports().filter_map(key_problem).collect();
     let waiting_per_node =
         Vec::from_iter(status.reports().map(|node| node.description.keys_waiting));
@@ -97,7 +97,6 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         };
     }
 
-    let holders = ClusterHealth::of(status).holders;
     if total == 0 && holders.is_none() {
         return Section {
             level: Level::Notice,
@@ -113,7 +112,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         .collect();
     let sealer = format!("Sealer: {}.", Vec::from_iter(kinds).join(", "));
     if let Some(holders) = holders {
-        return shares(status, &holders, sealer);
+        return shares(status, holders, sealer);
     }
 
     let details = vec![format!(

@@ -98,8 +98,7 @@ async fn read_cluster(client: &ClusterClient) -> Result<(Root, SlotClock, i64)> 
     let clock = match client.holders()? {
         Some(holders) => {
             let answers = holders.inspect(&[], false).await;
-            let answers = answers.0.iter().flat_map(|(_, answer)| answer);
-            match Vec::from_iter(answers.map(|it| it.holder.clock)).as_slice() {
+            match Vec::from_iter(answers.received().map(|it| it.holder.clock)).as_slice() {
                 // As on a restored cluster's first node. Then no other holder gets an order either.
                 [] | [_] => clock,
                 clocks => confirmed(&Vec::from_iter(clocks.iter().flatten().copied()))
@@ -255,6 +254,7 @@ impl Chain {
             // A beacon node refuses the last epoch as soon as that is no longer the last.
             if live.is_err() && self.clock.epoch_at(self.now_ms() + CLOCKS_APART_MAX_MS) > began_in
             {
+                // Its clock may be a little ahead. Until ours agrees, we would ask for the same epoch.
                 let next_ms = self.clock.epoch_start_ms(began_in + 1);
                 tokio::time::sleep(Duration::from_millis(next_ms.saturating_sub(self.now_ms())))
                     .await;

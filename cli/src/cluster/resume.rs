@@ -158,12 +158,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
 
 async fn correct_holders(holders: &Holders<'_>, justified: Option<u64>) -> Exit {
     let answers = holders.correct_floors(justified).await;
-    if answers
-        .0
-        .iter()
-        .flat_map(|(_, answer)| answer)
-        .any(|it| it.counts.open == 0)
-    {
+    if answers.received().any(|it| it.counts.open == 0) {
         output::stderr_line("a holder without shares signs only after `consigner keys repair`");
     }
 

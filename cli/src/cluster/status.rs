@@ -144,7 +144,7 @@ async fn poll_until_healthy(
         } else {
             fetch_with_verdict(client).await
         };
-        // Otherwise the answer is known, and a silent holder would only delay it.
+        // The holders cannot make an unhealthy status healthy, and a silent one would delay it.
         if let Ok(status) = &mut fetched
             && is_healthy(status)
         {

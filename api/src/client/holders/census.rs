@@ -165,7 +165,7 @@ impl Holders<'_> {
     }
 }
 
-fn stop_order(stop: Stop, keys: &[PublicKey], are_others_stopped: bool) -> Order {
+pub(super) fn stop_order(stop: Stop, keys: &[PublicKey], are_others_stopped: bool) -> Order {
     let waivers = Waivers {
         deleted_at_ms: None,
         are_others_stopped,
@@ -206,7 +206,7 @@ impl Census {
     #[must_use]
     pub fn doubts(&self) -> Vec<String> {
         let mut doubts = self.holders.failures(None);
-        // A single holder has missed a deletion, and cannot sign.
+        // One such holder cannot sign alone. Most likely it has only missed a deletion.
         if self.with_unnamed_keys.len() > 1 {
             doubts.push(format!(
                 "the holders {} have shares of keys that the log lacks, and name them only after \

@@ -1,17 +1,17 @@
 //! Deletes threshold keys. A deletion in the log stops no intruder, so the holders are always
 //! stopped first, and their watermarks join the exported history.
 
+use super::census::stop_order;
 use super::{Holders, key_error, new_stop, refusal};
 use crate::client::{CallError, keys};
 use crate::wire::{DeleteKeys, Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
-use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
+use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::threshold::census::{Standing, confirmed};
 use consigner_rules::threshold::command::{
     Report, check_deletion, history_without_witnesses, is_timely, merge_logged,
 };
-use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use futures::future::join_all;
@@ -145,24 +145,16 @@ impl Holders<'_> {
         keys: &[PublicKey],
     ) -> Result<BTreeMap<PublicKey, Result<Stopped, String>>, CallError> {
         let mut outcomes = BTreeMap::new();
-        for batch in Vec::from_iter(BTreeSet::from_iter(keys)).chunks(ORDER_KEYS_MAX) {
-            let before = self
-                .inspect(&Vec::from_iter(batch.iter().map(|key| **key)), false)
-                .await;
-            let order = Order::Stop {
-                stop: new_stop()?,
-                keys: batch
-                    .iter()
-                    .map(|key| (**key, Waivers::default()))
-                    .collect(),
-            };
-            let answers = self.order_all(order).await;
+        let distinct = BTreeSet::from_iter(keys.iter().copied());
+        for batch in Vec::from_iter(distinct).chunks(ORDER_KEYS_MAX) {
+            let before = self.inspect(batch, false).await;
+            let answers = self.order_all(stop_order(new_stop()?, batch, false)).await;
 
             for (index, key) in batch.iter().enumerate() {
                 let reports = answers.reports(index);
                 let outcome = match check_deletion(
                     &reports,
-                    **key,
+                    *key,
                     self.cluster.are_old_holders_stopped,
                 ) {
                     Ok(history) => Ok(Stopped {
@@ -178,7 +170,7 @@ impl Holders<'_> {
                         answers.describe(index, &obstacle)
                     )),
                 };
-                outcomes.insert(**key, outcome);
+                outcomes.insert(*key, outcome);
             }
         }
         Ok(outcomes)

@@ -203,9 +203,14 @@ impl Answers {
         self.at_least(self.0.len())
     }
 
+    /// The answers of the holders that gave one.
+    pub fn received(&self) -> impl Iterator<Item = &OrderAnswer> {
+        self.0.iter().flat_map(|(_, answer)| answer)
+    }
+
     /// The answers, if there are this many.
     pub fn at_least(&self, needed: usize) -> Result<Vec<&OrderAnswer>, CallError> {
-        let answers = Vec::from_iter(self.0.iter().flat_map(|(_, answer)| answer));
+        let answers = Vec::from_iter(self.received());
         if answers.len() >= needed {
             return Ok(answers);
         }

@@ -1,24 +1,23 @@
 //! Checks the nodes' report against the holders themselves, key by key.
 
-use crate::holders::Inventory;
-use consigner_api::client::ClusterClient;
 use consigner_api::client::holders::Census;
-use consigner_api::holder_health::{CORRECT_FLOORS, STRAYS};
+use consigner_api::client::{ClusterClient, keys};
+use consigner_api::holder_health::{CORRECT_FLOORS, REPAIR, STRAYS};
 use consigner_api::wire::{ClusterStatus, Finding, Level};
 use consigner_base::error::one_line;
 use consigner_rules::threshold::census::{Standing, is_floor_stuck, spare_holders};
 
 /// What the nodes' report lacks, the worst first. Anything above a notice forbids a restart.
 pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec<Finding> {
-    if !client.has_threshold_keys() {
-        return Vec::new();
-    }
+    let holders = match client.holders() {
+        Ok(Some(holders)) => holders,
+        Ok(None) => return Vec::new(),
+        Err(error) => return vec![unchecked(Level::Notice, one_line(&error))],
+    };
 
-    match Inventory::take(client, &[]).await {
-        Ok(inventory) => inventory
-            .census
-            .map_or_else(Vec::new, |it| judge(&it, status)),
-        Err(error) if error.is_forbidden() || client.holders().is_err() => {
+    match keys::list(client).await {
+        Ok(logged) => judge(&holders.census(&logged, &[]).await, status),
+        Err(error) if error.is_forbidden() => {
             vec![unchecked(Level::Notice, one_line(&error))]
         }
         Err(error) => vec![unchecked(Level::Warning, one_line(&error))],
@@ -48,7 +47,8 @@ fn judge(census: &Census, status: &ClusterStatus) -> Vec<Finding> {
     }
     findings.extend(find_key_without_spare(census, status));
 
-    // A new list of holders or of administrators reaches the hosts only by a restart.
+    // Only a notice, because the cure may be a restart: that is how a host learns of new holders
+    // and administrators.
     let doubts = census.doubts();
     if !doubts.is_empty() {
         findings.push(unchecked(Level::Notice, doubts.join("; ")));
@@ -79,12 +79,7 @@ fn find_key_without_spare(census: &Census, status: &ClusterStatus) -> Option<Fin
             "{} keys would not attest during a restart, among them {key}",
             at_risk.len()
         ),
-        cure: if is_stuck {
-            CORRECT_FLOORS
-        } else {
-            "Run `consigner keys repair` with the keystores."
-        }
-        .to_owned(),
+        cure: if is_stuck { CORRECT_FLOORS } else { REPAIR }.to_owned(),
     })
 }
 

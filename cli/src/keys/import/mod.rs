@@ -124,7 +124,8 @@ async fn import(
         report
             .warnings
             .extend(shares::warnings(client, census).await);
-        if let (Scope::Repair, whole @ 1..) = (&scope, inventory.whole_keys().count()) {
+        let whole = inventory.whole_keys().count();
+        if matches!(scope, Scope::Repair) && whole > 0 {
             report.warnings.push(format!(
                 "{whole} keys are still whole on every host, so no repair protects them from an \
                  intruder; `consigner keys list` names them"

@@ -1,7 +1,7 @@
 //! Decrypts the keys of the sources, and gathers them into batches.
 
 use super::batch::{BATCH, OpenedKey};
-use super::report::KeyOutcome;
+use super::report::{DUPLICATE, KeyOutcome};
 use super::selection::Selection;
 use crate::output;
 use crate::progress::{Progress, format_duration};
@@ -106,7 +106,7 @@ impl Opening {
                 }
                 Ok(key) => batch.push(key),
                 Err(mut outcome) => {
-                    if outcome.status == "duplicate"
+                    if outcome.status == DUPLICATE
                         && outcome.pubkey.is_some_and(|key| conflicting.contains(&key))
                     {
                         outcome.append(TWO_SIGNERS);

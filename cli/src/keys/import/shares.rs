@@ -20,7 +20,7 @@ pub(super) async fn warnings(client: &ClusterClient, census: &Census) -> Vec<Str
         warnings.push(TWO_OF_THREE.to_owned());
     }
 
-    let answers = census.holders.0.iter().flat_map(|(_, answer)| answer);
+    let answers = census.holders.received();
     warnings.extend(compare_with_voters(client, answers.map(|it| it.node).collect()).await);
     warnings
 }

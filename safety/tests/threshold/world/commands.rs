@@ -180,7 +180,8 @@ impl World {
     /// The next command ends without stopping the key.
     pub(super) fn skip_key(&mut self, scenario: &Scenario) {
         let next = self.commands.len();
-        let (plan, list) = (scenario.plans[next], self.lists[next]);
+        let plan = scenario.plans[next];
+        let list = self.lists[next];
         self.set_up(scenario, plan, list);
         self.commands.push(Arc::new(Command {
             phase: Phase::Quiet,

@@ -211,7 +211,8 @@ pub fn stop(
     if scenario.drops(Rule::WaiverIsExact) {
         waivers.deleted_at_ms = waivers.deleted_at_ms.min(record.deleted_at_ms());
     }
-    let (share, accepted_as) = (record.share, record.accepted_as);
+    let share = record.share;
+    let accepted_as = record.accepted_as;
     let sets = scenario
         .drops(Rule::StopRecordsSet)
         .then(|| record.sets.clone());
