@@ -64,15 +64,19 @@ impl Holders<'_> {
 
         let file = Interchange::parse(&logged.slashing_protection)
             .map_err(|error| refusal(one_line(&error)))?;
+        let logged_histories = file.reduce();
+        let in_file = BTreeSet::from_iter(logged_histories.iter().map(|it| it.public_key));
         for (key, answer) in stopped.iter().zip(&logged.data) {
+            // A lying node can answer `not_found`, and still put an old record into the file.
+            let is_logged = answer.status != "not_found" || in_file.contains(key);
             if let Some(Ok(stopped)) = outcomes.get_mut(key)
-                && (answer.status != "not_found" || stopped.has_records())
+                && (is_logged || stopped.has_records())
                 && let Some(history) = unwitnessed.remove(key)
             {
                 stopped.history = history;
             }
         }
-        for history in file.reduce() {
+        for history in logged_histories {
             if let Some(Ok(stopped)) = outcomes.get_mut(&history.public_key) {
                 stopped.merge(history);
             }

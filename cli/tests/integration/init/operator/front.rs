@@ -31,10 +31,13 @@ pub enum Lie {
     ForgetsDeletions,
     /// Answers a deletion with a single vote, at this epoch and on another chain.
     ForgesHistory(u64),
+    /// Answers a deletion with `not_found`, and yet with an old vote.
+    DeniesKeys,
 }
 
 impl Lie {
-    pub const ALL: [Self; 6] = [
+    /// The lies that a seeded run draws from.
+    pub const DRAWN: [Self; 6] = [
         Self::RefusesToRecord,
         Self::HidesKeys,
         Self::InventsKeys,
@@ -248,6 +251,12 @@ fn forge(lie: Lie, route: &str, request: &Value, mut truth: Value) -> Value {
             file["metadata"]["genesis_validators_root"] = json!(Root([0; 32]));
             truth["slashing_protection"] = file.to_string().into();
             truth
+        }
+        (Lie::DeniesKeys, path::KEYS_DELETE) => {
+            for answer in truth["data"].as_array_mut().unwrap() {
+                answer["status"] = json!("not_found");
+            }
+            forge(Lie::ForgesHistory(0), route, request, truth)
         }
         _ => truth,
     }

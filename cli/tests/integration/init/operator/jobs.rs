@@ -126,7 +126,8 @@ impl Operator {
         self.in_backup = self.here.clone();
     }
 
-    pub async fn restore(&mut self) {
+    /// Returns the steps that `init restore` prints.
+    pub async fn lose_cluster(&mut self) -> String {
         for id in self.nodes.values() {
             self.cluster.kill(&format!("node{id}"));
         }
@@ -138,7 +139,11 @@ impl Operator {
                 &format!("--deleted {key} --resume-at-epoch"),
             );
         }
+        steps
+    }
 
+    pub async fn restore(&mut self) {
+        let steps = self.lose_cluster().await;
         let are_disks_left = self.has_shares && self.dice.below(2) == 0;
         for id in self.nodes.values().skip(1).filter(|_| are_disks_left) {
             self.cluster.site.shell(&format!(
@@ -172,7 +177,7 @@ impl Operator {
     }
 
     /// Runs the commands that `init` has printed. The one about keys gets all keystores, and a fault.
-    async fn follow(&mut self, steps: &str, lies: &[Lie]) {
+    pub async fn follow(&mut self, steps: &str, lies: &[Lie]) {
         for line in printed_commands(steps) {
             if let Some(path) = line.strip_prefix("run --config cluster/") {
                 self.start(path.split_once('/').unwrap().0);
@@ -194,7 +199,7 @@ impl Operator {
         }
     }
 
-    async fn delete(&mut self, key: PublicKey, fault: Fault) {
+    pub async fn delete(&mut self, key: PublicKey, fault: Fault) {
         let line =
             format!("keys delete --dir cluster {key} --slashing-protection-out exported.json");
         let said = self.run(&line, fault).await;

@@ -64,6 +64,26 @@ async fn threshold_keys_never_sign_in_two_places_though_a_node_lies() {
     play(true).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
+    let mut operator = Operator::install(true).await;
+    let steps = operator.lose_cluster().await;
+    let (before_repair, _) = steps.split_once("consigner keys repair").unwrap();
+    operator.follow(before_repair, &[]).await;
+
+    for lie in [Lie::ForgesHistory(0), Lie::DeniesKeys] {
+        let key = *operator.here.first().unwrap();
+        let fault = Fault {
+            lie: Some(lie),
+            ..Fault::default()
+        };
+        operator.delete(key, fault).await;
+        assert!(operator.judge.elsewhere.contains(&key), "{lie:?}");
+        operator.try_to_slash().await;
+    }
+}
+
 async fn play(has_shares: bool) {
     let mut operator = Operator::install(has_shares).await;
     let mut jobs = Vec::from_iter(JOBS.into_iter().flat_map(|(job, times)| vec![job; times]));
@@ -123,7 +143,7 @@ impl Operator {
         let cluster = Cluster::init(hosts, flags);
         let keys = cluster.keys();
         let mut dice = Dice::seeded();
-        let lies = Lie::ALL
+        let lies = Lie::DRAWN
             .into_iter()
             .filter(|_| has_shares && dice.below(3) > 0)
             .collect();
