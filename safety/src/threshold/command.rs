@@ -168,20 +168,25 @@ pub fn check_deletion(
     Ok(merged.as_import(key))
 }
 
-/// The history to export if the holders are too new to check the log's, as after a restore. It
-/// reaches the present. `None` if two of them have had a share.
+/// Whether two holders have had a share, so that the log cannot hide what the key has signed.
+pub fn has_witnesses(reports: &[Option<Report>]) -> bool {
+    let records = reports.iter().flatten().map(|report| &report.record);
+    records.filter(|it| it.accepted_as.is_some()).count() >= 2
+}
+
+/// What to export instead of the holders' `history` if they are too new to check the log's, as after
+/// a restore. It reaches the present. `None` with witnesses, and for a key that nobody knows: an
+/// invented history would pass for that of its real signer.
 pub fn history_without_witnesses(
     reports: &[Option<Report>],
-    key: PublicKey,
+    history: &HistoryImport,
+    is_logged: bool,
 ) -> Option<HistoryImport> {
-    let witnesses = reports
-        .iter()
-        .flatten()
-        .filter(|it| it.record.accepted_as.is_some());
-    if witnesses.count() >= 2 {
+    let is_known = is_logged || history.block.is_some() || history.attestation.is_some();
+    if has_witnesses(reports) || !is_known {
         return None;
     }
-    check_deletion(reports, key, true).ok()
+    check_deletion(reports, history.public_key, true).ok()
 }
 
 /// Adds the log's record to the history of a deletion, which it can only raise. `None` if the record

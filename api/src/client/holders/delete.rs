@@ -10,7 +10,7 @@ use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::threshold::census::{Standing, confirmed};
 use consigner_rules::threshold::command::{
-    Report, check_deletion, history_without_witnesses, is_timely, merge_logged,
+    Report, check_deletion, has_witnesses, history_without_witnesses, is_timely, merge_logged,
 };
 use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey, Root};
@@ -22,6 +22,9 @@ const IN_FUTURE: &str =
 
 const NOT_HELD: &str = "the holders did not have this key. Unless it was whole, or its deletion was \
      interrupted, it may have another signer already";
+
+const NO_HISTORY: &str = "only one node says that this key has no history. If it signed here before a restore, \
+     pass --old-holders-stopped and a new file, and give that history to the next signer";
 
 /// A key that can no longer sign.
 struct Stopped {
@@ -49,7 +52,7 @@ impl Holders<'_> {
 
         let mut outcomes = self.stop_for_deletion(keys).await?;
         let stopped = Vec::from_iter(keys.iter().filter(|key| outcomes[key].is_ok()).copied());
-        let mut unwitnessed = self.histories_without_witnesses(&outcomes).await;
+        let whole = self.whole_keys(&outcomes).await;
         let path = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
         let logged = keys::delete_from_log(self.cluster, &path, &stopped).await;
         let logged = logged.map_err(|error| CallError::Holders {
@@ -70,8 +73,9 @@ impl Holders<'_> {
             // A lying node can answer `not_found`, and still put an old record into the file.
             let is_logged = answer.status != "not_found" || in_file.contains(key);
             if let Some(Ok(stopped)) = outcomes.get_mut(key)
-                && (is_logged || stopped.has_records())
-                && let Some(history) = unwitnessed.remove(key)
+                && !whole.contains(key)
+                && let Some(history) =
+                    history_without_witnesses(&stopped.reports, &stopped.history, is_logged)
             {
                 stopped.history = history;
             }
@@ -107,22 +111,16 @@ impl Holders<'_> {
         })
     }
 
-    /// Leaves out whole keys, whose records only the log ever has. Call it while the log lists them.
-    async fn histories_without_witnesses(
+    /// The keys whose records only the log ever has. Call it while the log lists them.
+    async fn whole_keys(
         &self,
         outcomes: &BTreeMap<PublicKey, Result<Stopped, String>>,
-    ) -> BTreeMap<PublicKey, HistoryImport> {
-        let mut histories = BTreeMap::from_iter(outcomes.iter().filter_map(|(key, outcome)| {
-            Some((
-                *key,
-                history_without_witnesses(&outcome.as_ref().ok()?.reports, *key)?,
-            ))
-        }));
-        let whole = self
-            .confirm_whole(histories.keys().copied().collect())
-            .await;
-        histories.retain(|key, _| !whole.contains(key));
-        histories
+    ) -> BTreeSet<PublicKey> {
+        let unwitnessed = outcomes
+            .iter()
+            .filter(|(_, outcome)| outcome.as_ref().is_ok_and(|it| !has_witnesses(&it.reports)));
+        self.confirm_whole(unwitnessed.map(|(key, _)| *key).collect())
+            .await
     }
 
     /// The chain, by the word of two nodes. The next signer would refuse a history of another.
@@ -203,6 +201,9 @@ impl Stopped {
         let mut remarks = Vec::from_iter(answer.message.take());
         if answer.status == "deleted" && !self.was_held {
             remarks.push(NOT_HELD.to_owned());
+        }
+        if answer.status == "not_found" && !has_witnesses(&self.reports) {
+            remarks.push(NO_HISTORY.to_owned());
         }
         if let Some(logged) = &self.untimely {
             "error".clone_into(&mut answer.status);

@@ -339,9 +339,12 @@ fn an_export_of_new_holders_reaches_the_present() {
         for number in witnesses..4 {
             reports[usize::from(number)] = Some(new_report(holder(number)));
         }
-        assert_eq!(
-            history_without_witnesses(&reports, KEY),
-            expected.map(|it| it.as_import(KEY))
-        );
+        for (history, is_logged) in [(nothing(), true), (end_of(1).as_import(KEY), false)] {
+            assert_eq!(
+                history_without_witnesses(&reports, &history, is_logged),
+                expected.map(|it| it.as_import(KEY))
+            );
+        }
+        assert_eq!(history_without_witnesses(&reports, &nothing(), false), None);
     }
 }

@@ -5,7 +5,7 @@ use super::signing::root;
 use super::{KEY, World, clock};
 use crate::scenario::{Forgery, Rule, Scenario};
 use consigner_safety::slashing::{History, HistoryImport};
-use consigner_safety::threshold::command::{Report, merge_logged};
+use consigner_safety::threshold::command::{Report, history_without_witnesses, merge_logged};
 use consigner_safety::timeline::LONG_GAP_MS;
 use consigner_safety::timeline::operator::NewKey;
 
@@ -21,6 +21,13 @@ impl World {
         if scenario.drops(Rule::LogOnlyRaisesExport) {
             return logged;
         }
+
+        let is_logged = !matches!(scenario.forgery, Forgery::Empty);
+        let is_extended = !scenario.drops(Rule::ExportCoversLostHolders)
+            && !scenario.drops(Rule::ExportHasFloors);
+        let history = history_without_witnesses(reports, &history, is_logged)
+            .filter(|_| is_extended)
+            .unwrap_or(history);
 
         match merge_logged(reports, &history, &logged) {
             Some(merged) => merged,

@@ -33,6 +33,8 @@ pub enum Lie {
     ForgesHistory(u64),
     /// Answers a deletion with `not_found`, and yet with an old vote.
     DeniesKeys,
+    /// Answers a deletion with `not_found`, and with no record.
+    DeniesHistory,
 }
 
 impl Lie {
@@ -251,6 +253,14 @@ fn forge(lie: Lie, route: &str, request: &Value, mut truth: Value) -> Value {
             file["metadata"]["genesis_validators_root"] = json!(Root([0; 32]));
             truth["slashing_protection"] = file.to_string().into();
             truth
+        }
+        (Lie::DeniesHistory, path::KEYS_DELETE) => {
+            let mut file: Value =
+                serde_json::from_str(truth["slashing_protection"].as_str().unwrap()).unwrap();
+            file["data"] = json!([]);
+            let mut denial = forge(Lie::DeniesKeys, route, request, truth);
+            denial["slashing_protection"] = file.to_string().into();
+            denial
         }
         (Lie::DeniesKeys, path::KEYS_DELETE) => {
             for answer in truth["data"].as_array_mut().unwrap() {

@@ -72,7 +72,7 @@ async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
     let (before_repair, _) = steps.split_once("consigner keys repair").unwrap();
     operator.follow(before_repair, &[]).await;
 
-    for lie in [Lie::ForgesHistory(0), Lie::DeniesKeys] {
+    for lie in [Lie::ForgesHistory(0), Lie::DeniesKeys, Lie::DeniesHistory] {
         let key = *operator.here.first().unwrap();
         let fault = Fault {
             lie: Some(lie),
