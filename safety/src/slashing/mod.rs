@@ -288,6 +288,20 @@ pub struct HistoryImport {
     pub attestation: Option<ImportedAttestation>,
 }
 
+impl HistoryImport {
+    /// Whether this may be from before the import that set `floor`. An export reaches the floor, and
+    /// any later message lies above it. Such a history says nothing about the time since a deletion.
+    #[must_use]
+    pub fn predates(&self, floor: Option<ActiveFloor>) -> bool {
+        floor.is_some_and(|ActiveFloor { marks, .. }| {
+            self.block.is_none_or(|block| block.slot < marks.slot)
+                && self
+                    .attestation
+                    .is_none_or(|vote| vote.max_target_epoch <= marks.target)
+        })
+    }
+}
+
 /// The newest imported block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedBlock {

@@ -74,7 +74,10 @@ pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryIm
         });
         // An import erases the roots, so a watermark without one may be this cluster's own.
         let own = highest_marks(&report.watermarks.as_import(history.public_key));
-        end.max(own) == end && report.watermarks.is_covered_by(history) && !has_ended_long_ago
+        end.max(own) == end
+            && report.watermarks.is_covered_by(history)
+            && !history.predates(report.record.floor)
+            && !has_ended_long_ago
     };
 
     reports.iter().flatten().any(|report| {

@@ -108,7 +108,9 @@ impl Protection {
 
         let is_up_to_date = |validator: &Validator| match self.histories.get(key) {
             Some(history) => {
-                validator.history.is_covered_by(history) && !floor.is_long_ago(history)
+                validator.history.is_covered_by(history)
+                    && !history.predates(validator.floor)
+                    && !floor.is_long_ago(history)
             }
             // A key that never signed does not appear in the file that was exported when it was
             // deleted.

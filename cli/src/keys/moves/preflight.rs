@@ -26,6 +26,9 @@ pub(super) struct Preflight {
     pub(super) refused: BTreeMap<PublicKey, String>,
     /// Keys that are already at the destination, but have newer records at the origin.
     pub(super) behind: Vec<PublicKey>,
+    /// Keys of an interrupted move whose records the destination has. They may have arrived there,
+    /// and have been deleted since.
+    pub(super) may_have_arrived: Vec<PublicKey>,
 }
 
 /// One side of a move.
@@ -144,10 +147,25 @@ pub(super) async fn check(
         ));
     }
 
+    let mut interrupted = moving.to_vec();
+    interrupted
+        .retain(|key| !sides.signers.is_held(key) && !sides.signers.is_enabled_in_web3signer(key));
+    if !interrupted.is_empty() {
+        report.warn(format!(
+            "{} sign on neither side, after an interrupted move. Do not continue if you have \
+             started them in another signer since",
+            describe_validators(&interrupted)
+        ));
+    }
+
     Ok(Preflight {
         root,
         refused,
         behind,
+        may_have_arrived: interrupted
+            .into_iter()
+            .filter(|key| !is_behind(key))
+            .collect(),
     })
 }
 

@@ -171,8 +171,9 @@ impl Signers {
         Some(format!(
             "a move of this key between Web3Signer and another cluster was interrupted: repeat \
              the command against that cluster (instance {}). If that cluster is gone for good, \
-             bring the key here with `consigner history import --web3signer-db`, then `consigner \
-             keys import`",
+             first delete the key from Web3Signer through its key manager API, and stop any other \
+             signer that has it. Only then bring it here with `consigner history import \
+             --web3signer-db`, then `consigner keys import`",
             other.cluster
         ))
     }

@@ -24,6 +24,7 @@ use consigner_keys::DecryptPool;
 use consigner_keys::source::{Loading, LoosePermissions};
 use consigner_node::source::{self, Gathered};
 use consigner_rules::PublicKey;
+use consigner_rules::threshold::census::spare_holders;
 use consigner_storage::web3signer::moves::Way;
 use consigner_storage::web3signer::{self, SignerRecords};
 use std::sync::Arc;
@@ -128,6 +129,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         root,
         refused,
         behind,
+        ..
     } = preflight_result.context("nothing was changed")?;
 
     keys.retain(|key| !refused.contains_key(key));
@@ -191,7 +193,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
 
     unchanged
         .into_iter()
-        .for_each(|outcome| report.add(outcome));
+        .for_each(|outcome| report.add(check_can_sign(&sides, outcome)));
     if report.data.is_empty() {
         output::stderr_line(&format!(
             "no key found in {}",
@@ -250,21 +252,61 @@ async fn run_preflight(
                 }),
             ..importer.terms(Some(&history), accept)
         };
-        for KeyStatus {
-            pubkey, message, ..
-        } in importer.rejected_keys(batch, terms).await?
-        {
-            let key = pubkey
-                .and_then(|key| key.parse().ok())
-                .context("the cluster rejected a key but did not report which one")?;
-            result.refused.insert(key, message.unwrap_or_default());
-        }
+        result
+            .refused
+            .extend(objections(importer, batch, terms).await?);
+    }
+    // Web3Signer's history ends before such a deletion, so it must not bring the key back.
+    for batch in result.may_have_arrived.chunks(BATCH) {
+        let terms = importer.terms(None, accept);
+        result
+            .refused
+            .extend(objections(importer, batch, terms).await?);
     }
 
     result
         .behind
         .retain(|key| !result.refused.contains_key(key));
     Ok(result)
+}
+
+async fn objections(
+    importer: &Importer,
+    batch: &[PublicKey],
+    terms: ImportTerms<'_>,
+) -> Result<Vec<(PublicKey, String)>> {
+    let parse = |KeyStatus {
+                     pubkey, message, ..
+                 }| {
+        let key = pubkey
+            .and_then(|key| key.parse().ok())
+            .context("the cluster rejected a key but did not report which one")?;
+        Ok((key, message.unwrap_or_default()))
+    };
+    importer
+        .rejected_keys(batch, terms)
+        .await?
+        .into_iter()
+        .map(parse)
+        .collect()
+}
+
+/// A threshold key that the cluster has may still lack its shares, as after a restore.
+fn check_can_sign(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
+    let census = sides.inventory.census.as_ref();
+    match outcome
+        .pubkey
+        .and_then(|key| census?.keys.get_key_value(&key))
+    {
+        Some((key, entry))
+            if entry.standing.is_logged() && spare_holders(&entry.reports, 0).is_none() =>
+        {
+            let reason = "it is in the cluster, but too few holders can sign with it: see `consigner cluster status`, and \
+                 run `consigner keys repair`";
+            MoveOutcome::new(*key, ERROR, Some(reason.to_owned()))
+        }
+        Some(_) | None => outcome,
+    }
 }
 
 fn refusal_outcome(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {

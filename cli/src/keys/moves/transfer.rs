@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 const IMPORT_CALL_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// The message for a key that left Web3Signer and that the cluster refused.
-pub(super) const REFUSED: &str = "this validator may have no signer, but do not enable it anywhere by hand: repeat the \
-     command, or give it back with `consigner keys hand-back`";
+pub(super) const REFUSED: &str = "this validator may have no signer, but do not enable it anywhere by hand. Unless you have \
+     moved it to another signer, repeat the command, or give it back with `consigner keys hand-back`";
 
 /// The message for a key whose import got no answer.
 const OUTCOME_UNKNOWN: &str = "this key is disabled in Web3Signer, and the cluster may have imported it. Do not enable it \

@@ -400,7 +400,8 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
     }
 
     let source = site.source.iter().map(String::as_str);
-    let (code, printed) = site.run("take-over", &Vec::from_iter(source.chain(["--yes"])));
+    let mut flags = Vec::from_iter(source.chain(["--yes"]));
+    let (code, printed) = site.run("take-over", &flags);
     assert_eq!(code, 0, "{printed}");
 
     for (number, key) in site.keys.iter().enumerate() {
@@ -412,6 +413,31 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
         };
         assert!(line.unwrap().contains(expected), "{printed}");
     }
+
+    // Two keys go to another signer before they have signed here. One is enabled again by mistake,
+    // and the move of the other, which has no floor, was killed at its very end.
+    let [first, last] = [0, 4].map(|number| site.keys[number].to_string());
+    let history = files.path().join("history.json");
+    let out = format!("--slashing-protection-out={}", history.display());
+    common::output(&["keys", "delete", "--dir", &site.dir, &first, &last, &out]);
+    site.postgres.sql(
+        DATABASE,
+        &format!(
+            "UPDATE validators SET enabled = true WHERE id = 1;
+         DELETE FROM consigner_moves;
+         INSERT INTO consigner_moves VALUES (5, '{instance}', now())"
+        ),
+    );
+    let (code, printed) = site.run("take-over", &flags);
+    assert_eq!(
+        (code, printed.matches("was deleted here").count()),
+        (3, 2),
+        "{printed}"
+    );
+
+    flags.extend(["--accept", &first, "--accept", &last]);
+    let (code, printed) = site.run("take-over", &flags);
+    assert!(code == 0 && printed.contains("2 moved"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

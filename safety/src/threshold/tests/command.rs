@@ -198,6 +198,26 @@ fn a_deleted_key_comes_back_only_with_a_recent_history() {
 
     follow(edit(&mut reports, 3), &deletion(NOW_MS + 1), &nothing());
     assert!(may_sign_elsewhere(&reports, None));
+
+    // The history with which the key came is recent too, if the same import is repeated.
+    for (slot, target, expected) in [
+        (FLOOR.slot - 1, 100, true),
+        (FLOOR.slot, 100, false),
+        (0, 101, false),
+    ] {
+        let history = Floor {
+            slot,
+            ..end_of(target)
+        }
+        .as_import(KEY);
+        assert_eq!(
+            may_sign_elsewhere(&reports, Some(&history)),
+            expected,
+            "{history:?}"
+        );
+    }
+
+    edit(&mut reports, 3).record.floor = None;
     for (end, expected) in [
         (end_of(89), true),
         (
