@@ -108,6 +108,7 @@ struct KeyManagerArgs {
 }
 
 const EXAMPLES: &str = "Examples:
+  consigner connect --profile cluster/clients/validator/profile.yaml
   consigner connect --endpoint https://n1:9000,https://n2:9000,https://n3:9000 \\
     --ca ca.pem --cert vc.pem --key vc-key.pem
   consigner connect --dir ./consigner-dev
@@ -125,7 +126,8 @@ Then start the client on the same machine, with a new data folder and no keystor
              --validators-external-signer-public-keys=external-signer
   Lighthouse url: http://127.0.0.1:9900 in validator_definitions.yml, and --disable-auto-discover
 
-Certificates and the token are read again when they change, and on SIGHUP; SIGTERM lets requests finish.
+Certificates and the token are read again when they change, and on SIGHUP, which also reads the profile's endpoints.
+SIGTERM lets requests finish.
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
 
 /// The loopback host names, which are always on the host allowlist.
@@ -156,12 +158,12 @@ fn parse_log_level(text: &str) -> Result<String, String> {
 }
 
 impl ConnectArgs {
-    fn into_options(self) -> CommandResult<ConnectOptions> {
+    pub(crate) fn options(&self) -> CommandResult<ConnectOptions> {
         let (endpoints, tls) = self.endpoints_and_tls()?;
         Ok(ConnectOptions {
             hosts: self.build_host_allowlist()?,
             key_manager: self.key_manager_options(&endpoints, &tls)?,
-            listen: self.listen,
+            listen: self.listen.clone(),
             metrics: self.metrics_listen,
             log_lines_dropped: logging::dropped,
             allow_non_loopback: self.allow_non_loopback,
@@ -182,7 +184,7 @@ impl ConnectArgs {
         {
             return Err(usage(format!(
                 "--dir {0} would sign with the administrator's certificate. Use a client's files \
-                 instead: --endpoint, with --ca, --cert and --key from {0}/clients/NAME",
+                 instead: --profile {0}/clients/NAME/profile.yaml, which `consigner init update` writes",
                 dir.display()
             )));
         }
@@ -260,6 +262,7 @@ impl ConnectArgs {
             endpoints: endpoints.to_vec(),
             credential,
             accept_deleted: args.keymanager_accept_deleted,
+            import_refusal: None,
         }))
     }
 
@@ -302,7 +305,11 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
         tracing::warn!("{hardening}");
     }
 
-    let options = args.into_options()?;
+    let options = args.options()?;
+    let read_again = || {
+        args.options()
+            .map_err(|error| ConnectError::Usage(error.to_string()))
+    };
     let announce = |sidecar: &connect::Sidecar| {
         let mut text = format!(
             "connect: listening on {}, {} nodes",
@@ -328,7 +335,7 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
         }
     };
 
-    match connect::until_stopped(options, announce).await {
+    match connect::until_stopped(options, read_again, announce).await {
         Ok(()) => Ok(Exit::Done),
         Err(ConnectError::Usage(reason)) => Err(usage(reason)),
         Err(ConnectError::Failed(error)) => Err(error.into()),

@@ -27,6 +27,9 @@ use tokio::time::sleep_until;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
+/// The dispatcher of the present endpoints. A request keeps the one with which it began.
+pub(super) type CurrentDispatcher = watch::Receiver<Arc<Dispatcher>>;
+
 /// Sends requests to the nodes.
 pub(super) struct Dispatcher {
     pub(super) nodes: Nodes,
@@ -92,6 +95,16 @@ impl Dispatcher {
             }),
             handle,
         ))
+    }
+
+    /// A dispatcher for other nodes of the same cluster, which shares this one's connections.
+    pub(super) fn with_nodes(&self, nodes: Nodes) -> Arc<Self> {
+        nodes.pin().inherit(self.nodes.pin());
+        Arc::new(Self {
+            nodes,
+            http: self.http.clone(),
+            ..*self
+        })
     }
 
     /// Probes one node, which also keeps its connection warm.

@@ -6,7 +6,7 @@
 //! minutes and pings distinguish a slow node from a dead one.
 
 use super::credential::{Credential, CredentialFiles};
-use super::dispatch::{Dispatcher, Request};
+use super::dispatch::{CurrentDispatcher, Request};
 use super::nodes::Nodes;
 use super::pin::SeenInstance;
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use consigner_net::wire::ACCEPT_DELETED_HEADER;
 use consigner_net::{ChannelError, PeerChannel, Response};
 use http::header::{AUTHORIZATION, RETRY_AFTER};
 use http::{HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,11 +42,12 @@ const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Asks the key manager API of the nodes.
 pub(super) struct KeyManager {
-    nodes: Nodes,
+    nodes: Mutex<Arc<Nodes>>,
     /// Holds the pinned cluster; keys are sent to no other.
-    signing: Arc<Dispatcher>,
+    signing: CurrentDispatcher,
     has_certificate: bool,
     accept_deleted: bool,
+    pub(super) import_refusal: Option<String>,
     credential: watch::Receiver<Credential>,
 }
 
@@ -66,22 +68,28 @@ impl KeyManager {
     /// The returned handle watches the credential's files for changes.
     pub(super) fn new(
         nodes: Nodes,
-        signing: Arc<Dispatcher>,
+        signing: CurrentDispatcher,
         files: CredentialFiles,
         accept_deleted: bool,
+        import_refusal: Option<String>,
     ) -> Result<(Arc<Self>, TlsHandle), Error> {
         let has_certificate = files.identity.is_some();
         let (handle, credential) = TlsHandle::follow(files.paths(), move || files.read())?;
         Ok((
             Arc::new(Self {
-                nodes,
+                nodes: Mutex::new(Arc::new(nodes)),
                 signing,
                 has_certificate,
                 accept_deleted,
+                import_refusal,
                 credential,
             }),
             handle,
         ))
+    }
+
+    pub(super) fn set_nodes(&self, nodes: Nodes) {
+        *self.nodes.lock() = Arc::new(nodes);
     }
 
     /// Returns the response of the first node that accepts the call.
@@ -90,33 +98,37 @@ impl KeyManager {
         request: &Request,
         deadline: Instant,
     ) -> Result<Response, KeyManagerError> {
-        let pin = self.signing.nodes.pin();
-        if !pin.wait_until_all_probed(deadline).await {
+        let signing = self.signing.borrow().clone();
+        if !signing.nodes.pin().wait_until_all_probed(deadline).await {
             return Err(KeyManagerError::NotTaken(
                 "the sidecar has just started and has not yet probed every endpoint".to_owned(),
             ));
         }
 
         let credential = self.credential.borrow().clone();
+        let nodes = self.nodes.lock().clone();
         let mut reasons = BTreeMap::new();
 
         for round in 1..=ROUNDS {
-            for node in self.nodes.order() {
+            for node in nodes.order() {
                 let is_last_round = round == ROUNDS;
-                let reason = match self.probe(node, &credential, is_last_round).await {
+                let reason = match self
+                    .probe(nodes.host_and_port(node), &credential, is_last_round)
+                    .await
+                {
                     Ok(channel) => {
                         match self.call(&channel, request, &credential, deadline).await {
                             Ok(response) => {
                                 // After a 5xx, send the next call to another node first: it may be
                                 // the caller's retry.
-                                self.nodes.set_down(node, response.status.is_server_error());
+                                nodes.set_down(node, response.status.is_server_error());
                                 return Ok(response);
                             }
                             Err(error) => {
                                 let is_safe_to_retry =
                                     error.is_unreachable() || request.allowed.method == Method::GET;
                                 if !is_safe_to_retry {
-                                    self.nodes.set_down(node, true);
+                                    nodes.set_down(node, true);
                                     return Err(KeyManagerError::Lost(one_line(&error)));
                                 }
                                 one_line(&error)
@@ -126,7 +138,7 @@ impl KeyManager {
                     Err(reason) => reason,
                 };
 
-                self.nodes.set_down(node, true);
+                nodes.set_down(node, true);
                 reasons.insert(node, reason);
             }
 
@@ -146,11 +158,10 @@ impl KeyManager {
     /// report why it cannot.
     async fn probe(
         &self,
-        node: usize,
+        addr: String,
         credential: &Credential,
         last_resort: bool,
     ) -> Result<PeerChannel, String> {
-        let addr = self.nodes.host_and_port(node);
         let host = consigner_base::host::of(&addr).to_owned();
 
         let describe_error = |error: ChannelError| {
@@ -179,7 +190,7 @@ impl KeyManager {
         let (ready, _server) = ready.map_err(describe_error)?;
 
         let instance = SeenInstance::of(ready.headers());
-        if !self.signing.nodes.pin().accepts(instance) {
+        if !self.signing.borrow().nodes.pin().accepts(instance) {
             return Err(format!(
                 "{addr} does not identify itself as part of the same cluster as the --endpoint \
                  nodes"
@@ -213,7 +224,7 @@ impl KeyManager {
         if self.accept_deleted {
             headers.push((ACCEPT_DELETED_HEADER, HeaderValue::from_static("1")));
         }
-        headers.extend(self.signing.nodes.pin().header());
+        headers.extend(self.signing.borrow().nodes.pin().header());
 
         let mut waited = Duration::ZERO;
         loop {

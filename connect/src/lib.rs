@@ -49,7 +49,7 @@ pub use options::{ConnectError, ConnectOptions, KeyManagerOptions};
 use consigner_base::error::{Context as _, Error};
 use consigner_net::tls::TlsHandle;
 use consigner_net::{ListenerLimits, TlsWatcher, prometheus};
-use dispatch::Dispatcher;
+use dispatch::{CurrentDispatcher, Dispatcher};
 use keymanager::KeyManager;
 use listen::{Bound, bind_tcp};
 use nodes::Nodes;
@@ -57,11 +57,15 @@ use queue::Queues;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// The metrics listener serves only one or two scrapers.
 const METRICS_CONNECTIONS_MAX: usize = 16;
+
+const KEEPS_ENDPOINTS: &str = "keeping the former endpoints: correct the profile, and send SIGHUP again. After a \
+     restore, restart the sidecar";
 
 /// A running sidecar. Its addresses hold the ports that were actually bound.
 pub struct Sidecar {
@@ -71,7 +75,10 @@ pub struct Sidecar {
     pub key_manager_listen: Option<Listen>,
     /// Where metrics are read.
     pub metrics: Option<SocketAddr>,
-    dispatcher: Arc<Dispatcher>,
+    dispatcher: watch::Sender<Arc<Dispatcher>>,
+    /// The probes of the present endpoints.
+    probes: JoinSet<()>,
+    key_manager: Option<Arc<KeyManager>>,
     tls_watcher: Arc<TlsWatcher>,
     stop: CancellationToken,
     /// The listener tasks, which finish once `stop` is cancelled.
@@ -85,7 +92,8 @@ impl Sidecar {
     pub async fn start(options: ConnectOptions) -> Result<Self, ConnectError> {
         options.check()?;
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
-        let (dispatcher, signing_tls) = Dispatcher::new(nodes, &options)?;
+        let (first, signing_tls) = Dispatcher::new(nodes, &options)?;
+        let dispatcher = watch::Sender::new(first.clone());
 
         let ConnectOptions {
             listen,
@@ -99,7 +107,7 @@ impl Sidecar {
             .map(|manager| manager.listen.clone());
         let key_manager = options
             .key_manager
-            .map(|manager| make_key_manager(manager, &dispatcher))
+            .map(|manager| make_key_manager(manager, dispatcher.subscribe()))
             .transpose()?;
         let (key_manager, key_manager_tls) = key_manager.unzip();
         let shares_listener = key_manager_addr
@@ -154,7 +162,7 @@ impl Sidecar {
             let hosts = matches!(listener, Bound::Tcp(_)).then(|| hosts.clone());
             let queues = Queues::new(limits.connections_max, stop.clone());
             let service = service::new(
-                dispatcher.clone(),
+                dispatcher.subscribe(),
                 queues,
                 signing,
                 key_manager,
@@ -184,17 +192,13 @@ impl Sidecar {
             let service = prometheus::service(
                 hosts,
                 options.log_lines_dropped,
-                move || health_dispatcher.nodes.check_any_up(),
+                move || health_dispatcher.borrow().nodes.check_any_up(),
                 move || {
-                    telemetry::update_gauges(&dispatcher.nodes);
+                    telemetry::update_gauges(&dispatcher.borrow().nodes);
                     String::new()
                 },
             );
             listeners.spawn(listener.serve(service, stop.clone()));
-        }
-
-        for node in 0..dispatcher.nodes.len() {
-            loops.spawn(ping::keep_warm(dispatcher.clone(), node));
         }
 
         Ok(Self {
@@ -202,6 +206,8 @@ impl Sidecar {
             key_manager_listen,
             metrics,
             dispatcher,
+            probes: ping::keep_warm(&first),
+            key_manager,
             tls_watcher,
             stop,
             listeners,
@@ -211,7 +217,37 @@ impl Sidecar {
 
     /// The number of distinct endpoints.
     pub fn node_count(&self) -> usize {
-        self.dispatcher.nodes.len()
+        self.dispatcher.borrow().nodes.len()
+    }
+
+    /// Switches to the endpoints of `options`, unless only the former ones reach the cluster. They are
+    /// probed first, so that no request waits for that.
+    pub async fn change_endpoints(&mut self, options: &ConnectOptions) -> Result<(), ConnectError> {
+        let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
+        let former = self.dispatcher.borrow().clone();
+        if nodes.has_same_servers(&former.nodes) {
+            return Ok(());
+        }
+
+        let next = former.with_nodes(nodes);
+        ping::probe_all(&next).await;
+        if former.nodes.check_any_up().is_ok() {
+            next.nodes.check_any_up().map_err(Error::new)?;
+        }
+
+        if let Some((manager, options)) =
+            self.key_manager.as_ref().zip(options.key_manager.as_ref())
+        {
+            manager.set_nodes(Nodes::new(&options.endpoints).map_err(bad_endpoint)?);
+        }
+        self.probes = ping::keep_warm(&next);
+        self.dispatcher.send_replace(next);
+        telemetry::clear_gauges(&former.nodes);
+        tracing::info!(
+            endpoints = options.endpoints.join(","),
+            "the endpoints have changed"
+        );
+        Ok(())
     }
 
     /// Reloads the certificates and the token. Signing and the key manager API reload separately,
@@ -241,10 +277,11 @@ impl Sidecar {
     }
 }
 
-/// Serves until SIGTERM or SIGINT, then drains; reads certificates again on SIGHUP. Calls
-/// `announce` once it serves.
+/// Serves until SIGTERM or SIGINT, then drains; reads certificates and endpoints again on SIGHUP.
+/// Calls `announce` once it serves.
 pub async fn until_stopped(
     options: ConnectOptions,
+    read_again: impl Fn() -> Result<ConnectOptions, ConnectError>,
     announce: impl FnOnce(&Sidecar),
 ) -> Result<(), ConnectError> {
     let listen_for = |kind| signal(kind).context("cannot install signal handlers");
@@ -259,8 +296,17 @@ pub async fn until_stopped(
         tokio::select! {
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
-            // The watcher logs the outcome.
-            _ = hang_up.recv() => drop(sidecar.reload().await),
+            _ = hang_up.recv() => {
+                // The watcher logs the outcome.
+                drop(sidecar.reload().await);
+                let changed = match read_again() {
+                    Ok(options) => sidecar.change_endpoints(&options).await,
+                    Err(error) => Err(error),
+                };
+                if let Err(error) = changed {
+                    tracing::error!(%error, "{KEEPS_ENDPOINTS}");
+                }
+            }
             _ = sidecar.listeners.join_next() => return Err(Error::new("a listener ended unexpectedly").into()),
         }
     }
@@ -272,14 +318,15 @@ pub async fn until_stopped(
 
 fn make_key_manager(
     options: KeyManagerOptions,
-    signing: &Arc<Dispatcher>,
+    signing: CurrentDispatcher,
 ) -> Result<(Arc<KeyManager>, TlsHandle), ConnectError> {
     let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
     Ok(KeyManager::new(
         nodes,
-        signing.clone(),
+        signing,
         options.credential,
         options.accept_deleted,
+        options.import_refusal,
     )?)
 }
 

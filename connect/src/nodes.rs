@@ -93,6 +93,11 @@ impl Nodes {
         self.all.len()
     }
 
+    pub(crate) fn has_same_servers(&self, other: &Self) -> bool {
+        let is_in_other = |node: &Node| other.index_of(&node.server).is_some();
+        self.len() == other.len() && self.all.iter().all(is_in_other)
+    }
+
     pub(crate) const fn pin(&self) -> &InstancePin {
         &self.pin
     }

@@ -49,6 +49,8 @@ pub struct KeyManagerOptions {
     pub credential: CredentialFiles,
     /// Whether imports may bring back keys that were deleted from the cluster.
     pub accept_deleted: bool,
+    /// If set, every import is refused with this reason.
+    pub import_refusal: Option<String>,
 }
 
 /// Why a sidecar does not run.

@@ -75,6 +75,12 @@ impl InstancePin {
         }
     }
 
+    /// Keeps to the cluster that `former` has pinned, if any.
+    pub(crate) fn inherit(&self, former: &Self) {
+        let pinned = former.state.lock().pinned;
+        self.state.lock().pinned = pinned;
+    }
+
     /// Records the cluster instance id that a node reported, and pins an id once enough endpoints
     /// agree on it. Returns the endpoints that are newly found to belong to another cluster.
     pub(crate) fn record_instance(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {

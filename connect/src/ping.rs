@@ -6,9 +6,11 @@
 use super::dispatch::Dispatcher;
 use super::pin::InstancePin;
 use consigner_base::error::one_line;
+use futures::future::join_all;
 use http::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// The time between two probes of one node; a change of leader goes unnoticed for at most this
 /// long.
@@ -17,9 +19,20 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// A node that takes longer to answer a probe is asked last.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Probes one node for ever.
-pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
-    probe_loop(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
+/// Probes every node until the returned tasks are dropped.
+pub(super) fn keep_warm(dispatcher: &Arc<Dispatcher>) -> JoinSet<()> {
+    let mut loops = JoinSet::new();
+    for node in 0..dispatcher.nodes.len() {
+        let dispatcher = dispatcher.clone();
+        loops.spawn(async move {
+            probe_loop(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
+        });
+    }
+    loops
+}
+
+pub(super) async fn probe_all(dispatcher: &Dispatcher) {
+    join_all((0..dispatcher.nodes.len()).map(|node| probe(dispatcher, node))).await;
 }
 
 /// Probes at every interval, and also as soon as the sidecar pins the cluster's instance id.

@@ -8,7 +8,7 @@
 //!
 //! Only method, path, body and a few headers pass in either direction.
 
-use super::dispatch::{Dispatcher, Request};
+use super::dispatch::{CurrentDispatcher, Request};
 use super::keymanager::{self, KeyManager, KeyManagerError};
 use super::queue::{Admitted, Class, Queues};
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
@@ -23,7 +23,7 @@ use consigner_net::{
 use http::header::{
     ACCEPT, ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use serde_json::Value;
@@ -65,7 +65,7 @@ const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("consigner-connect/", env!("CARGO_PKG_VERSION")));
 
 struct Shared {
-    dispatcher: Arc<Dispatcher>,
+    dispatcher: CurrentDispatcher,
     served: ServedApis,
     key_manager: Option<Arc<KeyManager>>,
     key_calls: Semaphore,
@@ -89,12 +89,14 @@ enum Denied {
     NoAnswer { deadline: Duration, reasons: String },
     #[error(transparent)]
     KeyManager(#[from] KeyManagerError),
+    #[error("{0}")]
+    Import(String),
 }
 
 /// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing
 /// request, from when it leaves its queue.
 pub(super) fn new(
-    dispatcher: Arc<Dispatcher>,
+    dispatcher: CurrentDispatcher,
     queues: Queues,
     signing: bool,
     key_manager: Option<Arc<KeyManager>>,
@@ -193,7 +195,8 @@ impl Shared {
         };
 
         let deadline = Instant::now() + self.deadline;
-        let result = self.dispatcher.ask(request, place.as_ref(), deadline).await;
+        let dispatcher = self.dispatcher.borrow().clone();
+        let result = dispatcher.ask(request, place.as_ref(), deadline).await;
         telemetry::record_duration(started.elapsed());
         result.map_err(|reasons| Denied::NoAnswer {
             deadline: self.deadline,
@@ -223,6 +226,12 @@ impl Shared {
             allowed,
             body: body.bytes(),
         };
+
+        if let Some(reason) = &key_manager.import_refusal
+            && request.allowed.method == Method::POST
+        {
+            return Err(Denied::Import(reason.clone()));
+        }
 
         Ok(key_manager
             .ask(&request, started + keymanager::DEADLINE)
@@ -261,6 +270,7 @@ impl Denied {
     const fn status(&self) -> StatusCode {
         match self {
             Self::Surface(refusal) => refusal.status(),
+            Self::Import(_) => StatusCode::CONFLICT,
             Self::Body(BodyError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
@@ -274,7 +284,7 @@ impl Denied {
     const fn outcome(&self) -> &'static str {
         match self {
             Self::Body(BodyError::NoRoom) | Self::Overloaded => "overloaded",
-            Self::Surface(_) | Self::Body(_) => "not_passed",
+            Self::Surface(_) | Self::Body(_) | Self::Import(_) => "not_passed",
             Self::NoAnswer { .. } | Self::KeyManager(_) => "no_answer",
         }
     }
@@ -297,7 +307,7 @@ impl Denied {
             | Self::KeyManager(_) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
-            Self::Surface(_) | Self::Body(_) => {}
+            Self::Surface(_) | Self::Body(_) | Self::Import(_) => {}
         }
         response
     }

@@ -86,3 +86,12 @@ pub(super) fn update_gauges(nodes: &Nodes) {
             .set(flag(nodes.pin().is_foreign(node)));
     }
 }
+
+/// Keeps a node that is no longer an endpoint from showing its last state for ever.
+pub(super) fn clear_gauges(nodes: &Nodes) {
+    for node in 0..nodes.len() {
+        for name in [NODE_UP, NODE_CURRENT, NODE_FOREIGN] {
+            gauge!(name, "node" => nodes.host_and_port(node)).set(0);
+        }
+    }
+}

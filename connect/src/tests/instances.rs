@@ -111,3 +111,28 @@ async fn a_cluster_that_gets_its_instance_is_served_on() {
     assert_eq!(requests.len(), 4);
     assert!(named == [OURS; 2] || named == [OURS; 3], "{named:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_endpoints_take_over_only_within_the_cluster() {
+    let world = World::new();
+    let (old, new) = (node(&world, OURS).await, node(&world, OURS).await);
+    let (stranger, other) = (node(&world, THEIRS).await, node(&world, THEIRS).await);
+    let mut sidecar = world.sidecar(&[&old]).await;
+    assert!(is_signed(&world.sign(&sidecar).await));
+
+    for wrong in [stranger.url.as_str(), "not a URL"] {
+        sidecar
+            .change_endpoints(&world.options(&[wrong]))
+            .await
+            .unwrap_err();
+        assert!(is_signed(&world.sign(&sidecar).await));
+    }
+
+    let outvoted = world.options(&[&stranger.url, &other.url, &new.url]);
+    sidecar.change_endpoints(&outvoted).await.unwrap();
+    assert!(is_signed(&world.sign(&sidecar).await));
+    assert_eq!(
+        [old, new, stranger, other].map(|it| it.count()),
+        [3, 1, 0, 0]
+    );
+}

@@ -41,6 +41,7 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
         endpoints,
         credential,
         accept_deleted: false,
+        import_refusal: None,
     });
     Sidecar::start(options).await.unwrap()
 }
@@ -193,6 +194,7 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
         endpoints,
         credential,
         accept_deleted: false,
+        import_refusal: None,
     });
 
     let sidecar = Sidecar::start(options).await.unwrap();
