@@ -65,7 +65,7 @@ pub use keyring::wait::Settlement;
 pub use keyring::{OnKeyholderCall, OnSettle};
 pub use membership::{
     AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal,
-    NewJoinToken, join_token_hash,
+    NewJoinToken, VOTERS_MAX, join_token_hash,
 };
 pub use options::ClusterOptions;
 pub use outbox::{Recorded, RecordedError};

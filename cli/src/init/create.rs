@@ -7,6 +7,7 @@ use super::plan::{
     NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN,
     parse_holder_name,
 };
+use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::{derive, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
@@ -56,15 +57,16 @@ pub(super) struct CreateArgs {
     /// hosts; four is the usual choice
     #[arg(long)]
     threshold: bool,
-    /// Names of the validator clients, comma-separated; each gets a certificate
+    /// Names of the validator clients, comma-separated; each gets a certificate. With HOST, the
+    /// client's machine, the scripts install its sidecar there and keep it current
     #[arg(
         long = "client",
         alias = "clients",
-        value_name = "NAME",
+        value_name = "NAME[=HOST]",
         default_value = "validator"
     )]
-    #[arg(value_delimiter = ',', value_parser = parse_holder_name)]
-    clients: Vec<String>,
+    #[arg(value_delimiter = ',', value_parser = Client::parse)]
+    clients: Vec<Client>,
     /// Name of the administrator
     #[arg(long, value_name = "NAME", default_value = "admin", value_parser = parse_holder_name)]
     admin: String,
@@ -113,6 +115,9 @@ pub(super) struct CreateArgs {
     /// Genesis time, for a network file: seconds since 1970, or a date
     #[arg(long, value_name = "TIME", value_parser = |text: &str| values::date(text).ok_or("expected seconds since 1970, or a date"))]
     genesis_time: Option<u64>,
+    /// Do not print how to start the cluster, because a tool such as Compose starts it
+    #[arg(long)]
+    no_steps: bool,
     #[command(flatten)]
     sealer: SealerArgs,
 }
@@ -163,7 +168,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         genesis_validators_root: args.genesis_validators_root.map(|root| root.to_string()),
         genesis_time: args.genesis_time,
         nodes: plan_nodes(args)?,
-        clients: args.clients.clone(),
+        clients: args.clients.iter().map(|it| it.name.clone()).collect(),
         admin: args.admin.clone(),
         further_admins: Vec::new(),
         limited_roles: BTreeMap::new(),
@@ -182,7 +187,10 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         master_keys: Vec::new(),
         has_revocation_lists: false,
         has_threshold_keys: args.threshold,
+        client_hosts: BTreeMap::new(),
+        restores: None,
     };
+    sidecar::set_hosts(&mut plan, &args.clients)?;
     threshold::check_size(&plan)?;
     parse_allowlist("--metrics-from", &plan.metrics_from)?;
     if plan.fee_recipients.len() > FEE_RECIPIENTS_MAX {
@@ -226,7 +234,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     threshold::warn_if_two_of_three(&plan);
     if args.requests {
         steps.print_sign_requests(&holders);
-    } else {
+    } else if !args.no_steps {
         steps.print_start_cluster();
     }
     Ok(Exit::Done)
@@ -304,6 +312,7 @@ fn plan_nodes(args: &CreateArgs) -> CommandResult<Vec<Node>> {
             host: host.clone(),
             runs_in_folder,
             joins: false,
+            replaces: Vec::new(),
         }
     };
     Ok((1..).zip(hosts).map(node).collect())
@@ -312,7 +321,8 @@ fn plan_nodes(args: &CreateArgs) -> CommandResult<Vec<Node>> {
 /// The IP allowlist: the networks of `--allow` (by default, all private ones), plus each known
 /// address of the cluster that is outside them.
 fn build_ip_allowlist(args: &CreateArgs) -> CommandResult<Vec<String>> {
-    let hosts = args.hosts.iter().chain([&args.balancer]);
+    let clients = args.clients.iter().flat_map(|client| &client.host);
+    let hosts = args.hosts.iter().chain([&args.balancer]).chain(clients);
     let known_addresses = hosts
         .flat_map(|host| [host.address(), host.listen])
         .chain([args.proxy_from])

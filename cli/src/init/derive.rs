@@ -3,16 +3,14 @@
 
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
 use super::steps::HAND_OUT_SCRIPT;
-use super::{hand_out, released, revoke, shared, texts, threshold};
+use super::{hand_out, released, revoke, scripts, shared, sidecar, texts, threshold};
 use crate::exit::{CommandResult, usage};
 use crate::output;
-use consigner_base::durable::{Mode, PUBLIC, SECRET};
+use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_node::batch::{self, Batch};
 use std::collections::BTreeMap;
 use std::path::Path;
-
-const SCRIPT_MODE: Mode = Mode::Exact(0o755);
 
 /// Copies the files that are identical on all nodes into a new node's folder.
 pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {
@@ -121,7 +119,9 @@ pub(super) fn regenerate_files(
         if is_generated || !batch.path(&file).exists() {
             batch.replace(&file, new_text, PUBLIC);
         } else {
-            edited += 1;
+            // Released versions wrote no profile for a client, so one of the operator's own must not
+            // change the exit code.
+            edited += usize::from(!file.starts_with("clients/"));
             warn_of_edit(batch, &file, &new_text);
         }
     }
@@ -130,10 +130,12 @@ pub(super) fn regenerate_files(
         batch.replace(
             &format!("{}/install.sh", node.name()),
             include_str!("install.sh"),
-            SCRIPT_MODE,
+            scripts::MODE,
         );
     }
 
+    sidecar::add_installers(plan, batch);
+    scripts::add(plan, batch)?;
     revoke::copy_crls(plan, batch)?;
 
     // Write the plan last, so that after an interruption the old plan is still there to tell which
@@ -152,9 +154,11 @@ pub(super) struct Generated {
 
 impl Generated {
     pub(super) fn new(plan: &Plan, batch: &Batch) -> Result<Self> {
+        let mut released = released::node_configs(plan)?;
+        released.extend(hand_out::released_script(plan).map(|it| (HAND_OUT_SCRIPT.to_owned(), it)));
         Ok(Self {
             current: derived_texts(plan, batch)?,
-            released: released::node_configs(plan)?,
+            released,
             released_balancers: released::haproxy_configs(plan, batch.dir()),
         })
     }
@@ -215,6 +219,13 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
         derived.insert(
             texts::profile_file(plan, admin),
             texts::profile(plan, admin),
+        );
+    }
+
+    for client in plan.active_clients() {
+        derived.insert(
+            texts::client_profile_file(client),
+            texts::client_profile(plan, client),
         );
     }
 

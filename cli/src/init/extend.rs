@@ -5,23 +5,25 @@ use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::host::Host;
 use super::plan::{Node, OPERATOR, Plan, parse_holder_name};
+use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::{derive, hand_out, lockout, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  consigner init client --dir cluster teku-2")]
+#[command(after_help = "Example:\n  consigner init client --dir cluster teku-2=10.0.0.7")]
 pub(super) struct ClientArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Name of the client, the common name of its certificate
-    #[arg(value_name = "NAME", value_parser = parse_holder_name)]
-    name: String,
+    /// Name of the client, the common name of its certificate; and its machine, as for `init --client`
+    #[arg(value_name = "NAME[=HOST]", value_parser = Client::parse)]
+    client: Client,
 }
 
 #[derive(Debug, Args)]
@@ -46,7 +48,7 @@ pub(super) struct AdminArgs {
   consigner init node --dir cluster 10.0.0.4
   consigner init node --dir cluster 10.0.0.2 --replaces 2
 
-It changes no running cluster, but prints the commands that do.")]
+It changes no running cluster. The script join.sh in that directory then does.")]
 pub(super) struct NodeArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
@@ -62,10 +64,13 @@ pub(super) struct NodeArgs {
     id: Option<u64>,
 }
 
-pub(super) fn add_client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
+pub(super) fn add_client(ClientArgs { dir, client }: &ClientArgs) -> CommandResult {
+    let name = &client.name;
     let (old_plan, _lock) = Plan::open(dir)?;
     let mut plan = old_plan.clone();
     plan.clients.push(name.clone());
+    plan.check().map_err(usage)?;
+    sidecar::set_hosts(&mut plan, std::slice::from_ref(client))?;
 
     let holders = [Holder::client(name)];
     let batch = batch_for_new_holders(&plan, dir, &holders)?;
@@ -113,15 +118,7 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     plan.nodes.push(node.clone());
     threshold::check_size(&plan)?;
 
-    let allowlist = IpAllowlist::parse(&plan.allow)?;
-    let unlisted_address = node
-        .host
-        .address()
-        .or(node.host.listen)
-        .filter(|address| !allowlist.allows(*address));
-    plan.allow
-        .extend(unlisted_address.map(|address| address.to_string()));
-
+    let unlisted_address = extend_allowlist(&mut plan, &node.host)?;
     shared::read_settings(&mut plan, dir)?;
     lockout::check_shared_lists(&plan)?;
 
@@ -139,11 +136,23 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
+/// Returns the host's address if the allowlist lacked it.
+pub(super) fn extend_allowlist(plan: &mut Plan, host: &Host) -> CommandResult<Option<IpAddr>> {
+    let allowlist = IpAllowlist::parse(&plan.allow)?;
+    let unlisted = host
+        .source_ip()
+        .filter(|address| !allowlist.allows(*address));
+    plan.allow
+        .extend(unlisted.map(|address| address.to_string()));
+    Ok(unlisted)
+}
+
 fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     let ids: Vec<u64> = plan.nodes.iter().map(|node| node.id).collect();
     if let Some(unknown) = args.replaces.filter(|id| !ids.contains(id)) {
         return Err(usage(format!(
-            "--replaces {unknown}: the nodes of {} are {ids:?}",
+            "--replaces {unknown}: the nodes of {} are {ids:?}. If you have run this command \
+             before, go on with the steps that it printed, such as join.sh",
             args.dir.display()
         )));
     }
@@ -168,11 +177,16 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
         other.host.shares_machine_with(&args.host)
             && (other.runs_in_folder || Some(other.id) != args.replaces)
     };
+    let replaced = plan.nodes.iter().filter(|it| Some(it.id) == args.replaces);
     Ok(Node {
         id,
         host: args.host.clone(),
         runs_in_folder: plan.nodes.iter().any(shares_machine),
         joins: true,
+        replaces: replaced
+            .flat_map(|it| it.replaces.clone())
+            .chain(args.replaces)
+            .collect(),
     })
 }
 
@@ -198,6 +212,7 @@ fn write_changes<'a>(
     holders: &[Holder],
     mut batch: Batch,
 ) -> CommandResult<Steps<'a>> {
+    hand_out::mark_changes(old_plan, plan, &mut batch)?;
     derive::regenerate_files(Some(old_plan), plan, &mut batch)?;
     batch.write()?;
 

@@ -3,11 +3,13 @@
 
 use super::plan::Plan;
 use super::steps::{HAND_OUT_SCRIPT, Steps};
+use super::{exits, shared};
 use crate::exit::{CommandResult, usage};
 use crate::output::shell_path;
 use consigner_base::durable::PUBLIC;
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
+use consigner_node::config::exits::SETTING as EXITS_SETTING;
 use std::path::Path;
 
 /// Marker file that names the last step whose files may not have reached the hosts. The script
@@ -17,6 +19,9 @@ pub(super) const PENDING: &str = "ca/not-handed-out";
 /// Marker file that exists while the nodes may need a restart to pick up new settings. The script
 /// deletes it.
 const NOT_RESTARTED: &str = "not-restarted";
+
+const OTHER_BALANCERS: &str =
+    "echo 'HAProxy on any other machine needs the folder haproxy/consigner too, and a reload.'";
 
 /// The text of the script. `None` for a trial cluster, whose nodes run directly in their folders.
 pub(super) fn script(plan: &Plan) -> Option<String> {
@@ -30,21 +35,48 @@ pub(super) fn script(plan: &Plan) -> Option<String> {
     };
     let mut balancer = steps.balancer_tls_commands();
     if plan.balancer.is_loopback() {
-        balancer = vec![
-            format!("if [ -d /etc/haproxy/consigner ]; then {}; fi", balancer.join("; ")),
-            "echo 'HAProxy on any other machine needs the folder haproxy/consigner too, and a reload.'".to_owned(),
-        ];
+        balancer = vec![format!(
+            "if [ -d /etc/haproxy/consigner ]; then {}; fi",
+            balancer.join("; ")
+        )];
+        if plan.sidecars().next().is_none() {
+            balancer.push(OTHER_BALANCERS.to_owned());
+        }
     }
 
     let script = include_str!("hand-out.sh")
         .replace(
             "COPY_CERTIFICATES",
-            &[steps.tls_commands(), balancer].concat().join("\n    "),
+            &[
+                steps.tls_commands(),
+                exits::script_lines(plan),
+                balancer,
+                steps.sidecar_commands(),
+            ]
+            .concat()
+            .join("\n    "),
         )
         .replace("PENDING", PENDING)
         .replace("NOT_RESTARTED", NOT_RESTARTED)
-        .replace("RESTART_NODES", &steps.restart_commands().join("\n    "));
+        .replace(
+            "RESTART_NODES",
+            &[
+                steps.restart_commands(),
+                exits::script_lines_after_restart(plan),
+                steps.sidecar_commands(),
+            ]
+            .concat()
+            .join("\n    "),
+        );
     Some(script)
+}
+
+/// The script of 0.3.0, which was the same for both kinds of key.
+pub(super) fn released_script(plan: &Plan) -> Option<String> {
+    script(&Plan {
+        has_threshold_keys: false,
+        ..plan.clone()
+    })
 }
 
 /// Adds the script to a directory that was written by an earlier release.
@@ -63,6 +95,51 @@ pub(super) fn mark_pending(plan: &Plan, dir: &Path, step: &str) -> Result<()> {
         batch.replace(PENDING, format!("{step}\n"), PUBLIC);
     }
     batch.write()
+}
+
+/// What the running nodes may lack, from this command or an earlier one.
+pub(super) struct Due {
+    pub exits: bool,
+    pub restart: bool,
+}
+
+/// Records what the hosts need after a change of the shared settings or files. Call it before the
+/// batch is written.
+pub(super) fn mark_changes(old: &Plan, plan: &Plan, batch: &mut Batch) -> Result<Due> {
+    let mut before = shared::overlay(old)?.values();
+    let mut after = shared::overlay(plan)?.values();
+    let has_new_exits =
+        before.remove(EXITS_SETTING) != after.remove(EXITS_SETTING) && plan.has_threshold_keys;
+    if has_new_exits {
+        exits::mark_pending(plan, batch);
+    }
+
+    // Without a policy, the names of clients and administrators are settings.
+    let has_new_names = !shared::admits_by_policy(plan) && !plan.names().eq(old.names());
+    let needs_restart = before != after || has_new_names || has_new_files(old, batch.dir())?;
+    if needs_restart {
+        mark_restart_needed(plan, batch);
+    }
+
+    Ok(Due {
+        exits: has_new_exits || batch.path(exits::PENDING).exists(),
+        restart: needs_restart || batch.path(NOT_RESTARTED).exists(),
+    })
+}
+
+/// Whether a file in `shared/` differs from a node's copy.
+fn has_new_files(plan: &Plan, dir: &Path) -> Result<bool> {
+    for file in shared::list_files(dir)? {
+        let content = batch::read_bytes(&dir.join(&file))?;
+        let mut copies = plan
+            .nodes
+            .iter()
+            .map(|node| dir.join(node.name()).join(&file));
+        if !copies.all(|copy| batch::read_bytes(&copy).is_ok_and(|it| it == content)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Records that the nodes need a restart, so that the script can warn that copying certificates is

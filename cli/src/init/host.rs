@@ -86,6 +86,11 @@ impl Host {
         self.listen.or_else(|| self.address())
     }
 
+    /// The address from which other hosts see it connect, if it is known.
+    pub fn source_ip(&self) -> Option<IpAddr> {
+        self.address().or(self.listen)
+    }
+
     pub fn is_loopback(&self) -> bool {
         self.listen_ip()
             .is_some_and(|address| address.is_loopback())

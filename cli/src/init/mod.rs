@@ -9,10 +9,12 @@
 mod certificates;
 mod create;
 mod derive;
+mod exits;
 mod extend;
 mod hand_out;
 mod holder;
 mod host;
+mod in_place;
 mod lockout;
 mod master_key;
 mod overlay;
@@ -22,11 +24,16 @@ mod renew;
 mod replace_ca;
 mod restore;
 mod revoke;
+mod scripts;
 mod shared;
+mod sidecar;
 mod steps;
+pub(crate) mod take_exits;
 mod texts;
 mod threshold;
 mod update;
+
+pub(crate) use in_place::{ContainerHost, place_first_node};
 
 use crate::exit::{CommandResult, run_async};
 use clap::{Args, Subcommand};
@@ -44,7 +51,7 @@ pub struct InitArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
+  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8
   consigner init --to cluster --network mainnet --host a.example,b.example,c.example --balancer signer.example \\
     --client lighthouse-1,teku-1 --allow 10.1.0.0/16 --aws-kms alias/consigner --aws-region eu-central-1
   consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4

@@ -63,6 +63,13 @@ impl Overlay {
         Vec::from_iter(leaves.into_iter().map(|(path, leaf)| (path, leaf.line)))
     }
 
+    /// Each setting's value as text, for comparisons that ignore layout and comments.
+    pub(super) fn values(&self) -> BTreeMap<String, String> {
+        let mut leaves = Vec::new();
+        collect_leaves(entries(&self.tree).to_vec(), "", &mut leaves);
+        BTreeMap::from_iter(leaves.into_iter().map(|(path, leaf)| (path, flow(&leaf))))
+    }
+
     /// Writes the settings into a generated configuration. Only the lines that they concern change,
     /// so that the operator can see each change in a comparison with the former file.
     pub(super) fn write_into(&self, generated: &str) -> Result<String> {

@@ -87,6 +87,19 @@ pub(super) struct Plan {
     /// Whether each node gets only a share of each validator key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_threshold_keys: bool,
+    /// The machines of the clients whose sidecars the scripts keep current.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub client_hosts: BTreeMap<String, Host>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restores: Option<FormerCluster>,
+}
+
+/// The cluster whose place a restored one takes.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct FormerCluster {
+    pub cluster_id: String,
+    /// Its hosts that get no new node.
+    pub unused_hosts: Vec<Host>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -98,6 +111,9 @@ pub(super) struct Node {
     pub runs_in_folder: bool,
     /// Whether the node joins an existing cluster instead of being an initial member.
     pub joins: bool,
+    /// The nodes that had its place, oldest first. The last ones may never have joined.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -229,6 +245,18 @@ impl Plan {
         self.clients
             .iter()
             .filter(|name| !self.retired.contains(*name))
+    }
+
+    /// The active clients whose machines are known.
+    pub fn sidecars(&self) -> impl Iterator<Item = (&String, &Host)> {
+        self.client_hosts
+            .iter()
+            .filter(|(name, _)| !self.retired.contains(*name))
+    }
+
+    pub fn clients_without_host(&self) -> impl Iterator<Item = &String> {
+        self.active_clients()
+            .filter(|name| !self.client_hosts.contains_key(*name))
     }
 
     pub fn active_admins(&self) -> impl Iterator<Item = &String> {

@@ -229,7 +229,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     ));
     if placed == holders.len() {
         let steps = Steps { plan: &plan, dir };
-        if !is_renewal {
+        if !is_renewal && plan.nodes.iter().all(|node| !node.joins) && plan.restores.is_none() {
             steps.print_start_cluster();
         }
         steps.print_hand_out(&holders);

@@ -1,30 +1,36 @@
 //! `consigner init restore`: the directory of a cluster that takes the place of a lost one.
 //!
-//! The new cluster has a new ID, but the same hosts, certificates and master key, so clients need
-//! no new files. The old directory is only read.
+//! The new cluster has a new ID, but the same certificates and master key.
+//! The old directory is only read.
 
-use super::certificates::random_hex;
+use super::certificates::{Issuers, enroll, random_hex};
 use super::create::check_empty;
+use super::extend::extend_allowlist;
 use super::holder::Holder;
-use super::plan::Plan;
+use super::host::Host;
+use super::plan::{FormerCluster, Node, Plan};
 use super::steps::Steps;
-use super::{derive, hand_out, master_key, revoke, shared};
+use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
 use consigner_base::durable::SECRET;
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
+use consigner_raft::VOTERS_MAX;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-#[derive(Debug, Args)]
-#[command(after_help = "Example:
-  consigner init restore --dir cluster --to restored
+/// The marker file that `restore.sh` writes at its end.
+const FINISHED: &str = "restore-finished";
 
-It contacts no host, overwrites nothing, and prints the commands that restore the first node from
-a backup and let the others join. To restore onto other hosts, first use `init node` and
-`init update --remove`. See docs/runbooks/restore.md.")]
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  consigner init restore --dir cluster --to restored
+  consigner init restore --dir cluster --to restored --host 10.0.0.1,10.0.0.4,10.0.0.5
+
+It contacts no host and overwrites nothing. The script restore.sh in the new directory then restores the cluster.
+See docs/runbooks/restore.md.")]
 pub(super) struct RestoreArgs {
     /// Directory that `consigner init` wrote for the lost cluster
     #[arg(long, value_name = "DIR")]
@@ -32,9 +38,13 @@ pub(super) struct RestoreArgs {
     /// Output directory; it must be new or empty
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    /// All hosts of the new cluster, as for `init --host` [default: those of the lost one]
+    #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", num_args = 1..)]
+    #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
+    hosts: Vec<Host>,
 }
 
-pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
+pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResult {
     let (old, _lock) = Plan::open(dir)?;
     check_empty(to)?;
     if is_inside(to, dir)? {
@@ -47,10 +57,15 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
 
     let mut plan = old.clone();
     plan.cluster_id = random_hex::<16>()?.to_string();
+    shared::read_settings(&mut plan, dir)?;
+    if !hosts.is_empty() {
+        change_hosts(&mut plan, hosts)?;
+    }
     for (index, node) in plan.nodes.iter_mut().enumerate() {
         node.joins = index > 0;
+        node.replaces.clear();
     }
-    shared::read_settings(&mut plan, dir)?;
+    plan.restores = Some(former_cluster(&old, &plan, dir));
     master_key::readd_former_keys(&mut plan, dir)?;
 
     let source = Batch::new(dir);
@@ -62,6 +77,13 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
         // Do not keep the old mode: removable media often show every file as world-readable.
         batch.create(&file, batch::read_bytes(&source.path(&file))?, SECRET);
     }
+    let added = Holder::removed(&plan, &old);
+    let issuers = plan
+        .days
+        .map(|days| Issuers::open(&added, days, &source))
+        .transpose()?;
+    enroll(&added, issuers.as_ref(), &mut batch)?;
+    revoke::save_replaced_from(dir, &Holder::removed(&old, &plan), &mut batch);
     for node in &plan.nodes {
         derive::add_common_files(&plan, node, &mut batch)?;
     }
@@ -70,12 +92,73 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     batch.write()?;
 
     warn_of_edits(&generated, &source);
-    Steps {
+    let steps = Steps {
         plan: &plan,
         dir: to,
+    };
+    if plan.days.is_none() && !added.is_empty() {
+        steps.print_sign_requests(&added);
     }
-    .print_restore(dir);
+    steps.print_restore(dir);
     Ok(Exit::Done)
+}
+
+/// Keeps the nodes on these hosts, and gives each other host a new one.
+fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
+    if hosts.len() > VOTERS_MAX {
+        return Err(usage(format!(
+            "--host: a cluster has at most {VOTERS_MAX} nodes, so name fewer"
+        )));
+    }
+
+    plan.last_removed_id = plan.last_id();
+    let former = std::mem::take(&mut plan.nodes);
+    for host in hosts {
+        let kept = former
+            .iter()
+            .find(|it| it.host.authority() == host.authority());
+        let neighbours = hosts.iter().filter(|it| it.shares_machine_with(host));
+        let listen = host.listen.or(kept.and_then(|it| it.host.listen));
+        plan.nodes.push(Node {
+            id: kept.map_or(plan.last_id().saturating_add(1), |it| it.id),
+            host: Host {
+                listen,
+                ..host.clone()
+            },
+            runs_in_folder: neighbours.count() > 1 || kept.is_some_and(|it| it.runs_in_folder),
+            joins: true,
+            replaces: Vec::new(),
+        });
+        extend_allowlist(plan, host)?;
+    }
+    plan.nodes.sort_by_key(|node| node.id);
+
+    plan.check().map_err(usage)?;
+    threshold::check_size(plan)?;
+    threshold::warn_if_two_of_three(plan);
+    lockout::check_shared_lists(plan)
+}
+
+fn former_cluster(old: &Plan, plan: &Plan, dir: &Path) -> FormerCluster {
+    let mut unused_hosts = Vec::from_iter(old.nodes.iter().map(|node| node.host.clone()));
+    // An unfinished restore may not have stopped its own predecessors.
+    if let Some(earlier) = old
+        .restores
+        .as_ref()
+        .filter(|_| !dir.join(FINISHED).exists())
+    {
+        unused_hosts.extend_from_slice(&earlier.unused_hosts);
+    }
+    unused_hosts.retain(|host| {
+        !plan
+            .nodes
+            .iter()
+            .any(|it| it.host.shares_machine_with(host))
+    });
+    FormerCluster {
+        cluster_id: old.cluster_id.clone(),
+        unused_hosts,
+    }
 }
 
 /// Whether a path, which need not exist yet, is inside of a directory.

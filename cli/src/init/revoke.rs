@@ -28,9 +28,15 @@ pub(super) const REVOKED: &str = "ca/revoked";
 /// Saves the current certificates of these holders in [`REPLACED`], so that they can still be
 /// revoked later.
 pub(super) fn save_replaced(holders: &[Holder], batch: &mut Batch) {
+    let dir = batch.dir().to_owned();
+    save_replaced_from(&dir, holders, batch);
+}
+
+/// Like [`save_replaced`], for the holders of another directory.
+pub(super) fn save_replaced_from(dir: &Path, holders: &[Holder], batch: &mut Batch) {
     for holder in holders {
         // Tolerate a missing or damaged certificate, since that is one reason to renew.
-        let chain = pem::certificates(&batch.path(&holder.cert_file)).unwrap_or_default();
+        let chain = pem::certificates(&dir.join(&holder.cert_file)).unwrap_or_default();
         if let Some(certificate) = chain.first().and_then(|der| CertificateInfo::parse(der)) {
             save(REPLACED, &certificate, batch);
         }

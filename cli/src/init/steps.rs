@@ -4,11 +4,14 @@
 //! `hand-out.sh` is also built from. To hand out files is to copy them from the directory to the
 //! hosts.
 
+mod clients;
+
 use super::holder::{Ca, Holder};
 use super::host::Host;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
+use super::scripts;
 use super::shared::{self, SETTINGS_FILE};
-use super::texts::{HAPROXY_FILE, config_file, profile_file, uses_ipv6};
+use super::texts::{config_file, profile_file, uses_ipv6};
 use crate::output;
 use crate::output::shell_word;
 use consigner_rules::threshold::threshold;
@@ -17,6 +20,8 @@ use std::path::Path;
 
 /// The generated script that copies changed files to the hosts.
 pub(super) const HAND_OUT_SCRIPT: &str = "hand-out.sh";
+
+const KEYSTORE_FLAGS: &str = "--from validator_keys --password-file password.txt";
 
 /// The instructions for one directory.
 pub(super) struct Steps<'a> {
@@ -44,7 +49,9 @@ impl Steps<'_> {
         let plan = self.plan;
         self.print_files(expiry.is_some());
 
-        output::line("\nKeep the directory secret, and offline once the cluster runs.");
+        output::line(
+            "\nKeep the directory secret, on an administrator's machine, and a copy of it offline.",
+        );
         if plan.has_threshold_keys {
             let count = plan.nodes.len();
             output::line(&format!(
@@ -55,9 +62,10 @@ impl Steps<'_> {
         }
         if plan.has_policy {
             output::line(if plan.has_threshold_keys {
-                "Validator clients may sign duties. Exits need a role in admin/policy.yaml, and keys.threshold.exits in shared.yaml."
+                "Validator clients may sign duties. To exit a validator, list it in keys.threshold.exits of shared.yaml,\n\
+                 and use `consigner keys exit`."
             } else {
-                "Validator clients may sign duties, but no exits or deposits. To change that, edit admin/policy.yaml."
+                "Validator clients may sign duties, but no exits or deposits. To exit a validator, use `consigner keys exit`."
             });
             if plan.fee_recipients.is_empty() {
                 output::line(
@@ -114,7 +122,7 @@ impl Steps<'_> {
         for name in plan.active_clients() {
             add_row(
                 &format!("clients/{name}"),
-                "a validator client's certificate",
+                "a validator client's machine: its certificate, and the sidecar's files",
             );
         }
 
@@ -122,11 +130,21 @@ impl Steps<'_> {
             "admin",
             "the administrator's profile; give a browser only a viewer's certificate",
         );
-        add_row("haproxy", "/etc/haproxy of the balancer");
+        add_row(
+            "haproxy",
+            "/etc/haproxy, if you use a balancer instead of sidecars",
+        );
         add_row(SETTINGS_FILE, "your own settings for all nodes");
 
         if !plan.is_trial() {
-            add_row(HAND_OUT_SCRIPT, "copies later changes to the hosts");
+            add_row(
+                HAND_OUT_SCRIPT,
+                "copies later changes to the hosts and sidecars",
+            );
+            add_row(
+                scripts::JOIN,
+                "adds or replaces a host, after `consigner init node`",
+            );
         }
         if has_own_cas {
             add_row("ca", "the CAs' keys; never copy them to a node");
@@ -163,7 +181,7 @@ impl Steps<'_> {
         format!("consigner init collect --dir {}", self.quoted_dir())
     }
 
-    /// Prints how to start a new cluster and its balancer.
+    /// Prints how to start a new cluster, its sidecars and its balancer.
     pub fn print_start_cluster(&self) {
         let plan = self.plan;
         if matches!(
@@ -194,7 +212,17 @@ impl Steps<'_> {
             ],
         );
 
-        self.print_deploy_balancer("Start HAProxy; this overwrites its haproxy.cfg", "restart");
+        for name in plan.active_clients() {
+            self.print_start_sidecar(name);
+        }
+        if plan.balancer.is_loopback() && !plan.is_trial() {
+            return;
+        }
+
+        self.print_deploy_balancer(
+            "For clients without a sidecar, start HAProxy; this overwrites its haproxy.cfg",
+            "restart",
+        );
 
         let url = plan.balancer.url();
         let check = plan.active_clients().next().map(|name| {
@@ -204,7 +232,7 @@ impl Steps<'_> {
             format!("curl --cacert {ca} --cert {cert} --key {key} {keys_url}")
         });
         print_step(
-            &format!("Validator clients call {url}. To test that address:"),
+            &format!("Clients without a sidecar call {url}. To test that address:"),
             check,
         );
     }
@@ -221,20 +249,20 @@ impl Steps<'_> {
             );
         }
         if is_affected(Ca::Clients) {
-            self.print_balancer_step("Reload HAProxy", self.balancer_tls_commands());
+            self.print_balancer_step(
+                "If you use HAProxy, reload it",
+                self.balancer_tls_commands(),
+            );
         }
         if is_affected(Ca::Nodes) || is_affected(Ca::Clients) {
+            if self.plan.sidecars().next().is_some() {
+                print_step("Give the sidecars their folders:", self.sidecar_commands());
+            }
             self.print_offer_script("");
         }
 
         if is_affected(Ca::Clients) {
-            print_step(
-                &format!(
-                    "Give each validator client its folder in {} again.",
-                    self.quoted_path("clients")
-                ),
-                [],
-            );
+            self.print_other_clients();
         }
 
         if is_affected(Ca::Admins) {
@@ -356,7 +384,12 @@ impl Steps<'_> {
     }
 
     pub fn print_admit_client(&self, name: &str) {
-        self.print_admit(name, &format!("clients/{name}"), "validator", "api.clients");
+        // A certificate with that role's name is not meant for duties.
+        let role = if name == "exits" { name } else { "validator" };
+        self.print_admit(name, &format!("clients/{name}"), role, "api.clients");
+        if self.plan.client_hosts.contains_key(name) {
+            self.print_start_sidecar(name);
+        }
     }
 
     pub fn print_admit_admin(&self, name: &str) {
@@ -404,6 +437,16 @@ impl Steps<'_> {
             self.quoted_path(SETTINGS_FILE)
         ));
 
+        if !self.plan.is_trial() {
+            print_step(
+                "This script lets the node join, and tells the clients. If the host lacks Consigner, add --package FILE.",
+                [self.script_command(scripts::JOIN)],
+            );
+            return output::line(
+                "\nFor hosts without SSH or systemd, see \"Without the script\" in docs/runbooks/members.md.",
+            );
+        }
+
         if let Some(address) = unlisted_address {
             let others = self.plan.nodes.iter().filter(|other| other.id != node.id);
             print_step(
@@ -430,7 +473,16 @@ impl Steps<'_> {
             self.join_commands(node, replaces),
         );
         self.print_new_holders();
+        self.print_update_sidecars();
         self.print_update_balancer();
+    }
+
+    fn script_command(&self, script: &str) -> String {
+        let mut command = format!("sh {}", self.quoted_path(script));
+        if self.plan.has_threshold_keys {
+            command = format!("{command} {KEYSTORE_FLAGS}");
+        }
+        command
     }
 
     /// Prints what threshold keys need after a change of members.
@@ -481,7 +533,7 @@ impl Steps<'_> {
 
     fn keys_command(&self, verb: &str) -> String {
         format!(
-            "consigner keys {verb} {} --from validator_keys --password-file password.txt",
+            "consigner keys {verb} {} {KEYSTORE_FLAGS}",
             self.profile_flag()
         )
     }
@@ -508,12 +560,13 @@ impl Steps<'_> {
 
     /// Prints how to take these nodes out of the running cluster.
     pub fn print_remove(&self, ids: &[u64]) {
-        self.print_deploy_balancer("Take the nodes out of HAProxy", "reload");
+        self.print_deploy_balancer("If you use HAProxy, take the nodes out of it", "reload");
         let commands = ids
             .iter()
             .map(|id| format!("consigner cluster remove {} --id {id}", self.profile_flag()));
         print_step("Then remove them from the cluster:", commands);
         self.print_new_holders();
+        self.print_update_sidecars();
 
         let folders: Vec<String> = ids
             .iter()
@@ -571,7 +624,7 @@ impl Steps<'_> {
             return commands;
         }
 
-        commands.extend(self.installer_commands(node, " --update"));
+        commands.extend(self.installer_commands(&node.name(), &node.host, " --update"));
         commands
     }
 
@@ -590,6 +643,17 @@ impl Steps<'_> {
             self.dir.display(),
             self.plan.cluster_id
         ));
+
+        if !self.plan.is_trial() {
+            return print_step(
+                "This script stops the old nodes, and restores the cluster. It says what it will do, and asks first. Name the keys\n\
+                 that may sign elsewhere by now with --deleted; --help has the other options.",
+                [format!(
+                    "{} --backup BACKUP --passphrase-file PASSPHRASE",
+                    self.script_command(scripts::RESTORE)
+                )],
+            );
+        }
 
         print_step(
             "Stop every old node for good: two clusters with the same keys get them slashed. Also \
@@ -620,7 +684,10 @@ impl Steps<'_> {
         } else {
             print_step("Wait until it is ready:", [self.wait_command()]);
         }
-        self.print_deploy_balancer("Give HAProxy its new configuration", "restart");
+        self.print_deploy_balancer(
+            "If you use HAProxy, give it its new configuration",
+            "restart",
+        );
         if self.plan.has_threshold_keys {
             print_step(
                 "Before you start a node that joins, copy keyholder-watermarks from its host's old data directory into the\n\
@@ -650,7 +717,8 @@ impl Steps<'_> {
 
         print_step(
             &format!(
-                "Restart the sidecars, take a new backup, and delete {}.",
+                "Restart the sidecars, and check `consigner keys list`: keys that came after the backup may be missing.\n\
+                 Then take a new backup, and delete {}.",
                 old_dir.display()
             ),
             [],
@@ -693,75 +761,25 @@ impl Steps<'_> {
                 self.quoted_path(&config_file(node))
             )];
         }
-        self.installer_commands(node, "")
+        self.installer_commands(&node.name(), &node.host, "")
     }
 
-    /// The commands that copy a node's folder to its host, and run its `install.sh` there.
-    fn installer_commands(&self, node: &Node, flags: &str) -> Vec<String> {
-        let name = node.name();
-        if node.host.is_loopback() {
+    /// The commands that copy a folder to its host, and run its `install.sh` there.
+    fn installer_commands(&self, folder: &str, host: &Host, flags: &str) -> Vec<String> {
+        if host.is_loopback() {
             return vec![format!(
                 "sudo sh {}{flags}",
-                self.quoted_path(&format!("{name}/install.sh"))
+                self.quoted_path(&format!("{folder}/install.sh"))
             )];
         }
+        let name = folder.rsplit_once('/').map_or(folder, |(_, name)| name);
         vec![
             format!(
                 "scp -r {} {}",
-                self.quoted_path(&name),
-                scp_target(&node.host, "")
+                self.quoted_path(folder),
+                scp_target(host, "")
             ),
-            format!("ssh root@{} sh {name}/install.sh{flags}", node.host.name),
-        ]
-    }
-
-    pub fn print_update_balancer(&self) {
-        self.print_deploy_balancer("Give HAProxy its new configuration", "reload");
-    }
-
-    /// Prints how to copy the balancer's whole folder, and then `restart` or `reload` HAProxy.
-    fn print_deploy_balancer(&self, sentence: &str, systemctl_action: &str) {
-        self.print_balancer_step(
-            sentence,
-            self.balancer_commands("haproxy", "/etc/", systemctl_action),
-        );
-    }
-
-    /// Prints a step for the balancer. If all nodes run in their folders, so does HAProxy, and a
-    /// plain start takes the place of `sentence` and `commands`.
-    fn print_balancer_step(&self, sentence: &str, commands: Vec<String>) {
-        if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
-            print_step(
-                "Start HAProxy, or restart it:",
-                [format!("haproxy -f {} &", self.quoted_path(HAPROXY_FILE))],
-            );
-        } else if self.plan.balancer.is_loopback() {
-            print_step(
-                &format!("{sentence} (on each validator client's machine):"),
-                commands,
-            );
-        } else {
-            print_step(&format!("{sentence}:"), commands);
-        }
-    }
-
-    fn balancer_commands(&self, folder: &str, target: &str, systemctl_action: &str) -> Vec<String> {
-        let balancer = &self.plan.balancer;
-        let folder = self.quoted_path(folder);
-        if balancer.is_loopback() {
-            return vec![
-                format!("sudo cp -r {folder} {target}"),
-                format!("sudo systemctl {systemctl_action} haproxy"),
-            ];
-        }
-
-        let target = scp_target(balancer, target);
-        vec![
-            format!("scp -r {folder} {target}"),
-            format!(
-                "ssh root@{} systemctl {systemctl_action} haproxy",
-                balancer.name
-            ),
+            format!("ssh root@{} sh {name}/install.sh{flags}", host.name),
         ]
     }
 

@@ -231,8 +231,28 @@ pub(super) fn profile_file(plan: &Plan, admin: &str) -> String {
     format!("{}/profile.yaml", plan.admin_folder(admin))
 }
 
+pub(super) fn client_profile_file(client: &str) -> String {
+    format!("clients/{client}/profile.yaml")
+}
+
+/// The sidecar's installer tells client and cluster by the first line, so that line must not change.
+pub(super) fn client_profile(plan: &Plan, client: &str) -> String {
+    format!(
+        "# Client {client} of cluster {}\n# For `consigner connect --profile`.\n{}",
+        plan.cluster_id,
+        endpoints_and_files(plan)
+    )
+}
+
+fn endpoints_and_files(plan: &Plan) -> String {
+    let endpoints = Vec::from_iter(plan.nodes.iter().map(|node| node.host.url()));
+    format!(
+        "endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n",
+        yaml_list(&endpoints)
+    )
+}
+
 pub(super) fn profile(plan: &Plan, admin: &str) -> String {
-    let endpoints: Vec<String> = plan.nodes.iter().map(|node| node.host.url()).collect();
     let members = plan.nodes.iter().map(|node| {
         let member = format!(
             "{},{},{},{}",
@@ -258,9 +278,9 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
 
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
-         {min_version}endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}\
+         {min_version}{}{policy}\
          members:  # for `consigner cluster init`\n{}",
-        yaml_list(&endpoints),
+        endpoints_and_files(plan),
         String::from_iter(members)
     )
 }

@@ -1,16 +1,22 @@
 //! `consigner init update`: regenerates the folders after the shared settings changed, or to remove
 //! nodes, clients or administrators.
 
+use super::hand_out::Due;
 use super::holder::Holder;
 use super::plan::{Node, Plan};
+use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::texts::HAPROXY_FILE;
-use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
+use super::{derive, exits, hand_out, lockout, master_key, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
 use consigner_node::batch::Batch;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A node that runs in its folder has read a new list of exits by then.
+const EXITS_READ_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -43,6 +49,9 @@ pub(super) struct UpdateArgs {
         conflicts_with = "remove"
     )]
     revoke: Vec<String>,
+    /// The machines of clients, as for `init --client`, comma-separated; NAME= forgets one
+    #[arg(long = "client", value_name = "NAME=HOST", value_delimiter = ',', value_parser = Client::parse_change)]
+    clients: Vec<Client>,
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
     #[arg(long)]
     new_master_key: bool,
@@ -64,6 +73,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     shared::read_settings(&mut plan, dir)?;
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
+    sidecar::set_hosts(&mut plan, &args.clients)?;
     threshold::check_size(&plan)?;
     shared::warn_of_unknown_preferred_client(&plan)?;
 
@@ -96,6 +106,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     derive::add_shared_files(&plan, dir, &mut batch)?;
+    let due = hand_out::mark_changes(&old_plan, &plan, &mut batch)?;
     if has_new_settings(&old_plan, &plan) {
         hand_out::mark_restart_needed(&plan, &mut batch);
     }
@@ -122,24 +133,30 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if args.remove.is_empty() && read_balancer() != old_balancer {
         steps.print_update_balancer();
     }
-    print_next_steps(args, &old_plan, &steps);
+    print_next_steps(args, &old_plan, &due, &steps);
+    if due.exits && plan.is_trial() {
+        tokio::time::sleep(EXITS_READ_AFTER).await;
+    }
     Ok(Exit::Done)
 }
 
+/// Whether the settings that `init` itself chooses have changed.
 fn has_new_settings(old: &Plan, plan: &Plan) -> bool {
-    plan.shared_settings != old.shared_settings
-        || plan.master_keys != old.master_keys
+    plan.master_keys != old.master_keys
         || plan.has_revocation_lists != old.has_revocation_lists
         || plan.threshold_admins() != old.threshold_admins()
 }
 
-fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
+fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>) {
     let plan = steps.plan;
     if args.threshold || !args.remove.is_empty() {
         threshold::warn_if_two_of_three(plan);
     }
     if !args.remove.is_empty() {
         steps.print_remove(&args.remove);
+    }
+    if !args.clients.is_empty() {
+        steps.print_update_sidecars();
     }
     if plan.threshold_admins() != old.threshold_admins() {
         steps.print_threshold_admins();
@@ -148,13 +165,23 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
     // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a
     // restart.
     let retiring_needs_restart = !args.retire.is_empty() && !shared::admits_by_policy(plan);
-    let removes_nothing =
-        args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty();
+    let is_plain_update = args.remove.is_empty()
+        && args.retire.is_empty()
+        && args.revoke.is_empty()
+        && args.clients.is_empty();
 
-    if has_new_settings(old, plan) || removes_nothing || retiring_needs_restart {
+    // With no known change, the folders may still be newer than the hosts.
+    let may_be_behind = is_plain_update && !due.exits;
+
+    if due.restart || has_new_settings(old, plan) || retiring_needs_restart || may_be_behind {
         steps.print_restart_nodes();
-    } else if !args.revoke.is_empty() {
-        steps.print_hand_out_revocation_lists();
+    } else {
+        if due.exits {
+            exits::print_steps(plan, steps.dir);
+        }
+        if !args.revoke.is_empty() {
+            steps.print_hand_out_revocation_lists();
+        }
     }
 
     if args.new_master_key {

@@ -36,7 +36,23 @@ pub fn first_signature() -> String {
 /// The last of those commands.
 pub fn curl_for_a_signature() -> &'static str {
     let commands = block(INSTALL, "install: sign");
-    commands[commands.find("curl").unwrap()..].trim_end()
+    commands[commands.find("ssh").unwrap()..].trim_end()
+}
+
+/// The same request through HAProxy, with the client's files in `folder`.
+pub fn curl_through_haproxy(folder: &str) -> String {
+    let tls =
+        format!("curl --cacert {folder}/ca.pem --cert {folder}/cert.pem --key {folder}/key.pem");
+    curl_for_a_signature()
+        .replace("ssh root@10.0.0.8 curl", &tls)
+        .replace("http://127.0.0.1:9900", "https://localhost:9000")
+}
+
+/// These commands, with the questions of the scripts answered.
+pub fn unattended(commands: &str) -> String {
+    commands
+        .replace("/join.sh", "/join.sh --yes")
+        .replace("/restore.sh", "/restore.sh --yes")
 }
 
 /// A working directory with what the manual expects there: the package, and one keystore.
@@ -78,7 +94,7 @@ impl Machines {
         }
     }
 
-    /// Runs a script on the validator client's machine, and returns its output. All machines end
+    /// Runs a script on the administrator's machine, and returns its output. All machines end
     /// with it.
     pub fn run(&self, script: &str) -> String {
         self.site.write("script", script);

@@ -1,7 +1,7 @@
 #!/bin/bash
-# machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.5. Each has its own network,
-# /etc, /run and /var/lib. Start it in new network, mount and process namespaces, which end everything with it.
-# Under the names ssh, scp, sudo, apt-get and systemctl it stands in for those programs.
+# machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.5 and 10.0.0.8. Each has its own
+# network, /etc, /run, /var/lib and /var/cache. Start it in new network, mount and process namespaces, which end
+# everything with it. Under the names ssh, scp, sudo, apt-get and systemctl it stands in for those programs.
 set -eu -o pipefail
 site=/mnt
 
@@ -15,6 +15,7 @@ boot() {
     mount --bind "$root/etc" /etc
     mount --bind "$root/lib" /var/lib
     mount -t tmpfs -o mode=755 run /run
+    mount -t tmpfs -o mode=755 cache /var/cache
     ip link set lo up
 }
 
@@ -24,17 +25,21 @@ on() {
     nsenter --net --mount --target "$(cat "$site/machines/$host.pid")" env -C "$site/machines/$host/home" sh -c "$*"
 }
 
-start_node() {
+# Nobody may be waiting for a process, so it can remain as a zombie.
+is_active() { [ -e "/run/$1.pid" ] && grep -qs '^State:\s[^Z]' "/proc/$(cat "/run/$1.pid")/status"; }
+
+# start UNIT: its user has the same name.
+start() {
     local line name
-    if [ -e /run/consigner.pid ]; then return; fi
-    export CREDENTIALS_DIRECTORY=/run/credentials/consigner.service
-    install -d -m 0500 -o consigner $CREDENTIALS_DIRECTORY
+    if is_active "$1"; then return; fi
+    export CREDENTIALS_DIRECTORY=/run/credentials/$1.service
+    install -d -m 0500 -o "$1" "$CREDENTIALS_DIRECTORY"
     while IFS='=' read -r name line; do
-        [ "$name" != LoadCredential ] || install -m 0400 -o consigner "${line#*:}" "$CREDENTIALS_DIRECTORY/${line%%:*}"
-    done < <(grep -rh = /etc/systemd/system/consigner.service.d)
-    line=$(sed -n 's/^ExecStart=//p' $site/units/consigner.service)
-    setpriv --reuid consigner --regid consigner --clear-groups sh -c "exec $line" &>>/var/lib/consigner.log &
-    echo $! >/run/consigner.pid
+        [ "$name" != LoadCredential ] || install -m 0400 -o "$1" "${line#*:}" "$CREDENTIALS_DIRECTORY/${line%%:*}"
+    done < <(grep -rhs = "/etc/systemd/system/$1.service.d")
+    line=$(sed -n 's/^ExecStart=//p' "$site/units/$1.service")
+    setsid setpriv --reuid "$1" --regid "$1" --clear-groups sh -c "cd / && exec $line" &>>/var/lib/consigner.log &
+    echo $! >"/run/$1.pid"
 }
 
 take_backup() {
@@ -44,13 +49,15 @@ take_backup() {
     setpriv --reuid consigner-backup --regid consigner-backup --clear-groups sh -c "exec $line"
 }
 
-stop_node() {
-    local pid
-    pid=$(cat /run/consigner.pid)
-    kill "$pid"
-    # Nobody may be waiting for it, so it can remain as a zombie.
-    while grep -qs '^State:\s[^Z]' "/proc/$pid/status"; do sleep 0.1; done
-    rm /run/consigner.pid
+stop() {
+    if is_active "$1"; then kill "$(cat "/run/$1.pid")"; fi
+    while is_active "$1"; do sleep 0.1; done
+    rm -f "/run/$1.pid"
+}
+
+add_user() {
+    echo "$1:x:$2:$2::/var/lib/$1:/bin/false" >>/etc/passwd
+    echo "$1:x:$2:" >>/etc/group
 }
 
 case ${0##*/} in
@@ -66,28 +73,31 @@ scp)
     on "${target%%:*}" cp -r "${sources[@]}" "${path:-.}"
     ;;
 apt-get)
+    if [ "$3" = haproxy ]; then
+        add_user haproxy 991
+        exit
+    fi
     test -e "$3"
     if grep -q consigner /etc/passwd; then exit; fi
-    echo consigner:x:990:990::/var/lib/consigner:/bin/false >>/etc/passwd
-    echo consigner:x:990: >>/etc/group
-    echo consigner-backup:x:989:989::/var/lib/consigner-backup:/bin/false >>/etc/passwd
-    echo consigner-backup:x:989: >>/etc/group
-    if [ "${4:-}" = haproxy ]; then
-        echo haproxy:x:991:991::/var/lib/haproxy:/bin/false >>/etc/passwd
-        echo haproxy:x:991: >>/etc/group
-    fi
+    add_user consigner 990
+    add_user consigner-backup 989
+    add_user consigner-connect 988
     install -d -m 0750 -g consigner /etc/consigner
     install -d -m 0700 -o consigner -g consigner /var/lib/consigner
     ;;
 systemctl)
+    [ "$1" != --quiet ] || shift
     case $* in
-    daemon-reload | "stop consigner-keyholder.socket consigner-keyholder") ;;
-    "enable --now consigner") start_node ;;
-    "disable --now consigner") stop_node ;;
-    "restart consigner") stop_node && start_node ;;
+    daemon-reload | "cat consigner" | "enable consigner-connect") ;;
+    "is-active "*) is_active "$2" ;;
+    "show --value --property MainPID "*) cat "/run/$5.pid" ;;
+    "enable --now consigner") start consigner ;;
+    "disable --now consigner") stop consigner ;;
+    "restart consigner" | "restart consigner-connect") stop "$2" && start "$2" ;;
+    "reload consigner" | "reload consigner-connect") kill -HUP "$(cat "/run/$2.pid")" ;;
     "enable --now consigner-backup.timer") ;;
     "start consigner-backup") take_backup ;;
-    "restart haproxy" | "reload haproxy")
+    "restart haproxy" | "reload haproxy" | "try-reload-or-restart haproxy")
         touch /run/haproxy.pid
         mapfile -t running </run/haproxy.pid
         haproxy -D -p /run/haproxy.pid -f /etc/haproxy/haproxy.cfg -sf "${running[@]}" >/dev/null
@@ -108,6 +118,7 @@ host)
     mkdir bin machines
     cp "$0" bin/host
     cp -r "$2" units
+    cp "$2/../tests/interrupt" bin/
     for name in sudo ssh scp apt-get systemctl; do ln -s host bin/$name; done
     touch bin/consigner
     mount --bind "$1" bin/consigner
@@ -117,7 +128,7 @@ host)
     ip link add lan up type bridge
     ip address add 10.0.0.9/24 dev lan
     mkfifo machines/booted
-    for n in 1 2 3 4 5; do
+    for n in 1 2 3 4 5 8; do
         unshare --net --mount host 10.0.0.$n &
         timeout 60 cat machines/booted >machines/10.0.0.$n.pid
         ip link add host$n up master lan type veth peer name eth0 netns "$(cat machines/10.0.0.$n.pid)"

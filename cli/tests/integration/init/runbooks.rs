@@ -1,8 +1,13 @@
-//! The runbooks as they stand, one after another on one cluster behind HAProxy, while a client
-//! signs.
+//! The runbooks as they stand, one after another on one cluster, while a client signs through the
+//! sidecar and through HAProxy.
 
-use super::machines::{INSTALL, Machines, block, curl_for_a_signature, first_signature};
+use super::beacon::{Beacon, assert_valid_exit};
+use super::machines::{
+    INSTALL, Machines, block, curl_for_a_signature, curl_through_haproxy, first_signature,
+    unattended,
+};
 use super::site::assert_says;
+use consigner_rules::Network;
 use consigner_testkit::{need, postgres};
 
 const ACCESS: &str = include_str!("../../../../docs/runbooks/clients-and-administrators.md");
@@ -12,18 +17,34 @@ const RESTORE: &str = include_str!("../../../../docs/runbooks/restore.md");
 const POSTGRES: &str = include_str!("../../../../docs/runbooks/postgres-archive.md");
 const MISSED_DUTY: &str = include_str!("../../../../docs/runbooks/missed-duty.md");
 const BACKUPS: &str = include_str!("../../../../docs/runbooks/backups.md");
+const MEMBERS: &str = include_str!("../../../../docs/runbooks/members.md");
 const HOLDER: &str = include_str!("../../../../docs/runbooks/replace-a-holder.md");
 const EXIT: &str = include_str!("../../../../docs/runbooks/voluntary-exit.md");
 
-/// What the operator would get from a beacon node on Hoodi.
-const BEACON_NODE: &str = r#"
-INDEX=7
-EPOCH=60000
-FORK='{"previous_version": "0x60000910", "current_version": "0x70000910", "epoch": "50688"}'
-ROOT=0x212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f
-"#;
+/// Starts a beacon node on Hoodi. Returns it, and the commands that exit the validator there.
+fn exit_by_the_runbook(machines: &Machines) -> (Beacon, String) {
+    let beacon = Beacon {
+        network: Network::by_name("hoodi"),
+        validators: vec![(machines.public_key.parse().unwrap(), 0)],
+        ..Beacon::default()
+    };
+    beacon.clone().serve_at(&machines.site.path("beacon.sock"));
 
-/// A Postgres server with TLS on the validator client's machine, and `psql` as its superuser.
+    let bridge = "listen beacon\n  bind 127.0.0.1:5052\n  server only /mnt/beacon.sock\n";
+    machines.site.write("beacon.cfg", bridge);
+    let commands = format!(
+        "haproxy -q -D -f beacon.cfg\nBEACON=http://127.0.0.1:5052\necho yes | {}",
+        block(EXIT, "runbook: exit")
+    );
+    (beacon, commands)
+}
+
+fn assert_exited(beacon: &Beacon) {
+    let network = beacon.network.as_ref().unwrap();
+    assert_valid_exit(network, &beacon.validators[0].0, &beacon.exits()[0]);
+}
+
+/// A Postgres server with TLS on the administrator's machine, and `psql` as its superuser.
 const START_POSTGRES: &str = r#"
 echo postgres:x:992:992::/:/bin/sh >>/etc/passwd
 as_postgres() { setpriv --reuid 992 --regid 992 --clear-groups "$@"; }
@@ -50,19 +71,20 @@ fn commands(page: &str) -> String {
     let marks = page
         .lines()
         .filter_map(|line| line.strip_prefix("<!-- ")?.strip_suffix(" -->"));
-    marks.map(|mark| block(page, mark)).collect()
+    marks.map(|mark| unattended(block(page, mark))).collect()
 }
 
 /// Runs commands while a validator client signs with its own copy of its folder. A duty that it
-/// cannot get signed in three seconds is lost.
+/// cannot get signed in three seconds is lost, and so is one that the sidecar does not sign at once.
 fn while_a_client_signs(commands: &str) -> String {
-    let duty = curl_for_a_signature()
-        .replace("--retry 60", "--retry 3")
-        .replace("cluster/clients/validator", "client");
+    let duty = format!(
+        "{} >/dev/null && {}",
+        curl_for_a_signature().replace("--retry 60", "--retry 0"),
+        curl_through_haproxy("client").replace("--retry 60", "--retry 3")
+    );
     format!(
         "rm -rf client done
         cp -r cluster/clients/validator client
-        CLIENT_DIR=client
         until [ -e done ]; do
             if {duty} >/dev/null; then echo signed; else echo lost; fi
             sleep 0.2
@@ -85,11 +107,12 @@ fn the_runbooks_lose_no_duty() {
          -addext subjectAltName=IP:10.0.0.9 -keyout db.key -out db-ca.pem",
     );
 
+    let (beacon, exit) = exit_by_the_runbook(&machines);
     let before_the_restore = [
         &commands(POSTGRES),
-        &commands(EXIT),
+        &exit,
         "cp cluster/ca/nodes.pem first-ca.pem\n",
-        &commands(REPLACE_CA),
+        &commands(REPLACE_CA).replace("hand-out.sh\n", "hand-out.sh\ncp cluster/clients/validator/* client\n"),
         "if curl -s --cacert first-ca.pem --cert client/cert.pem --key client/key.pem https://10.0.0.1:9000/upcheck; then
             exit 1
         fi
@@ -108,21 +131,20 @@ fn the_runbooks_lose_no_duty() {
         ",
         &format!("{{\n{}}} >explained\n", commands(MISSED_DUTY)),
         &commands(BACKUPS),
+        &commands(MEMBERS),
     ];
     let script = [
         IS_REFUSED,
-        BEACON_NODE,
         &format!("PATH={}:$PATH\n", postgres::programs().display()),
         &first_signature(),
+        block(INSTALL, "install: haproxy"),
         START_POSTGRES,
         &while_a_client_signs(&before_the_restore.concat()),
         "cp /var/lib/consigner-backup/backup-*.consigner backup.consigner\n",
         &commands(RESTORE),
-        "rm -r cluster; mv restored cluster\n",
         &format!("{} >restored.json\n", curl_for_a_signature()),
         &while_a_client_signs(&commands(ACCESS)),
-        "is_refused cluster/clients/exits /api/v1/eth2/publicKeys
-        if curl -s --cacert client/ca.pem --cert cluster/clients/teku/cert.pem --key cluster/clients/teku/key.pem \\
+        "if curl -s --cacert client/ca.pem --cert cluster/clients/teku/cert.pem --key cluster/clients/teku/key.pem \\
             https://10.0.0.2:9000/upcheck; then
             exit 1
         fi
@@ -138,10 +160,7 @@ fn the_runbooks_lose_no_duty() {
         "{duties}{output}"
     );
     assert_says(&machines.site.read("explained"), &["Attestation: "]);
-    machines.assert_signed(
-        &machines.site.read("exit-request.json"),
-        "exit-signature.json",
-    );
+    assert_exited(&beacon);
     machines.assert_signed(
         curl_for_a_signature().split('\'').nth(1).unwrap(),
         "restored.json",
@@ -168,4 +187,35 @@ fn holders_are_installed_replaced_added_and_removed() {
 
     assert_eq!(output.matches("1 imported").count(), 4, "{output}");
     machines.assert_signed(curl.split('\'').nth(1).unwrap(), "last.json");
+}
+
+#[test]
+#[ignore = "needs root, iproute2, HAProxy and curl"]
+fn a_threshold_key_exits_without_a_restart() {
+    let machines = Machines::new();
+    let (beacon, exit) = exit_by_the_runbook(&machines);
+    let script = [
+        block(INSTALL, "threshold: nodes"),
+        block(INSTALL, "install: cluster"),
+        "pids() { for n in 1 2 3 4; do ssh root@10.0.0.$n cat /run/consigner.pid; done; }
+        pids >pids
+        for n in 1 2; do ssh root@10.0.0.$n 'echo log.level: info >>/etc/consigner/consigner.yaml'; done
+        ",
+        block(EXIT, "threshold: list"),
+        &exit,
+        "sed -i /exits/d cluster/shared.yaml
+        consigner init update --dir cluster
+        sh cluster/hand-out.sh
+        if consigner keys exit --dir cluster --beacon-url $BEACON $PUBKEY --out exits --yes; then exit 1; fi
+        ssh root@10.0.0.1 grep -q log.level /etc/consigner/consigner.yaml
+        ssh root@10.0.0.3 cat /etc/consigner/consigner.yaml | cmp - cluster/node3/consigner.yaml
+        pids | cmp - pids
+        ",
+    ];
+
+    let output = machines.run(&script.concat());
+
+    assert_exited(&beacon);
+    assert_says(&output, &["the validator may not exit"]);
+    assert!(!output.contains("only with --restart"), "{output}");
 }

@@ -1,0 +1,104 @@
+//! A validator client's sidecar: the machine on which it runs, and its files in the client's folder.
+
+use super::host::Host;
+use super::plan::{Plan, parse_holder_name};
+use super::{scripts, shared};
+use crate::exit::{CommandResult, usage};
+use crate::output;
+use consigner_net::IpAllowlist;
+use consigner_node::batch::Batch;
+
+/// A client as the operator names it: `NAME`, or `NAME=HOST`.
+#[derive(Debug, Clone)]
+pub(super) struct Client {
+    pub name: String,
+    pub host: Option<Host>,
+}
+
+impl Client {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let (name, host) = text.split_once('=').unwrap_or((text, ""));
+        let host = (!host.trim().is_empty())
+            .then(|| Host::parse(host))
+            .transpose()?;
+        if host
+            .as_ref()
+            .is_some_and(|host| host.port.is_some() || host.listen.is_some())
+        {
+            return Err(
+                "give only the name or address by which SSH reaches the client's machine; a \
+                 port belongs in ~/.ssh/config"
+                    .to_owned(),
+            );
+        }
+        Ok(Self {
+            name: parse_holder_name(name)?,
+            host,
+        })
+    }
+
+    /// Like [`Self::parse`], but a bare name does not forget a host by accident.
+    pub fn parse_change(text: &str) -> Result<Self, String> {
+        if !text.contains('=') {
+            return Err("write NAME=HOST, or NAME= to forget the client's machine".to_owned());
+        }
+        Self::parse(text)
+    }
+}
+
+/// Records the machines of these clients, or forgets them.
+pub(super) fn set_hosts(plan: &mut Plan, clients: &[Client]) -> CommandResult<()> {
+    for Client { name, host } in clients {
+        if !plan.active_clients().any(|known| known == name) {
+            return Err(usage(format!(
+                "there is no client {name}: add it with `consigner init client`"
+            )));
+        }
+        plan.client_hosts.remove(name);
+        if let Some(host) = host {
+            warn_if_not_allowed(plan, host)?;
+            plan.client_hosts.insert(name.clone(), host.clone());
+        }
+    }
+
+    for (index, (name, host)) in plan.sidecars().enumerate() {
+        let mut earlier = plan.sidecars().take(index);
+        if let Some((other, _)) = earlier.find(|(_, other)| other.shares_machine_with(host)) {
+            return Err(usage(format!(
+                "{other} and {name} are both on {}, but the package runs one sidecar on a machine. \
+                 Leave out one host, and run that sidecar with `consigner connect --profile \
+                 clients/NAME/profile.yaml --listen ADDRESS`",
+                host.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Only a warning, because the machine may call the nodes from another address.
+fn warn_if_not_allowed(plan: &Plan, host: &Host) -> CommandResult<()> {
+    let Some(address) = host.address().filter(|address| !address.is_loopback()) else {
+        return Ok(());
+    };
+    if !IpAllowlist::parse(&plan.allow)?.allows(address)
+        && !shared::sets_any(plan, &["api.ip-allowlist"])?
+    {
+        output::stderr_line(&format!(
+            "warning: the nodes admit only {}. Unless {address} calls from one of those, set \
+             api.ip-allowlist in {}",
+            plan.allow.join(", "),
+            shared::SETTINGS_FILE
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn add_installers(plan: &Plan, batch: &mut Batch) {
+    for name in plan.active_clients() {
+        batch.replace(
+            &format!("clients/{name}/install.sh"),
+            include_str!("scripts/install-sidecar.sh"),
+            scripts::MODE,
+        );
+    }
+}

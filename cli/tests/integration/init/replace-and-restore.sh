@@ -1,0 +1,61 @@
+# shellcheck shell=bash disable=SC2154
+# Runs in machines.sh, after the installation. scripts.rs sets has_shares, runner and the function sign.
+
+# refuses CODE TEXT COMMAND...
+refuses() {
+    local code=0
+    "${@:3}" </dev/null >said 2>&1 || code=$?
+    if [ $code != "$1" ] || ! grep -qF -- "$2" said; then
+        echo "${*:3}: expected $1 and \"$2\", found $code and: $(cat said)"
+        exit 1
+    fi
+}
+
+flags=(--package consigner_*.deb)
+hosts=10.0.0.1,10.0.0.2,10.0.0.5
+if $has_shares; then
+    flags+=(--from validator_keys --password-file=password.txt)
+    hosts+=,10.0.0.4
+fi
+
+# The backup has a key that is deleted later. Only the old disks know that.
+consigner keys generate --count 1 --kdf pbkdf2 --network hoodi --out leaving --password-file password.txt \
+    --mnemonic-out words
+leaving=$(consigner keys import --dir cluster --from leaving --password-file password.txt |
+    grep -oE '0x[0-9a-f]{96}' | sort -u)
+cp leaving/keystore* validator_keys/keystore-leaving.json
+backup="it's a \$backup"
+consigner cluster backup --dir cluster --to "$backup" --passphrase-file password.txt
+consigner keys delete --dir cluster "$leaving" --slashing-protection-out history.json
+
+# The operator names a node that runs, instead of the lost one.
+ssh root@10.0.0.1 systemctl disable --now consigner
+cp -r cluster mistaken
+consigner init node --dir mistaken 10.0.0.2 --replaces 2
+refuses 1 "the cluster may need it" sh mistaken/join.sh --yes "${flags[@]}"
+
+# The first choice of a host fails, so the second replaces a node that has never joined.
+new=$(consigner init node --dir cluster 10.0.0.7 --replaces 1 | sed -n 's/^Wrote cluster.node\([0-9]*\).*/\1/p')
+refuses 1 "--replaces $new" sh cluster/join.sh --yes "${flags[@]}"
+consigner init node --dir cluster 10.0.0.1 --replaces "$new"
+refuses 2 "give --yes" sh cluster/join.sh "${flags[@]}"
+refuses 2 "--typo" sh cluster/join.sh --yes "${flags[@]}" --typo
+$runner sh cluster/join.sh --yes "${flags[@]}"
+sign >replaced.json
+
+consigner init restore --dir cluster --to restored --host $hosts
+restore=(sh restored/restore.sh "${flags[@]}" --backup "$backup" --passphrase-file)
+refuses 1 "Nothing was changed" "${restore[@]}" words --yes
+refuses 2 "give --yes" "${restore[@]}" password.txt
+mv machines/10.0.0.3.pid unreachable
+refuses 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
+mv unreachable machines/10.0.0.3.pid
+consigner cluster status --dir cluster --wait 2min
+
+$runner "${restore[@]}" password.txt --yes
+ssh root@10.0.0.3 '! systemctl is-active consigner'
+ssh root@10.0.0.2 test ! -e /run/consigner-restore -a ! -e /var/lib/consigner-setup
+refuses 1 "consigner keys delete" "${restore[@]}" password.txt --yes --deleted "$PUBKEY"
+refuses 1 "Another cluster runs" sh cluster/join.sh --yes "${flags[@]}"
+sign >restored.json
+ssh root@10.0.0.8 curl -fsS http://127.0.0.1:9900/api/v1/eth2/publicKeys >keys.json
