@@ -2,6 +2,7 @@
 //! the data directory.
 
 use crate::exit::{CommandResult, Exit};
+use crate::init::take_exits;
 use crate::{from_web3signer, output};
 use clap::{Args, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
@@ -46,6 +47,8 @@ enum ConfigCommand {
     /// Write the configuration of a first node from Web3Signer's, and list what has no counterpart
     #[command(name = "from-web3signer")]
     FromWeb3signer(from_web3signer::FromArgs),
+    /// Copy keys.threshold.exits from the configuration on standard input into this host's
+    TakeExits(take_exits::TakeExitsArgs),
 }
 
 /// Runs the command.
@@ -73,6 +76,7 @@ pub fn main(args: &ConfigArgs) -> CommandResult {
             ))
         }
         ConfigCommand::FromWeb3signer(args) => from_web3signer::main(args),
+        ConfigCommand::TakeExits(args) => take_exits::main(args),
     }
 }
 

@@ -39,7 +39,7 @@ fn stamp(path: &Path) -> Option<Stamp> {
 
 /// Decides when a set of files is to be read again.
 #[derive(Clone)]
-pub(crate) struct FileWatch {
+pub struct FileWatch {
     files: Vec<PathBuf>,
     /// The stamps at the last attempt to read the files.
     at_last_read: Vec<Option<Stamp>>,
@@ -50,7 +50,7 @@ pub(crate) struct FileWatch {
 
 impl FileWatch {
     /// Watches files that have not been read yet.
-    pub(crate) const fn new(files: Vec<PathBuf>) -> Self {
+    pub const fn new(files: Vec<PathBuf>) -> Self {
         Self {
             files,
             at_last_read: Vec::new(),
@@ -61,7 +61,7 @@ impl FileWatch {
 
     /// Whether to read the files now. A change counts once it has been stable for a whole poll, so
     /// that a half-written file is not read.
-    pub(crate) fn poll_should_reload(&mut self) -> bool {
+    pub fn poll_should_reload(&mut self) -> bool {
         let stamps = self.stamps();
         let is_stable = stamps == self.at_last_poll;
         self.at_last_poll = stamps;
@@ -80,12 +80,12 @@ impl FileWatch {
     }
 
     /// To be called before reading, so that a change during the read is noticed.
-    pub(crate) fn record_read_attempt(&mut self) {
+    pub fn record_read_attempt(&mut self) {
         self.at_last_read = self.stamps();
         self.failed_at = None;
     }
 
-    pub(crate) fn record_failure(&mut self) {
+    pub fn record_failure(&mut self) {
         self.failed_at = Some(Instant::now());
     }
 

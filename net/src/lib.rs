@@ -21,7 +21,7 @@ pub mod client;
 pub mod cross_site;
 mod dial;
 mod error;
-mod file_watch;
+pub mod file_watch;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;

@@ -7,6 +7,7 @@ use crate::threshold::{HolderSettings, Threshold};
 use consigner_raft::{Cluster, Committer};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Rejection;
+use consigner_rules::threshold::limits::Exits;
 use consigner_rules::{Network, Root};
 use std::sync::Arc;
 
@@ -46,6 +47,14 @@ impl Signer {
     ) -> Self {
         self.threshold = Some(Threshold::start(&self.cluster, &self.keys, settings, clock));
         self
+    }
+
+    /// Replaces the list of validators that this host's shares may exit. It must come from the
+    /// host's own configuration, never from a caller or the log.
+    pub fn set_exits(&self, exits: Exits) {
+        if let Some(threshold) = &self.threshold {
+            threshold.set_exits(exits);
+        }
     }
 
     /// The handle that only reads.

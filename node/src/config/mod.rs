@@ -8,6 +8,7 @@ mod access;
 pub mod archive;
 mod diagnostics;
 pub mod error;
+pub mod exits;
 pub mod files;
 mod form;
 pub mod keyholder;

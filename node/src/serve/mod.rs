@@ -14,6 +14,7 @@ mod assembly;
 pub mod audit;
 mod describe;
 pub mod development_keys;
+mod exits;
 mod join_token;
 mod keyholder;
 mod listeners;
@@ -119,6 +120,7 @@ impl Node {
             config,
             chain: (chain, genesis_validators_root),
             secrets,
+            exits_file,
             ..
         } = prepared;
 
@@ -197,6 +199,11 @@ impl Node {
         tokio::spawn(background.clone().run_until_cancelled_owned(progress));
         start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
+        if let (Some(holder), Some(file)) = (&config.keys.threshold, exits_file) {
+            let at_start = holder.limits.exits.clone();
+            let following = exits::follow(file, at_start, app.signer.clone(), parts.audit.clone());
+            spawn_essential("reads the list of exits", following, &background, &on_fatal);
+        }
 
         let Listeners {
             clients,

@@ -1,7 +1,7 @@
 //! Reloads TLS files, the key manager's token and key sources on SIGHUP and `POST /reload`.
 //!
 //! Anything unreadable keeps its old value, which the log and `GET /reload` report. The rest of the
-//! configuration needs a restart.
+//! configuration needs a restart, except for the list of exits.
 
 use super::sources::Sources;
 use super::token::TokenFile;

@@ -39,8 +39,8 @@ pub struct Limits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Forbidden {
     #[error(
-        "the validator may not exit: list it in keys.threshold.exits on each host, and restart \
-         the nodes one by one"
+        "the validator may not exit: list it in keys.threshold.exits on each host \
+         (docs/runbooks/voluntary-exit.md)"
     )]
     Exit,
     #[error(

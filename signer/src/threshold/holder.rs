@@ -7,9 +7,9 @@ use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{Declined, Partials, QUESTIONS_MAX, Questions};
 use consigner_raft::Committer;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::threshold::limits::Limits;
+use consigner_rules::threshold::limits::{Exits, Limits};
 use consigner_rules::{AgreedDuty, PublicKey, codec};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ const CALL_BYTES_MAX: usize = QUESTIONS_MAX * 512;
 pub(super) struct LocalHolder {
     keys: KeyView,
     clock: Option<SlotClock>,
-    limits: Limits,
+    limits: RwLock<Limits>,
     rate: Mutex<QuestionRate>,
 }
 
@@ -37,7 +37,7 @@ impl LocalHolder {
         let holder = Arc::new(Self {
             keys,
             clock,
-            limits,
+            limits: RwLock::new(limits),
             rate: Mutex::default(),
         });
 
@@ -59,6 +59,10 @@ impl LocalHolder {
         holder
     }
 
+    pub(super) fn set_exits(&self, exits: Exits) {
+        self.limits.write().exits = exits;
+    }
+
     pub(super) async fn answer(
         &self,
         caller: u64,
@@ -72,7 +76,7 @@ impl LocalHolder {
         let now_ms = now_ms();
         let mut verdicts = Vec::with_capacity(count);
         questions.messages.retain(|(key, message)| {
-            let verdict = self.limits.check(key, message.purpose(), now_ms);
+            let verdict = self.limits.read().check(key, message.purpose(), now_ms);
             verdicts.push(verdict);
             verdict.is_ok()
         });

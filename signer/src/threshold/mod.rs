@@ -13,7 +13,7 @@ use batch::Batcher;
 use consigner_keys::keyholder::shares::Host;
 use consigner_raft::Committer;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::threshold::limits::Limits;
+use consigner_rules::threshold::limits::{Exits, Limits};
 use holder::LocalHolder;
 use round::Holders;
 use std::sync::Arc;
@@ -34,6 +34,7 @@ pub struct HolderSettings {
 pub(crate) struct Threshold {
     pub(crate) admins: Vec<String>,
     pub(crate) batcher: Batcher,
+    local: Arc<LocalHolder>,
 }
 
 impl Threshold {
@@ -50,11 +51,16 @@ impl Threshold {
         });
 
         let local = LocalHolder::serve(cluster, keys.clone(), clock, settings.limits);
-        let holders = Holders::new(cluster.clone(), local, keys.clone());
+        let holders = Holders::new(cluster.clone(), Arc::clone(&local), keys.clone());
         tokio::spawn(probe::keep_probing(Arc::downgrade(&holders)));
         Self {
             admins: settings.admins,
             batcher: Batcher::start(&holders),
+            local,
         }
+    }
+
+    pub(crate) fn set_exits(&self, exits: Exits) {
+        self.local.set_exits(exits);
     }
 }

@@ -282,7 +282,8 @@ section! {
         /// Common names of the administrators who may import and delete threshold keys, whatever
         /// the policy says. With any name here, this node holds shares and takes no whole key.
         admins: Defaulted<Vec<String>> = defaulted(names(), ""),
-        /// Public keys of the validators whose exits this host's shares may sign, or `all`.
+        /// Public keys of the validators whose exits this host's shares may sign, or `all`. A
+        /// change in the file needs no restart.
         exits: Defaulted<Exits> = defaulted(exits(), ""),
         /// Whether this host's shares may sign commitments of Commit-Boost.
         commit_boost: Defaulted<bool> = defaulted(switch(), false),

@@ -27,6 +27,7 @@ use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::{KeySet, OAuthError, TokenVerifier};
 use consigner_rules::Network;
 use consigner_rules::primitives::Root;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// A configuration with the contents of all its files: everything a node needs to start.
@@ -36,6 +37,8 @@ pub struct Prepared {
     pub warnings: Vec<String>,
     pub(super) chain: (Network, Root),
     pub(super) secrets: Secrets,
+    /// Where a holder reads its list of exits again.
+    pub(super) exits_file: Option<PathBuf>,
 }
 
 /// The node's own credentials, and what it verifies others with.
@@ -99,6 +102,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
             warnings: diagnostics.finish()?,
             chain,
             secrets,
+            exits_file: config::exits::deciding_file(settings),
         }),
         _ => Err(ConfigError(diagnostics.problems)),
     }
