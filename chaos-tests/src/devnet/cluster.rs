@@ -38,7 +38,7 @@ pub(super) struct Cluster {
     dir: PathBuf,
     /// The operator's binary.
     binary: PathBuf,
-    uses_threshold: bool,
+    pub uses_threshold: bool,
     /// The id of each member.
     ids: BTreeMap<u64, u64>,
     last_id: u64,

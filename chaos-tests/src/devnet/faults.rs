@@ -266,14 +266,21 @@ impl Site {
     }
 
     async fn exit(&self, index: u64) -> Result<(), Error> {
-        let commands = EXIT_RUNBOOK
-            .split("```sh\n")
-            .skip(1)
-            .filter_map(|block| block.split("```").next());
-        let script = format!(
-            "consigner() {{ \"$BINARY\" \"$@\"; }}\n{}",
-            commands.collect::<String>()
-        );
+        let block = |mark: &str| {
+            let (_, rest) = EXIT_RUNBOOK.split_once(&format!("<!-- {mark} -->\n```sh\n"))?;
+            rest.split("```").next()
+        };
+        let (list, exit) = block("threshold: list")
+            .zip(block("runbook: exit"))
+            .ok_or_else(|| Error::Failed("the runbook for exits lacks its commands".to_owned()))?;
+
+        // These nodes run in their folders, so only the script's pause is left of handing out.
+        let list = if self.cluster.uses_threshold {
+            list.replace("sh cluster/hand-out.sh", "sleep 2")
+        } else {
+            String::new()
+        };
+        let script = format!("consigner() {{ \"$BINARY\" \"$@\" <<<yes; }}\n{list}{exit}");
 
         let mut shell = async_command("bash");
         shell

@@ -50,9 +50,6 @@ use std::time::Duration;
 /// The longest run whose requests the history holds.
 pub const MINUTES_MAX: u64 = 120;
 
-/// The programs that a run calls, with their Debian packages.
-const TOOLS: [(&str, &str); 2] = [("curl", "curl"), ("jq", "jq")];
-
 /// What to play.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -145,9 +142,6 @@ impl Options {
                 "--client prysm, whose epochs are long enough for an import and its floor",
             );
         }
-        if fault == Fault::Exit && self.uses_threshold {
-            return Some("whole keys; leave out --threshold");
-        }
         if fault == Fault::KillKeyholder && !self.uses_keyholder {
             return Some("a keyholder; leave out --no-keyholder");
         }
@@ -193,9 +187,7 @@ impl Options {
 /// Fails if this machine cannot play a run.
 pub async fn check_host(client: Client) -> Result<(), Error> {
     client.check_installed()?;
-    namespaces::check_host(&TOOLS)
-        .await
-        .map_err(Error::Skipped)?;
+    namespaces::check_host(&[]).await.map_err(Error::Skipped)?;
     haproxy()?;
     prometheus::program().map(drop)
 }

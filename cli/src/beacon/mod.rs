@@ -1,6 +1,7 @@
 //! What a command learns from the chain before it sets or corrects a floor. Only commands call a
 //! beacon node; nodes never do.
 
+pub(crate) mod exits;
 mod node;
 
 use crate::access::answered_at;
@@ -18,7 +19,7 @@ use consigner_rules::command::Floor;
 use consigner_rules::threshold::census::confirmed;
 use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::timeline::stalled_at;
-use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
+use consigner_rules::{Epoch, HistoryImport, PublicKey, Root};
 use node::BeaconNode;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,7 +69,7 @@ impl BeaconArgs {
         };
 
         for node in &chain.nodes {
-            chain.check_network(node, root).await?;
+            node.check_network(Some(root), Some(clock)).await?;
             chain.head_epoch(node).await?;
         }
         Ok(Some(chain))
@@ -132,39 +133,10 @@ impl Chain {
         now_ms().saturating_add_signed(self.cluster_ahead_ms)
     }
 
-    async fn check_network(&self, node: &BeaconNode, root: Root) -> Result<()> {
-        let genesis = node.genesis().await?;
-        if genesis.genesis_validators_root != root {
-            bail!(
-                "{} is on another network: it follows {}, but the cluster signs for {}",
-                node.name(),
-                Network::describe_root(&genesis.genesis_validators_root),
-                Network::describe_root(&root)
-            );
-        }
-
-        let genesis_time = self.clock.epoch_start_ms(0) / 1_000;
-        if genesis.genesis_time != genesis_time {
-            bail!(
-                "{} has the genesis time {}, but the cluster has {genesis_time}: correct \
-                 genesis-time on its nodes",
-                node.name(),
-                genesis.genesis_time
-            );
-        }
-        Ok(())
-    }
-
     /// The epoch of the node's head. Fails unless the node is synced, and at the cluster's slot.
     async fn head_epoch(&self, node: &BeaconNode) -> Result<Epoch> {
         let asked_at_ms = self.now_ms();
-        let status = node.syncing().await?;
-        if status.is_syncing || status.is_optimistic || status.el_offline {
-            bail!(
-                "{} is syncing, or its execution client is not ready: wait, or name another",
-                node.name()
-            );
-        }
+        let status = node.synced_head().await?;
 
         // Some beacon nodes report no distance while they count as synced, so missed slots make
         // them seem behind.

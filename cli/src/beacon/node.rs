@@ -5,7 +5,8 @@ use consigner_base::bail;
 use consigner_base::error::{Error, Result, one_line};
 use consigner_net::tls::anonymous_client;
 use consigner_net::{HttpsClient, Response};
-use consigner_rules::{Epoch, PublicKey, Root};
+use consigner_rules::clock::SlotClock;
+use consigner_rules::{Epoch, Network, PublicKey, Root};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use serde::de::{DeserializeOwned, Error as _};
@@ -35,10 +36,10 @@ struct Envelope<T> {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Genesis {
+struct Genesis {
     #[serde(deserialize_with = "decimal")]
-    pub(super) genesis_time: u64,
-    pub(super) genesis_validators_root: Root,
+    genesis_time: u64,
+    genesis_validators_root: Root,
 }
 
 #[derive(Deserialize)]
@@ -47,11 +48,11 @@ pub(super) struct Syncing {
     pub(super) head_slot: u64,
     #[serde(deserialize_with = "decimal")]
     pub(super) sync_distance: u64,
-    pub(super) is_syncing: bool,
+    is_syncing: bool,
     #[serde(default)]
-    pub(super) is_optimistic: bool,
+    is_optimistic: bool,
     #[serde(default)]
-    pub(super) el_offline: bool,
+    el_offline: bool,
 }
 
 #[derive(Deserialize)]
@@ -84,7 +85,9 @@ struct Liveness {
     is_live: bool,
 }
 
-fn decimal<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<u64, D::Error> {
+pub(super) fn decimal<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> std::result::Result<u64, D::Error> {
     let text = String::deserialize(deserializer)?;
     text.parse().map_err(D::Error::custom)
 }
@@ -148,12 +151,45 @@ impl BeaconNode {
             .fold(text, |text, token| text.replace(token, "***"))
     }
 
-    pub(super) async fn genesis(&self) -> Result<Genesis> {
-        self.call("/eth/v1/beacon/genesis", None).await
+    /// Fails unless the node's chain has this genesis validators root and clock, as far as they are
+    /// given. Returns its root.
+    pub(super) async fn check_network(
+        &self,
+        root: Option<Root>,
+        clock: Option<SlotClock>,
+    ) -> Result<Root> {
+        let genesis: Genesis = self.call("/eth/v1/beacon/genesis", None).await?;
+        if let Some(root) = root.filter(|root| *root != genesis.genesis_validators_root) {
+            bail!(
+                "{} is on another network: it follows {}, but the cluster signs for {}",
+                self.name(),
+                Network::describe_root(&genesis.genesis_validators_root),
+                Network::describe_root(&root)
+            );
+        }
+
+        let genesis_time = clock.map(|clock| clock.epoch_start_ms(0) / 1_000);
+        if let Some(genesis_time) = genesis_time.filter(|time| *time != genesis.genesis_time) {
+            bail!(
+                "{} has the genesis time {}, but the cluster has {genesis_time}: correct \
+                 genesis-time on its nodes",
+                self.name(),
+                genesis.genesis_time
+            );
+        }
+        Ok(genesis.genesis_validators_root)
     }
 
-    pub(super) async fn syncing(&self) -> Result<Syncing> {
-        self.call("/eth/v1/node/syncing", None).await
+    /// Fails unless the node calls itself synced.
+    pub(super) async fn synced_head(&self) -> Result<Syncing> {
+        let status: Syncing = self.call("/eth/v1/node/syncing", None).await?;
+        if status.is_syncing || status.is_optimistic || status.el_offline {
+            bail!(
+                "{} is syncing, or its execution client is not ready: wait, or name another",
+                self.name()
+            );
+        }
+        Ok(status)
     }
 
     pub(super) async fn justified(&self) -> Result<Epoch> {
@@ -164,7 +200,18 @@ impl BeaconNode {
 
     /// The keys by their validator index. Keys without a deposit are left out.
     pub(super) async fn indices(&self, keys: &[PublicKey]) -> Result<BTreeMap<u64, PublicKey>> {
-        let mut entries: Vec<ValidatorEntry> = Vec::new();
+        let entries = self.validators::<ValidatorEntry>(keys).await?.into_iter();
+        Ok(entries
+            .map(|entry| (entry.index, entry.validator.pubkey))
+            .collect())
+    }
+
+    /// The head state's entries for those of the keys that have a deposit.
+    pub(super) async fn validators<T: DeserializeOwned>(
+        &self,
+        keys: &[PublicKey],
+    ) -> Result<Vec<T>> {
+        let mut entries: Vec<T> = Vec::new();
         for chunk in keys.chunks(POST_KEYS_MAX) {
             let response = self.send(VALIDATORS, Some(json!({ "ids": chunk }))).await?;
             if response.status == StatusCode::OK {
@@ -182,10 +229,7 @@ impl BeaconNode {
             }
         }
 
-        let pairs = entries.into_iter();
-        Ok(pairs
-            .map(|entry| (entry.index, entry.validator.pubkey))
-            .collect())
+        Ok(entries)
     }
 
     /// Those of these validators that the node has seen at work in this epoch.
@@ -208,12 +252,16 @@ impl BeaconNode {
         Ok(live)
     }
 
-    async fn call<T: DeserializeOwned>(&self, path: &str, body: Option<Value>) -> Result<T> {
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<T> {
         self.parse(path, &self.send(path, body).await?)
     }
 
     /// A POST if there is a body, else a GET.
-    async fn send(&self, path: &str, body: Option<Value>) -> Result<Response> {
+    pub(super) async fn send(&self, path: &str, body: Option<Value>) -> Result<Response> {
         let json = HeaderValue::from_static("application/json");
         let mut headers = vec![(ACCEPT, json.clone())];
         let (method, body) = match body {
@@ -232,7 +280,7 @@ impl BeaconNode {
         })
     }
 
-    fn parse<T: DeserializeOwned>(&self, path: &str, response: &Response) -> Result<T> {
+    pub(super) fn check_status(&self, path: &str, response: &Response) -> Result<()> {
         if response.status != StatusCode::OK {
             let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
             let message = self.redact(body["message"].as_str().unwrap_or_default());
@@ -243,7 +291,11 @@ impl BeaconNode {
                 response.status.as_u16()
             );
         }
+        Ok(())
+    }
 
+    fn parse<T: DeserializeOwned>(&self, path: &str, response: &Response) -> Result<T> {
+        self.check_status(path, response)?;
         let envelope: Envelope<T> = serde_json::from_slice(&response.body).map_err(|error| {
             Error::new(format!(
                 "{} does not answer {path} as a beacon node does: {}",

@@ -1,6 +1,7 @@
 //! `consigner keys` and its subcommands.
 
 mod delete;
+mod exit;
 mod generate;
 mod idle;
 mod import;
@@ -28,6 +29,7 @@ const EXAMPLES: &str = "Examples:
   consigner keys import --dir cluster --from ./new --password-file pw
   consigner keys repair --dir cluster --from ./validator_keys --password-file pw
   consigner keys list --dir cluster
+  consigner keys exit --dir cluster --beacon-url http://localhost:5052 --pubkey 0x93247f..
   consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
   consigner keys rewrap --dir cluster --to vault-transit
   consigner keys take-over --help   move validators from Web3Signer (hand-back reverses it)";
@@ -43,6 +45,8 @@ enum KeysCommand {
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not
     /// attested lately
     List(list::ListArgs),
+    /// Exit validators for good: sign their voluntary exits, and publish or save them
+    Exit(exit::ExitArgs),
     /// Delete keys on all nodes and write their signing history
     Delete(delete::DeleteArgs),
     /// Move all keys to another data key, master key or sealer, on the running cluster
@@ -70,6 +74,7 @@ pub async fn main(args: KeysArgs) -> CommandResult {
         KeysCommand::Import(args) => import::main(*args).await,
         KeysCommand::Repair(args) => import::repair(*args).await,
         KeysCommand::List(args) => list::main(&args).await,
+        KeysCommand::Exit(args) => exit::main(&args).await,
         KeysCommand::Delete(args) => delete::main(&args).await,
         KeysCommand::Rewrap(args) => rewrap::main(&args).await,
         #[cfg(feature = "postgres")]

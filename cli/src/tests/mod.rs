@@ -51,6 +51,7 @@ fn the_commands_of_the_contract_are_understood() {
         "consigner keys import --dir d --vault-kv https://v:8200 --vault-path p --vault-namespace n --vault-ca c \
          --vault-token-file t --vault-mount m",
         "consigner keys list --dir d --json",
+        "consigner keys exit --dir d --pubkey-file f --beacon-url http://b --out o --yes",
         "consigner keys delete --dir d --from-file f --slashing-protection-out h",
         "consigner keys rewrap --dir d --to aws-kms --force-new-data-key --patience 60 --json",
         "consigner run --config c --key-config-path a --keystores-path b --keystores-passwords-path c \
@@ -119,6 +120,7 @@ fn what_makes_no_sense_is_refused() {
         "consigner keys import --dir d --region r",
         "consigner keys import --dir d --vault-kv http://vault:8200",
         "consigner keys import --dir d --aws-secrets --tag novalue",
+        "consigner keys exit --dir d --pubkey-file f",
         "consigner keys delete --dir d 0x12 --without-slashing-protection",
         "consigner keys delete --dir d --from-file f",
         "consigner keys rewrap --dir d --to hsm",

@@ -4,8 +4,9 @@
 //! Blocks, attestations and exits carry their fields, so the signing root proves their slot or
 //! epochs and the keyholder need not trust the caller.
 
-use super::domain::{DomainType, compute_signing_root};
+use super::domain::{DomainType, compute_domain, compute_signing_root};
 use super::merkle::{Chunk, Tree, hash_pair, uint64_chunk};
+use crate::network::Version;
 use crate::primitives::{Address, Epoch, PublicKey, Root, Slot};
 use crate::slashing::AgreedDuty;
 use crate::threshold::limits::Purpose;
@@ -59,6 +60,18 @@ pub enum SignedObject {
 }
 
 impl Signable {
+    /// A voluntary exit in the domain of this fork version and genesis validators root.
+    #[must_use]
+    pub fn exit(epoch: Epoch, validator_index: u64, version: Version, chain: &Root) -> Self {
+        Self {
+            object: SignedObject::Exit {
+                epoch,
+                validator_index,
+            },
+            domain: Root(compute_domain(DOMAIN_VOLUNTARY_EXIT, version, chain)),
+        }
+    }
+
     /// Consensus specification `compute_signing_root`.
     #[must_use]
     pub fn signing_root(&self) -> Root {

@@ -1,15 +1,24 @@
-//! A beacon node of mainnet that answers what `--beacon-url` asks.
+//! A beacon node that answers what `--beacon-url` asks.
 
 use crate::common::mainnet;
 use consigner_base::time::now_ms;
-use consigner_rules::PublicKey;
+use consigner_rules::network::Fork;
+use consigner_rules::{Network, PublicKey, Signable};
 use serde_json::{Value, json};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+const POOL: &str = "/eth/v1/beacon/pool/voluntary_exits";
 
 /// What the node reports. The default is a synced node on a healthy chain.
 #[derive(Clone, Default)]
 pub struct Beacon {
+    /// Mainnet, if not set.
+    pub network: Option<Network>,
     pub other_root: Option<String>,
     pub genesis_later_s: u64,
     pub is_syncing: bool,
@@ -20,6 +29,13 @@ pub struct Beacon {
     pub validators: Vec<(PublicKey, u64)>,
     pub lacks_liveness: bool,
     pub lacks_post: bool,
+    /// By index, a field in which a validator differs from one that can exit.
+    pub oddities: BTreeMap<usize, (&'static str, Value)>,
+    pub withdrawing: Option<usize>,
+    /// The status with which it turns exits away.
+    pub refuses_exits: Option<u16>,
+    /// The exits that it has taken. Clones share them.
+    pub pool: Arc<Mutex<Vec<Value>>>,
 }
 
 impl Beacon {
@@ -35,8 +51,40 @@ impl Beacon {
         url
     }
 
-    fn answer(&self, mut stream: &TcpStream) {
-        let mut reader = BufReader::new(stream);
+    /// Serves on a socket file, which can be reached from another network namespace.
+    pub fn serve_at(self, socket: &Path) {
+        let listener = UnixListener::bind(socket).unwrap();
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                self.answer(&stream.unwrap());
+            }
+        });
+    }
+
+    pub fn exits(&self) -> Vec<Value> {
+        self.pool.lock().unwrap().clone()
+    }
+
+    fn take_exit(&self, body: &str) -> (u16, String) {
+        if let Some(status) = self.refuses_exits {
+            return (status, json!({"message": "not today"}).to_string());
+        }
+        self.pool.lock().unwrap().push(body.parse().unwrap());
+        (200, String::new())
+    }
+
+    fn entry(&self, index: usize, key: &PublicKey) -> Value {
+        let mut validator = json!({
+            "pubkey": key, "slashed": false, "activation_epoch": "0", "exit_epoch": u64::MAX.to_string(),
+        });
+        if let Some((field, value)) = self.oddities.get(&index) {
+            validator[field] = value.clone();
+        }
+        json!({"index": index.to_string(), "status": "active_ongoing", "validator": validator})
+    }
+
+    fn answer(&self, mut stream: impl Read + Write) {
+        let mut reader = BufReader::new(&mut stream);
         let lines = reader.by_ref().lines().map(Result::unwrap);
         let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
         let length = head
@@ -46,7 +94,9 @@ impl Beacon {
         reader.read_exact(&mut body).unwrap();
 
         let path = head[0].split(' ').nth(1).unwrap();
-        let (status, body) = match self.data(path, &String::from_utf8(body).unwrap()) {
+        let body = String::from_utf8(body).unwrap();
+        let (status, body) = match self.data(path, &body) {
+            Some(_) if path == POOL && !body.is_empty() => self.take_exit(&body),
             Some(data) => (200, json!({ "data": data }).to_string()),
             None => (400, json!({"message": "not served"}).to_string()),
         };
@@ -57,7 +107,7 @@ impl Beacon {
 
     fn data(&self, path: &str, body: &str) -> Option<Value> {
         let chain = mainnet();
-        let network = chain.network();
+        let network = self.network.as_ref().unwrap_or(chain.network());
         let slot = network.slot_at_time(now_ms()).unwrap();
         let validators = || self.validators.iter().enumerate();
 
@@ -81,9 +131,7 @@ impl Beacon {
                 let key = key.to_string();
                 ids.contains(&key.as_str()) || body.contains(&key)
             });
-            let answers = asked.map(
-                |(index, (key, _))| json!({"index": index.to_string(), "validator": {"pubkey": key}}),
-            );
+            let answers = asked.map(|(index, (key, _))| self.entry(index, key));
             return (!self.lacks_post || body.is_empty()).then(|| answers.collect());
         }
 
@@ -104,7 +152,40 @@ impl Beacon {
                 let epoch = self.stalled_at.unwrap_or(network.epoch_at_slot(slot) - 1);
                 json!({"current_justified": {"epoch": epoch.to_string()}})
             }
+            "/eth/v1/config/spec" => json!({
+                "SLOTS_PER_EPOCH": network.slots_per_epoch().to_string(),
+                "SHARD_COMMITTEE_PERIOD": "256",
+                "CAPELLA_FORK_VERSION": network.fork_version(Fork::Capella)?.to_string(),
+                "DENEB_FORK_EPOCH": network.fork_epoch(Fork::Deneb).to_string(),
+                "ELECTRA_FORK_EPOCH": network.fork_epoch(Fork::Electra).to_string(),
+                "BLOB_SCHEDULE": [],
+            }),
+            "/eth/v1/beacon/states/head/pending_partial_withdrawals" => {
+                let pending = self.withdrawing.iter();
+                pending
+                    .map(|index| json!({"validator_index": index.to_string()}))
+                    .collect()
+            }
+            POOL => self.exits().into(),
             _ => return None,
         })
     }
+}
+
+/// Checks a signed exit as a chain after Deneb does: in Capella's domain (EIP-7044).
+pub fn assert_valid_exit(network: &Network, key: &PublicKey, exit: &Value) {
+    let number = |field: &str| exit["message"][field].as_str().unwrap().parse().unwrap();
+    let message = Signable::exit(
+        number("epoch"),
+        number("validator_index"),
+        network.fork_version(Fork::Capella).unwrap(),
+        &network.genesis_validators_root().unwrap(),
+    );
+
+    let signature = exit["signature"].as_str().unwrap().parse().unwrap();
+    assert!(
+        consigner_keys::verify(key, &message.signing_root(), &signature),
+        "{exit}"
+    );
+    assert!(Some(number("epoch")) <= network.epoch_at_time(now_ms()));
 }

@@ -1,6 +1,7 @@
 //! Clusters of `init --threshold`, through the real commands.
 
 pub(super) mod cluster;
+mod exits;
 mod files;
 #[path = "../../../../../chaos-tests/tests/integration/common/image.rs"]
 mod image;
