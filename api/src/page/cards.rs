@@ -16,7 +16,7 @@ pub(super) fn all(document: &Document) -> Markup {
     html! {
         section #members aria-labelledby="members-title" {
             h2.unseen #members-title { "Members" }
-            ul {
+            ul data-count=(overview.members.len()) {
                 @for (row, node) in overview.members.iter().zip(&document.status.nodes) {
                     (member(row, node.status.as_ref(), overview.time_ms))
                 }

@@ -1,4 +1,5 @@
-// What is wrong with the page as it is laid out now: overflow to the side, and text below the AA contrast of 4.5.
+// What is wrong with the page as it is laid out now: overflow to the side, a member left alone in its row,
+// and text below the AA contrast of 4.5.
 (() => {
   const luminance = (colour) => {
     const linear = (value) => (value <= 0.04045 ? value / 12.92 : ((value + 0.055) / 1.055) ** 2.4);
@@ -18,5 +19,8 @@
     if (Math.max(ratio, 1 / ratio) < 4.5) faults.push(`too little contrast: ${element.textContent}`);
     if (element.getBoundingClientRect().right > root.clientWidth) faults.push(`cut off: ${element.textContent}`);
   }
+  const tops = [...document.querySelectorAll("#members li")].map((card) => card.offsetTop);
+  const alone = tops.filter((top) => tops.indexOf(top) === tops.lastIndexOf(top));
+  if (alone.length > 0 && alone.length < tops.length) faults.push("a member is alone in its row");
   return faults;
 })();

@@ -251,6 +251,18 @@ fn check_layout(browser: &mut Browser, state: &str) {
     browser.show_on(SCREENS[0].1, "light");
 }
 
+/// Copies a member's card, since real nodes would only make the test slow.
+fn check_layout_of_larger_clusters(browser: &mut Browser) {
+    for count in 4..=7 {
+        browser.eval(
+            "{ const list = document.querySelector('#members ul');
+               list.append(list.lastChild.cloneNode(true));
+               list.dataset.count = Number(list.dataset.count) + 1; }",
+        );
+        check_layout(browser, &format!("{count}-nodes"));
+    }
+}
+
 #[test]
 #[ignore = "needs Chromium"]
 fn the_page_tells_in_every_state_whether_everything_is_signing() {
@@ -267,6 +279,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
     follows_the_cluster(browser, &site, epoch);
     look(browser, &site, "healthy", "Everything is signing");
     assert!(browser.text("#elections").contains("node"));
+    check_layout_of_larger_clusters(browser);
 
     site.freeze(3);
     look(
