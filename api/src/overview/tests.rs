@@ -274,3 +274,37 @@ fn an_outage_is_blamed_on_the_quorum_only_if_voters_do_not_answer() {
         "critical: Not signing: this node is in no cluster"
     );
 }
+
+#[test]
+fn only_the_first_seconds_of_a_restored_node_are_no_emergency() {
+    let judge = |boot_counter, uptime_ms: u64, awaits_resume| {
+        let activity = Activity {
+            since_ms: NOW_MS - uptime_ms,
+            ..signed(NOW_MS, 0)
+        };
+        let mut only = member(1, Some(activity));
+        let node = only.status.as_mut().unwrap();
+        node.voters = vec![1];
+        node.ready = false;
+        node.boot_counter = boot_counter;
+        node.description.time.get_or_insert_default().awaits_resume = awaits_resume;
+
+        let status = ClusterStatus {
+            node: 1,
+            nodes: vec![only],
+        };
+        headline(&status, &healthy(&status))
+    };
+
+    assert_eq!(
+        judge(1, 900, false),
+        "warning: Not signing: node1 is starting"
+    );
+    for outage in [
+        judge(1, 10_000, false),
+        judge(2, 900, false),
+        judge(1, 900, true),
+    ] {
+        assert_eq!(outage, "critical: Not signing: no node is ready");
+    }
+}

@@ -23,6 +23,9 @@ const RECENT_MINUTES: usize = 5;
 /// Fewer refusals or failures than this are a warning only if nothing is signed.
 const UNSIGNED_WARNING_MIN: u64 = 10;
 
+/// How long the first start of a restored node may take before it counts as an outage.
+const FIRST_START_MS: u64 = 10_000;
+
 const CHECK_CLIENTS: &str = "Check the validator clients and their balancer. `consigner keys list --idle` lists the \
      affected keys.";
 const CHECK_SEALER: &str =
@@ -235,6 +238,10 @@ impl Facts<'_> {
             ));
         }
 
+        if let Some(starting) = self.first_start_finding() {
+            return Some(starting);
+        }
+
         let mut unreachable = Vec::new();
         let mut reasons = BTreeSet::new();
         for member in &self.health.members {
@@ -284,6 +291,28 @@ impl Facts<'_> {
         };
         let cause = Vec::from_iter(reasons).join("; ");
         Some(finding(Level::Critical, problem, cause, advice))
+    }
+
+    /// A restore leaves a single node, which needs a moment to open its keys and elect itself.
+    fn first_start_finding(&self) -> Option<Finding> {
+        let [member] = &self.health.members[..] else {
+            return None;
+        };
+
+        let node = member.report?;
+        let activity = node.activity.as_ref()?;
+        let uptime_ms = activity.now_ms.checked_sub(activity.since_ms)?;
+        let time = node.description.time.as_ref()?;
+        if node.boot_counter != 1 || uptime_ms >= FIRST_START_MS || time.awaits_resume {
+            return None;
+        }
+
+        Some(finding(
+            Level::Warning,
+            format!("{} is starting", node.member.name),
+            member.readiness.reason()?,
+            "This takes a few seconds. `consigner cluster status --wait 2min` waits for it.",
+        ))
     }
 
     fn member_finding(&self, member: &MemberHealth<'_>) -> Option<Finding> {

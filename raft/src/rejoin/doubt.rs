@@ -3,6 +3,7 @@
 
 use crate::consensus::Consensus;
 use crate::local::LocalNode;
+use consigner_rules::command::RULES_WITH_TIMELINE;
 use consigner_storage::Note;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +20,9 @@ const IS_COPY: &str = "this disk may lack records, so a floor is being set";
 const AWAITS_GAP_RULE: &str = "this disk was written without the gap rule, so it may lack records unnoticed. The node signs \
      once the rule is on, for which the clocks must agree and every member must answer: start the \
      missing members, or remove them (`consigner cluster remove`)";
+
+const IS_RESTORED: &str = "this restored cluster is about to write its first entry; if this lasts, check the \
+     clocks and the disks";
 
 /// What this node knows against its own records.
 pub struct Doubt {
@@ -72,7 +76,17 @@ impl Doubt {
         if self.is_marked() {
             return Some(IS_COPY);
         }
-        self.awaits_gap_rule(local, consensus)
-            .then_some(AWAITS_GAP_RULE)
+        if !self.awaits_gap_rule(local, consensus) {
+            return None;
+        }
+
+        // A restore writes the newest rules version, so no member can keep the rule off.
+        let is_restored = consensus
+            .read(|state| state.floor().is_some() && state.rules_version() >= RULES_WITH_TIMELINE);
+        Some(if is_restored {
+            IS_RESTORED
+        } else {
+            AWAITS_GAP_RULE
+        })
     }
 }
