@@ -43,9 +43,14 @@ pub(super) fn even_voters_warning(voters: usize) -> Option<String> {
     voters.is_multiple_of(2).then(|| {
         let tolerated = voters - majority(voters);
         let fewer = voters - 1;
+        let exception = if voters > 2 {
+            "unless you split the keys next (`consigner init update --threshold`), "
+        } else {
+            ""
+        };
         format!(
-            "use an odd number of voters: {voters} voters tolerate no more failures than {fewer} \
-             ({tolerated}), but every signature waits for a disk write on one more node"
+            "{exception}use an odd number of voters: {voters} voters tolerate no more failures than \
+             {fewer} ({tolerated}), but every signature waits for a disk write on one more node"
         )
     })
 }

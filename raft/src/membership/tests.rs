@@ -63,11 +63,10 @@ fn only_even_numbers_are_warned_of() {
         assert!(majority(count) * 2 > count);
     }
 
-    assert!(
-        even_voters_warning(4).unwrap().starts_with(
-            "use an odd number of voters: 4 voters tolerate no more failures than 3 (1)"
-        )
-    );
+    assert!(even_voters_warning(4).unwrap().starts_with(
+        "unless you split the keys next (`consigner init update --threshold`), \
+         use an odd number of voters: 4 voters tolerate no more failures than 3 (1)"
+    ));
 }
 
 #[test]

@@ -106,7 +106,8 @@ pub fn check_quorum(quorum: Quorum) -> CheckResult {
                  for a quorum",
                 even - 1
             ),
-            "run an odd number of nodes",
+            "run an odd number of nodes, or split the keys among four or more with `consigner init \
+             update --threshold`",
         ),
         odd => CheckResult::pass(format!("{odd} nodes, quorum {needed}; {spare} may fail")),
     }
