@@ -1,4 +1,4 @@
-//! Replays the recorded traffic of a real Prysm and a real Web3Signer against a node.
+//! Replays the recorded traffic of real validator clients and a real Web3Signer against a node.
 
 use crate::common::{START, deployment, start_dev};
 use bytes::Bytes;
@@ -123,6 +123,58 @@ async fn prysm_gets_the_signatures_that_its_chain_accepted() {
             }
         }
     }
+}
+
+/// Replays a client's requests on Hoodi. `answer_of` gives the answer that carries a signature.
+async fn replay_on_hoodi(
+    file: &str,
+    header: (HeaderName, HeaderValue),
+    answer_of: fn(&str) -> String,
+) {
+    let recording = std::fs::read_to_string(need::vectors(file)).unwrap();
+    assert_eq!(recording.lines().count(), 45);
+
+    let caller = Caller::start(&["--network=hoodi", "--validators=384"]);
+    let headers = [
+        (CONTENT_TYPE, HeaderValue::from_static("application/json")),
+        header,
+    ];
+    for raw in recording.lines() {
+        // Cut out rather than parsed, to keep the client's order of fields.
+        let (_, rest) = raw.split_once(r#""body":"#).unwrap();
+        let (body, _) = rest.rsplit_once(r#","status":"#).unwrap();
+        let line: Value = serde_json::from_str(raw).unwrap();
+
+        let answer = caller
+            .send("POST", text(&line, "path"), &headers, body.to_owned())
+            .await;
+        assert_eq!(answer, (200, answer_of(text(&line, "signature"))), "{raw}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Lighthouse"]
+async fn lighthouse_gets_the_recorded_signatures_as_json() {
+    replay_on_hoodi(
+        "lighthouse-requests/lighthouse-8.1.3-fulu.jsonl",
+        (ACCEPT, HeaderValue::from_static("application/json")),
+        |signature| format!(r#"{{"signature":"{signature}"}}"#),
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Teku"]
+async fn teku_gets_the_recorded_signatures_as_text() {
+    replay_on_hoodi(
+        "teku-requests/teku-26.8.0-fulu.jsonl",
+        (
+            USER_AGENT,
+            HeaderValue::from_static("Java-http-client/25.0.3"),
+        ),
+        str::to_owned,
+    )
+    .await;
 }
 
 fn recorded_headers(line: &Value) -> Vec<(HeaderName, HeaderValue)> {
