@@ -5,12 +5,13 @@
 
 use super::backup_dir;
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
+use super::backup_newer::NewerBackup;
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use consigner_api::client::{ClusterClient, LONG_TIMEOUT};
+use consigner_api::client::LONG_TIMEOUT;
 use consigner_api::wire::path;
 use consigner_base::bail;
 use consigner_base::durable;
@@ -37,7 +38,7 @@ pub(super) struct BackupArgs {
     /// the current time
     #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
-    /// After a successful backup into a directory, keep only this many of the automatically named
+    /// After a fully checked backup into a directory, keep only this many of the automatically named
     /// backups there, and delete the rest
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
@@ -76,7 +77,9 @@ const EXAMPLES: &str = "Examples:
 The file holds sealed keys, histories and the policy, but no plaintext keys. Signing with its
 keys requires both the passphrase and the cluster's master key (key file, KMS or Vault), so keep
 those apart from the backup. The cluster keeps signing during a backup.
-Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
+The backup of a newer cluster is saved with a warning that says what could not be checked, and
+--keep then deletes nothing. Only a newer program can verify it.
+Exit codes: 0 the backup is good, or saved with that warning, 1 it is not, 2 usage.";
 
 /// Large enough for the longest passphrase, even when it is encoded as UTF-16.
 const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
@@ -101,8 +104,36 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     } else {
         to.clone()
     };
-    let (summary, state) =
-        write_backup(&args.access.admin_client()?, &file, passphrase_file).await?;
+    let client = args.access.admin_client()?;
+    let passphrase = read_new_passphrase(passphrase_file)?;
+    if file.exists() {
+        return Err(failed(format!(
+            "{} exists; a backup never overwrites a file",
+            file.display()
+        )));
+    }
+
+    let response = client
+        .call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT)
+        .await?
+        .ok()?;
+    let content = response.response.body;
+
+    if let Some(newer) = NewerBackup::detect(&content).context(&response.url)? {
+        write_backup(&file, passphrase, content).await?;
+        newer.report(&file, args.access.json);
+        if args.keep.is_some() {
+            output::stderr_line(&format!(
+                "warning: --keep deletes no older backup until this program is upgraded, so {} \
+                 keeps growing",
+                to.display()
+            ));
+        }
+        return Ok(Exit::Done);
+    }
+
+    let (summary, state) = read_backup(&content).context(&response.url)?;
+    write_backup(&file, passphrase, content).await?;
     print_summary(&file, &summary, &state, false, args.access.json);
 
     // Do not prune after a backup without keys: a cluster that was re-initialised on empty disks
@@ -113,11 +144,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-async fn write_backup(
-    client: &ClusterClient,
-    file: &Path,
-    passphrase_file: &Path,
-) -> Result<(BackupSummary, State)> {
+fn read_new_passphrase(passphrase_file: &Path) -> Result<BackupPassphrase> {
     let passphrase = read_passphrase(passphrase_file)?;
     // Only a warning: a nightly backup must not fail over this.
     if !passphrase.uses_single_line() {
@@ -127,21 +154,10 @@ async fn write_backup(
             passphrase_file.display()
         ));
     }
+    Ok(passphrase)
+}
 
-    if file.exists() {
-        bail!(
-            "{} exists; a backup never overwrites a file",
-            file.display()
-        );
-    }
-
-    let response = client
-        .call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT)
-        .await?
-        .ok()?;
-    let content = response.response.body;
-    let backup = read_backup(&content).context(&response.url)?;
-
+async fn write_backup(file: &Path, passphrase: BackupPassphrase, content: Bytes) -> Result<()> {
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
     let Ok(encrypted) = encrypted else {
         bail!("the encryption of the backup panicked")
@@ -157,7 +173,7 @@ async fn write_backup(
             file.display()
         );
     }
-    Ok(backup)
+    Ok(())
 }
 
 async fn verify(args: &VerifyArgs) -> CommandResult {
@@ -259,6 +275,9 @@ fn print_summary(
         ));
     }
 
+    if master_keys.is_empty() {
+        output::line("  master    none is needed: this backup has no whole keys");
+    }
     for NeededKey { sealer, name } in master_keys {
         let name = name.unwrap_or_else(|| "unknown to this build".to_owned());
         let test_result = if keys_opened {

@@ -4,6 +4,7 @@ mod accept_restart;
 mod backup;
 mod backup_dir;
 mod backup_keys;
+mod backup_newer;
 mod init;
 mod join_token;
 mod members;

@@ -8,6 +8,15 @@ use super::Record;
 use crate::primitives::Root;
 use sha2::{Digest as _, Sha256};
 
+/// The digest of these records, which need not be of a kind that this release knows.
+pub fn digest_of(records: impl IntoIterator<Item = Record>) -> Root {
+    let mut digest = Digest::default();
+    for record in records {
+        digest.add(&record);
+    }
+    digest.value()
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Digest([u64; 4]);
 

@@ -29,6 +29,7 @@ use crate::primitives::{InstanceId, PublicKey, Root};
 use crate::slashing::{ActiveFloor, History};
 use crate::timeline::Timeline;
 use digest::Digest;
+pub use digest::digest_of;
 pub use floor::RestoreInput;
 pub use nodes::NodeRecord;
 pub use outlook::FloorInForce;
@@ -222,11 +223,7 @@ impl State {
     /// The digest computed from scratch, to verify the incremental one.
     #[must_use]
     pub fn recomputed_digest(&self) -> Root {
-        let mut digest = Digest::default();
-        for record in self.records() {
-            digest.add(&record);
-        }
-        digest.value()
+        digest_of(self.records())
     }
 
     /// History of every validator as an import of maxima, without floors.

@@ -80,6 +80,19 @@ pub fn decode(bytes: &[u8]) -> Result<Content, Error> {
     )
 }
 
+/// Whether this is an undamaged backup in a format that only a newer release reads. Every format
+/// begins with the magic and its version, and ends with the checksum.
+#[must_use]
+pub fn is_intact_newer_format(bytes: &[u8]) -> bool {
+    let Some((content, sum)) = bytes.split_last_chunk::<SHA256_OUTPUT_LEN>() else {
+        return false;
+    };
+
+    let version = content.strip_prefix(MAGIC).and_then(<[u8]>::first_chunk);
+    version.is_some_and(|version| u32::from_le_bytes(*version) > VERSION)
+        && digest(&SHA256, content).as_ref() == sum
+}
+
 fn parse_content(bytes: &[u8]) -> Option<Content> {
     let (meta, rest) = snapshot_body::field(bytes)?;
     let (count, body) = rest.split_first_chunk()?;

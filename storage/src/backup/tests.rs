@@ -7,7 +7,9 @@ use bytes::Bytes;
 use consigner_rules::state::Record;
 use consigner_testkit::files::read_tree;
 
-use super::{Content, DAMAGED, Survivor, decode, encode};
+use super::{
+    Content, DAMAGED, MAGIC, SHA256_OUTPUT_LEN, Survivor, decode, encode, is_intact_newer_format,
+};
 use crate::disk::RealDisk;
 use crate::identity::{DataDir, NodeIdentity};
 use crate::log::{LogPosition, Wal, WalOptions};
@@ -216,4 +218,19 @@ fn what_is_no_data_directory_is_named() {
         std::fs::remove_file(entry.unwrap().path()).unwrap();
     }
     assert!(refusal(dir.path()).contains("its log is lost"));
+}
+
+#[test]
+fn only_its_checksum_tells_a_newer_format_from_a_damaged_version() {
+    let mut bytes = encode(b"meta", []);
+    assert!(!is_intact_newer_format(&bytes));
+
+    bytes[MAGIC.len()] += 1;
+    assert!(!is_intact_newer_format(&bytes));
+
+    bytes.truncate(bytes.len() - SHA256_OUTPUT_LEN);
+    let sum = digest(&SHA256, &bytes);
+    bytes.extend_from_slice(sum.as_ref());
+    assert!(is_intact_newer_format(&bytes));
+    assert!((0..bytes.len()).all(|cut| !is_intact_newer_format(&bytes[..cut])));
 }
