@@ -30,9 +30,11 @@ pub mod policy;
 pub mod progress;
 mod records;
 pub mod run;
+mod stand_in;
 #[cfg(test)]
 mod tests;
 mod version;
+mod wrap;
 
 pub use exit::Exit;
 
@@ -161,7 +163,11 @@ pub fn main() -> ! {
 
     let result = match cli.command {
         Command::Init(args) => init::main(&args),
-        Command::Run(args) => run::main(&args),
+        Command::Run(args) => match stand_in::Mode::read() {
+            Ok(Some(mode)) => stand_in::main(&mode, &args),
+            Ok(None) => run::main(&args),
+            Err(error) => Err(error),
+        },
         Command::Dev(args) => run_async(dev::main(args)),
         Command::Cluster(args) => run_async(cluster::main(args)),
         Command::Keys(args) => run_async(keys::main(*args)),

@@ -2,9 +2,12 @@
 
 pub use consigner_base::output::{line, shell_path, shell_word, table};
 
+/// What every line on stderr begins with.
+pub const STDERR_PREFIX: &str = "consigner: ";
+
 /// Prints one line to stderr, prefixed with the program's name.
 pub fn stderr_line(text: &str) {
-    consigner_node::serve::logging::plain(&format!("consigner: {text}"));
+    consigner_node::serve::logging::plain(&format!("{STDERR_PREFIX}{text}"));
 }
 
 /// Prints a value as indented JSON.

@@ -66,9 +66,9 @@ groups:
           summary: "The leader of cluster {{ $labels.cluster_id }} keeps changing"
           description: >-
             For a quarter of an hour, the leader has been changing at least three times in ten minutes. Each change delays requests,
-            and those that wait longer than `raft.leader-wait` get 503. In `consigner cluster status`, look for slow writes, long round
-            trips, and a rising count under BOOT, which means that a node keeps restarting. Fix that node's link, disk or CPU limit, or
-            move the leader away from it with `consigner cluster transfer-leader`.
+            and those that wait longer than `raft.leader-wait` get 503. In `consigner cluster status --wide`, look for slow writes, long
+            round trips, and a rising count under BOOT, which means that a node keeps restarting. Fix that node's link, disk or CPU
+            limit, or move the leader away from it with `consigner cluster transfer-leader`.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerleaderflaps
       - alert: ConsignerNodeDown
         expr: up == 0 and ignoring (cluster_id) consigner:node_ready
@@ -128,7 +128,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the sign requests to {{ $labels.instance }} end before they are answered"
           description: >-
             Over a tenth of this node's sign requests end before they are answered, because the client hangs up or the deadline passes.
-            Those duties are late or missed. Look at each node's write time and round trips in `consigner cluster status`, and at the
+            Those duties are late or missed. Look at each node's write time and round trips in `consigner cluster status --wide`, and at the
             CPU. Fix the slow part, or move the leader to a better node with `consigner cluster transfer-leader`.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiestooslow
       - alert: ConsignerSlashingProtectionRefuses

@@ -46,8 +46,8 @@ groups:
           description: >-
             The Raft log has grown to twice its usual maximum. A node shortens the log only after it has safely written a snapshot, so
             snapshots are probably failing. Signing goes on, but the disk fills and the next start takes longer. Check whether SNAPSHOT
-            rises in `consigner cluster status`, and fix any disk errors that the node logs. If you have raised `raft.snapshot-bytes`,
-            raise this rule's limit too.
+            rises in `consigner cluster status --wide`, and fix any disk errors that the node logs. If you have raised
+            `raft.snapshot-bytes`, raise this rule's limit too.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerlogdoesnotshrink
       - alert: ConsignerArchiveLags
         # Without Postgres the rows stay, and there is no state of an export.

@@ -1,11 +1,11 @@
 //! `consigner cluster status`, once or with `--watch`.
 
 mod holders;
+mod tables;
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit};
-use crate::output::{self, cell};
-use crate::{durations, overview};
+use crate::exit::{CommandResult, Exit, failed};
+use crate::{durations, output, overview, wrap};
 use clap::Args;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::client::{CallError, ClusterClient};
@@ -13,9 +13,8 @@ use consigner_api::cluster_health::{ClusterHealth, MemberHealth, Readiness, fail
 use consigner_api::wire::{ClusterStatus, Finding, Level, Overview};
 use consigner_base::error::one_line;
 use consigner_base::time;
-use consigner_raft::{Description, NodeStatus};
 use http::StatusCode;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
@@ -32,14 +31,19 @@ pub(super) struct StatusArgs {
     /// stop, for example between the steps of a rolling restart
     #[arg(long, value_name = "TIME", value_parser = durations::parse_seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
+    /// At a terminal, show every column and break no line, as in a pipe
+    #[arg(long)]
+    wide: bool,
 }
 
 const EXAMPLES: &str = "Examples:
   consigner cluster status --dir cluster
   consigner cluster status --dir cluster --watch
+  consigner cluster status --dir cluster --wide
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
-The first line is the verdict of the status page.
+The first line is the verdict of the status page. A terminal gets one table, within 100 columns;
+a pipe or --wide gets three.
 LAG is the number of entries that a node has not applied yet; BOOT is how often it has started
 with its data directory; ARCHIVE is the backlog that has not been archived yet. SEALERS says
 whether every data key can be decrypted; CERTIFICATE is the certificate that expires first. WRITE
@@ -60,6 +64,36 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
+/// The longest line of the compact layout.
+const COMPACT_WIDTH: usize = 100;
+
+/// How the status is laid out as text.
+#[derive(Clone, Copy)]
+enum Layout {
+    /// For people: the main columns, and no long line.
+    Compact,
+    /// Every column, and one line for each fact. Scripts rely on it.
+    Wide,
+}
+
+impl Layout {
+    fn of(args: &StatusArgs) -> Self {
+        if args.wide || args.access.json || !std::io::stdout().is_terminal() {
+            Self::Wide
+        } else {
+            Self::Compact
+        }
+    }
+
+    /// Breaks the long lines of a text that will be printed after `prefix`.
+    fn fit(self, prefix: &str, text: String) -> String {
+        match self {
+            Self::Compact => wrap::text(&text, COMPACT_WIDTH - prefix.len()),
+            Self::Wide => text,
+        }
+    }
+}
+
 /// What the command shows.
 #[derive(serde::Serialize)]
 struct Status {
@@ -79,19 +113,21 @@ struct Status {
 impl Status {
     fn add_holder_findings(&mut self, findings: Vec<Finding>) {
         if let Some(overview) = &mut self.overview {
-            if let Some(worst) = findings
-                .first()
-                .filter(|it| it.level > overview.verdict.level.max(Level::Notice))
-            {
-                overview.verdict.level = worst.level;
-                overview.verdict.headline = format!("The nodes are ready, but {}", worst.what);
-                "The holders contradict the nodes' report."
-                    .clone_into(&mut overview.verdict.summary);
+            if let Some(worst) = findings.first().filter(|it| it.level > Level::Notice) {
+                let verdict = &mut overview.verdict;
+                // The nodes' summary says how many of them may fail, whatever else is wrong.
+                "The holders do not confirm the nodes' report, so stop no node yet."
+                    .clone_into(&mut verdict.summary);
+                if worst.level >= verdict.level {
+                    verdict.level = worst.level;
+                    verdict.headline = format!("The nodes are ready, but {}", worst.what);
+                }
             }
             overview
                 .findings
                 .retain(|known| findings.iter().all(|it| it.what != known.what));
             overview.findings.splice(0..0, findings.iter().cloned());
+            overview.findings.sort_by_key(|it| Reverse(it.level));
         }
         self.holder_findings = findings;
     }
@@ -103,13 +139,16 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         return watch(args, &client).await;
     }
 
-    let status =
-        poll_until_healthy(&client, args.access.json, args.wait.unwrap_or_default()).await?;
+    let layout = Layout::of(args);
+    let status = poll_until_healthy(&client, args.access.json, args.wait.unwrap_or_default())
+        .await
+        .map_err(|error| failed(layout.fit(output::STDERR_PREFIX, one_line(&error))))?;
     if !args.access.print_if_json(&status) {
-        if let Some(facts) = &status.overview {
-            output::line(&format!("{}\n", overview::render_verdict(facts)));
-        }
-        output::line(&render_tables(&status, time::now_secs().cast_signed()));
+        output::line(&render_once(
+            &status,
+            layout,
+            time::now_secs().cast_signed(),
+        ));
     }
 
     Ok(if is_healthy(&status) {
@@ -205,7 +244,12 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
         loop {
             tick.tick().await;
             let result = fetch_overview(client).await;
-            output::line(&render_frame(&result, args.access.json, is_terminal));
+            output::line(&render_frame(
+                &result,
+                Layout::of(args),
+                args.access.json,
+                is_terminal,
+            ));
             if matches!(&result, Err(error) if !error.is_transient()) {
                 tick.reset_after(REFUSED_PAUSE);
             }
@@ -219,10 +263,21 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     Ok(Exit::Done)
 }
 
-fn render_frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> String {
+fn render_once(status: &Status, layout: Layout, now: i64) -> String {
+    let mut parts = Vec::from_iter(status.overview.as_ref().map(overview::render_verdict));
+    parts.push(render_tables(status, layout, now));
+    layout.fit("", parts.join("\n\n"))
+}
+
+fn render_frame(
+    result: &Result<Status, CallError>,
+    layout: Layout,
+    json: bool,
+    is_terminal: bool,
+) -> String {
     let text = match result {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
-        Ok(status) => render_watch(status, time::now_secs().cast_signed()),
+        Ok(status) => render_watch(status, layout, time::now_secs().cast_signed()),
         Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
         Err(error) => overview::join_escaped(&[format!(
             "{}: {}",
@@ -232,7 +287,7 @@ fn render_frame(result: &Result<Status, CallError>, json: bool, is_terminal: boo
     };
 
     if is_terminal && !json {
-        format!("{CLEAR}{text}")
+        format!("{CLEAR}{}", layout.fit("", text))
     } else {
         text
     }
@@ -240,8 +295,12 @@ fn render_frame(result: &Result<Status, CallError>, json: bool, is_terminal: boo
 
 /// Renders the verdict, the tables and the remaining facts. The last line repeats the verdict, in
 /// case the terminal is too short to show the top.
-fn render_watch(status: &Status, now: i64) -> String {
-    let tables = overview::join_escaped(&render_tables(status, now).lines().collect::<Vec<_>>());
+fn render_watch(status: &Status, layout: Layout, now: i64) -> String {
+    let tables = overview::join_escaped(
+        &render_tables(status, layout, now)
+            .lines()
+            .collect::<Vec<_>>(),
+    );
     let origin = format!(
         "{} from node {}",
         time::format_secs(now),
@@ -266,37 +325,14 @@ fn render_watch(status: &Status, now: i64) -> String {
     }
 }
 
-/// Three tables: each member's Raft state, process and timing.
-fn render_tables(status: &Status, now: i64) -> String {
-    let raft_head = [
-        "NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS",
-        "DIGEST", "READY",
-    ];
-    let process_head = [
-        "NODE",
-        "VERSION",
-        "RULES",
-        "BOOT",
-        "SEALERS",
-        "ARCHIVE",
-        "CERTIFICATE",
-        "DISK",
-    ];
-    let timing_head = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
-
+/// The members, and below them whatever is too long for a table.
+fn render_tables(status: &Status, layout: Layout, now: i64) -> String {
     let health = ClusterHealth::of(&status.cluster);
     let members = &health.members;
-    let raft_rows = Vec::from_iter(members.iter().map(raft_row));
-    let process_rows = Vec::from_iter(members.iter().map(|member| process_row(member, now)));
-    let timing_rows = Vec::from_iter(health.reports().map(timing_row));
-
-    let mut parts = vec![
-        output::table(&raft_head, &raft_rows),
-        String::new(),
-        output::table(&process_head, &process_rows),
-        String::new(),
-        output::table(&timing_head, &timing_rows),
-    ];
+    let mut parts = vec![match layout {
+        Layout::Compact => tables::compact(&health, COMPACT_WIDTH) + "\n",
+        Layout::Wide => tables::wide(&health, now),
+    }];
 
     parts.extend(members.iter().flat_map(problem_lines));
     parts.extend(warning_lines(&health));
@@ -338,28 +374,6 @@ fn cluster_id_lines(endpoints: &[Endpoint]) -> Vec<String> {
     std::iter::once(warning).chain(lines).collect()
 }
 
-fn raft_row(member: &MemberHealth<'_>) -> Vec<String> {
-    let Some(status) = member.report else {
-        return vec![member.id.to_string(), "no answer".to_owned()];
-    };
-
-    let is_ready = member.readiness == Readiness::Ready;
-    vec![
-        status.id.to_string(),
-        status.member.name.clone(),
-        format!("{:?}", status.role).to_lowercase(),
-        status.term.to_string(),
-        cell(status.last_log_index),
-        cell(status.commit_index),
-        cell(status.applied_index),
-        cell(member.lag),
-        cell(status.snapshot_index),
-        status.keys.to_string(),
-        status.digest.chars().take(14).collect(),
-        if is_ready { "yes" } else { "no" }.to_owned(),
-    ]
-}
-
 /// Why a member is not ready or its sealers fail; these texts are too long for a table cell.
 fn problem_lines(member: &MemberHealth<'_>) -> Vec<String> {
     let id = member.id;
@@ -373,70 +387,6 @@ fn problem_lines(member: &MemberHealth<'_>) -> Vec<String> {
     }
 
     lines
-}
-
-fn process_row(member: &MemberHealth<'_>, now: i64) -> Vec<String> {
-    let Some(status) = member.report else {
-        return vec![member.id.to_string(), "no answer".to_owned()];
-    };
-    let Description {
-        certificate,
-        disk_used_percent,
-        ..
-    } = &status.description;
-
-    let certificate = certificate.as_ref().map(|expiry| {
-        format!(
-            "{}, {} d ({})",
-            time::format_secs(expiry.not_after),
-            (expiry.not_after - now).div_euclid(86_400),
-            expiry.what
-        )
-    });
-    let disk = disk_used_percent.map(|percent| format!("{percent} %"));
-
-    vec![
-        status.id.to_string(),
-        status.version.clone(),
-        format!("{} of {}", status.rules, status.rules_max),
-        status.boot_counter.to_string(),
-        sealers_cell(status),
-        status.outbox_rows.to_string(),
-        cell(certificate),
-        cell(disk),
-    ]
-}
-
-fn timing_row(status: &NodeStatus) -> Vec<String> {
-    let Description {
-        lease_us,
-        disk_write_us,
-        round_trips_us,
-        timeouts_us,
-        ..
-    } = &status.description;
-
-    let id = Some(status.id.to_string());
-    let cells = [
-        id,
-        lease_us.map(format_millis),
-        disk_write_us.map(format_millis),
-        format_times_by_node(round_trips_us),
-        format_times_by_node(timeouts_us),
-    ];
-    cells.map(cell).into()
-}
-
-fn format_millis(micros: u64) -> String {
-    format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100)
-}
-
-fn format_times_by_node(times_us: &BTreeMap<u64, u64>) -> Option<String> {
-    let entries: Vec<String> = times_us
-        .iter()
-        .map(|(node, micros)| format!("{node}: {}", format_millis(*micros)))
-        .collect();
-    (!entries.is_empty()).then(|| entries.join(", "))
 }
 
 fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
@@ -478,20 +428,6 @@ fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
     }
 
     lines
-}
-
-fn sealers_cell(node: &NodeStatus) -> String {
-    let failed: Vec<String> = failed_sealers(node)
-        .map(|(kind, _)| format!("{kind} fails"))
-        .collect();
-
-    if node.description.sealers.is_empty() {
-        "-".to_owned()
-    } else if failed.is_empty() {
-        "ok".to_owned()
-    } else {
-        failed.join("; ")
-    }
 }
 
 #[cfg(test)]

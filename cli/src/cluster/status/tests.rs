@@ -1,6 +1,8 @@
 use super::*;
 use consigner_api::wire::{Counts, MemberStatus, Minute, Refusal};
-use consigner_raft::{CertificateEnd, DiskUse, Member, Role, SealerHealth, TimeStatus};
+use consigner_raft::{
+    CertificateEnd, Description, DiskUse, Member, NodeStatus, Role, SealerHealth, TimeStatus,
+};
 
 fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
     let status = NodeStatus {
@@ -86,7 +88,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
         holder_findings: vec![],
     };
 
-    let text = render_tables(&all, 0);
+    let text = render_tables(&all, Layout::Wide, 0);
 
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
@@ -177,10 +179,10 @@ fn a_frame_clears_the_screen_of_a_terminal_only() {
         holder_findings: vec![],
     });
 
-    assert!(render_frame(&status, false, true).starts_with(CLEAR));
-    assert!(!render_frame(&status, false, false).contains('\u{1b}'));
+    assert!(render_frame(&status, Layout::Wide, false, true).starts_with(CLEAR));
+    assert!(!render_frame(&status, Layout::Wide, false, false).contains('\u{1b}'));
 
-    let json = render_frame(&status, true, true);
+    let json = render_frame(&status, Layout::Wide, true, true);
     assert!(!json.contains('\n') && !json.contains('\u{1b}'));
     assert_eq!(
         serde_json::from_str::<serde_json::Value>(&json).unwrap()["nodes"][0]["status"]["boot_counter"],
@@ -244,8 +246,8 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
     };
 
     assert!(
-        render_watch(&all, 0).starts_with("NODE")
-            && render_watch(&all, 0).contains("runs an older version")
+        render_watch(&all, Layout::Wide, 0).starts_with("NODE")
+            && render_watch(&all, Layout::Wide, 0).contains("runs an older version")
     );
 
     let minute = |signed, complete| Minute {
@@ -271,9 +273,73 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
         ..Overview::default()
     });
 
-    let text = render_watch(&all, 0);
+    let text = render_watch(&all, Layout::Wide, 0);
     assert!(
         text.contains("151    ?.▁▄█") && text.contains(r"from a\u{1b}[2J\nOK"),
         "{text}"
     );
+}
+
+fn with_overview(nodes: Vec<MemberStatus>) -> Status {
+    Status {
+        cluster: ClusterStatus { node: 1, nodes },
+        endpoints: vec![],
+        overview: Some(Overview::default()),
+        holder_findings: vec![],
+    }
+}
+
+fn warning(why: &str) -> Finding {
+    Finding {
+        level: Level::Warning,
+        what: "no spare".to_owned(),
+        why: why.to_owned(),
+        cure: "Repair.".to_owned(),
+    }
+}
+
+#[test]
+fn seven_troubled_nodes_with_long_names_fit_a_terminal() {
+    let troubled = |id| {
+        let mut member = status(id, 1, Description::default());
+        let node = member.status.as_mut().unwrap();
+        node.member.name = format!("{}-{id}", "signer".repeat(20));
+        node.version = "0.3.0+1a2b3c4d".to_owned();
+        node.not_ready = Some("a long reason ".repeat(20));
+        member
+    };
+    let key = format!("0x{}", "ab".repeat(48));
+    let mut all = with_overview((1..=7).map(troubled).collect());
+    all.add_holder_findings(vec![warning(&key)]);
+
+    let once = render_once(&all, Layout::Compact, 0);
+    let frame = render_frame(&Ok(all), Layout::Compact, false, true);
+
+    for text in [once, frame.replace(CLEAR, "")] {
+        assert!(text.lines().all(|it| it.chars().count() <= 100), "{text}");
+        assert!(text.contains(&key), "{text}");
+        let row = text.lines().find(|it| it.starts_with("7 ")).unwrap();
+        assert!(row.contains("signer-7  learner  no"), "{text}");
+        assert!(row.ends_with("0.3.0+1a2b3c4d  2 of 3"), "{text}");
+    }
+}
+
+#[test]
+fn a_warning_of_the_holders_withdraws_the_margin_at_every_level() {
+    for level in [Level::Ok, Level::Notice, Level::Warning, Level::Critical] {
+        let mut all = with_overview(vec![]);
+        let verdict = &mut all.overview.as_mut().unwrap().verdict;
+        verdict.level = level;
+        verdict.summary = "The cluster can lose 1 node.".to_owned();
+
+        all.add_holder_findings(vec![warning("")]);
+
+        let verdict = all.overview.unwrap().verdict;
+        assert!(!verdict.summary.contains("can lose"), "{level:?}");
+        assert_eq!(verdict.level, level.max(Level::Warning));
+        assert_eq!(
+            verdict.headline.contains("no spare"),
+            level != Level::Critical
+        );
+    }
 }
