@@ -1,4 +1,4 @@
-//! The id, group and title of every check.
+//! The id, group and titles of every check.
 //!
 //! docs/reference/doctor.md is generated from this list.
 
@@ -43,14 +43,16 @@ pub struct Check {
     pub id: &'static str,
     /// The heading that it is printed under.
     pub group: Group,
-    /// Its title in the text report.
+    /// What it looks for: the title of a PASS or SKIP.
     pub title: &'static str,
+    /// What is wrong: the title of a WARN or FAIL.
+    pub problem: &'static str,
 }
 
 /// Declares a constant for each check, and [`CHECKS`], which lists them all.
 macro_rules! checks {
-    ($($name:ident: $id:literal, $group:ident, $title:literal;)*) => {
-        $(pub const $name: Check = Check { id: $id, group: Group::$group, title: $title };)*
+    ($($name:ident: $id:literal, $group:ident, $title:literal, $problem:literal;)*) => {
+        $(pub const $name: Check = Check { id: $id, group: Group::$group, title: $title, problem: $problem };)*
 
         /// The checks in the order of the report.
         pub const CHECKS: &[Check] = &[$($name),*];
@@ -58,60 +60,114 @@ macro_rules! checks {
 }
 
 checks! {
-    CONFIG_VALID: "config.valid", Files, "The configuration would start a node";
-    GENERATION: "keys.generation", Keys, "Keys generated with secure randomness";
-    ROTATION: "keys.rotation", Keys, "Rotation of master and data keys";
-    SEALER: "keys.sealer", Keys, "Keys in a vault";
-    AT_REST: "keys.at-rest", Keys, "Encryption at rest";
-    CREDENTIALS: "keys.credentials", Keys, "Roles or environment instead of literals";
-    DEVELOPMENT_KEYS: "keys.development", Keys, "No development keys";
-    KEYHOLDER: "keys.keyholder", Keys, "Keys apart from the node, in a keyholder";
-    ENCLAVE: "keys.enclave", Keys, "Keys inside an enclave (experimental)";
-    MUTUAL_TLS: "tls.mutual", Transit, "Mutual TLS on every listener";
-    TLS_VERSIONS: "tls.versions", Transit, "TLS versions and cipher suites";
-    PLAIN_HTTP: "tls.plain-http", Transit, "No plain HTTP";
-    KEY_SERVICES: "tls.key-services", Transit, "TLS to vaults and key services";
-    TLS_FILES: "tls.files", Transit, "Certificates, keys and lists can be used";
-    LIFETIMES: "tls.lifetimes", Transit, "Certificate lifetimes";
-    NAMES: "tls.names", Transit, "Certificates name the node";
-    SEPARATE_CAS: "tls.separate-cas", Transit, "Separate CAs for clients, admins, peers";
-    REVOCATION: "tls.revocation", Transit, "Certificates can be revoked";
-    ARCHIVE: "tls.archive", Transit, "Postgres over verified TLS";
-    BIND: "access.bind", Access, "Narrow bind addresses and address allowlists";
-    HOSTS: "access.hosts", Access, "Host allowlist";
-    CLIENTS: "access.clients", Access, "Clients are named";
-    POLICY: "access.policy", Access, "A policy with default deny";
-    FEE_RECIPIENTS: "access.fee-recipients", Access, "Fee recipients are pinned";
-    TOKENS: "access.tokens", Access, "Tokens expire";
-    ADMIN_CA: "access.admin-ca", Access, "Administrators have a CA of their own";
-    KEY_MANAGER: "access.keymanager", Access, "Key manager off or protected";
-    LIMITS: "access.limits", Access, "Rate limits";
-    AUDIT: "access.audit", Access, "Audit record";
-    AUDIT_VERIFIED: "access.audit-verified", Access, "The audit record is verified";
-    CONFIG_FILE: "files.config", Files, "Permissions of the configuration";
-    SECRET_FILES: "files.secrets", Files, "Permissions of keys, tokens, passwords";
-    KEY_SOURCES: "files.sources", Files, "Permissions of key sources";
-    DATA_DIR: "files.data", Files, "Permissions of the data directory";
-    OWNERS: "files.owners", Files, "Owners of files";
-    VOLUME: "host.volume", Host, "Volume encryption";
-    CORE_DUMPS: "host.core-dumps", Host, "Core dumps off";
-    MEMORY_LOCK: "host.memory-lock", Host, "Memory locking";
-    SWAP: "host.swap", Host, "Swap off or encrypted";
-    CLOCK: "host.clock", Host, "Clock synchronisation";
-    REACHED: "cluster.reached", Cluster, "The nodes answer";
-    ONE_CLUSTER: "cluster.one", Cluster, "One cluster at all endpoints";
-    SIZE: "cluster.size", Cluster, "Cluster size and quorum";
-    READY: "cluster.ready", Cluster, "Every node is ready";
-    OPENING: "cluster.sealers", Cluster, "Every node would open its keys after a restart";
-    MASTER_KEY: "cluster.master-key", Cluster, "Equal master key";
-    VERSIONS: "cluster.versions", Cluster, "Equal versions";
-    STATE: "cluster.state", Cluster, "Equal state";
-    LEASE: "cluster.lease", Cluster, "Equal raft.lease";
-    CLOCKS: "cluster.clocks", Cluster, "Clocks of the nodes";
-    CLOCK_PROTECTION: "cluster.clock-protection", Cluster, "The ceiling, and the floor after an outage";
-    ARCHIVE_KEPT: "archive.kept", Cluster, "Records of signatures are kept";
-    ARCHIVE_EQUAL: "archive.equal", Cluster, "Equal archive on all nodes";
-    ARCHIVE_LAG: "archive.lag", Cluster, "The archive keeps up";
+    CONFIG_VALID: "config.valid", Files, "The configuration would start a node",
+        "The configuration has problems";
+    GENERATION: "keys.generation", Keys, "Keys generated with secure randomness",
+        "Keys come from a source for tests";
+    ROTATION: "keys.rotation", Keys, "Rotation of master and data keys",
+        "A master or data key is old or unusable";
+    SEALER: "keys.sealer", Keys, "Keys in a vault",
+        "The master key is not in a vault";
+    AT_REST: "keys.at-rest", Keys, "Encryption at rest",
+        "The master key lies with the data";
+    CREDENTIALS: "keys.credentials", Keys, "Roles or environment instead of literals",
+        "Credentials are stored in files";
+    DEVELOPMENT_KEYS: "keys.development", Keys, "No development keys",
+        "Development keys are in use";
+    KEYHOLDER: "keys.keyholder", Keys, "Keys apart from the node, in a keyholder",
+        "The keyholder is missing, weak or unverified";
+    ENCLAVE: "keys.enclave", Keys, "Keys inside an enclave (experimental)",
+        "Keys are not inside an enclave";
+    MUTUAL_TLS: "tls.mutual", Transit, "Mutual TLS on every listener",
+        "A listener lacks mutual TLS";
+    TLS_VERSIONS: "tls.versions", Transit, "TLS versions and cipher suites",
+        "A listener has old or weak TLS";
+    PLAIN_HTTP: "tls.plain-http", Transit, "No plain HTTP",
+        "A listener answers plain HTTP";
+    KEY_SERVICES: "tls.key-services", Transit, "TLS to vaults and key services",
+        "A key service is reached without TLS";
+    TLS_FILES: "tls.files", Transit, "Certificates, keys and lists can be used",
+        "A certificate, key or list is faulty";
+    LIFETIMES: "tls.lifetimes", Transit, "Certificate lifetimes",
+        "A certificate or list expires too soon or too late";
+    NAMES: "tls.names", Transit, "Certificates name the node",
+        "A certificate does not name its node";
+    SEPARATE_CAS: "tls.separate-cas", Transit, "Separate CAs for clients, admins, peers",
+        "Listeners share a CA or a certificate";
+    REVOCATION: "tls.revocation", Transit, "Certificates can be revoked",
+        "A revocation list is missing";
+    ARCHIVE: "tls.archive", Transit, "Postgres over verified TLS",
+        "The connection to Postgres is weakly protected";
+    BIND: "access.bind", Access, "Narrow bind addresses and address allowlists",
+        "A listener is open to too many addresses";
+    HOSTS: "access.hosts", Access, "Host allowlist",
+        "A listener accepts any host name";
+    CLIENTS: "access.clients", Access, "Clients are named",
+        "Any certificate of the CA is admitted";
+    POLICY: "access.policy", Access, "A policy with default deny",
+        "No policy is applied";
+    FEE_RECIPIENTS: "access.fee-recipients", Access, "Fee recipients are pinned",
+        "Fee recipients are not pinned";
+    TOKENS: "access.tokens", Access, "Tokens expire",
+        "A token has expired, or never expires";
+    ADMIN_CA: "access.admin-ca", Access, "Administrators have a CA of their own",
+        "Administrators share a CA with clients";
+    KEY_MANAGER: "access.keymanager", Access, "Key manager off or protected",
+        "The key manager is not fully protected";
+    LIMITS: "access.limits", Access, "Rate limits",
+        "A rate limit is missing";
+    AUDIT: "access.audit", Access, "Audit record",
+        "The audit record is off";
+    AUDIT_VERIFIED: "access.audit-verified", Access, "The audit record is verified",
+        "The audit record is damaged or not fully verified";
+    CONFIG_FILE: "files.config", Files, "Permissions of the configuration",
+        "The configuration is unreadable, or open to others";
+    SECRET_FILES: "files.secrets", Files, "Permissions of keys, tokens, passwords",
+        "A secret is unreadable, or open to others";
+    KEY_SOURCES: "files.sources", Files, "Permissions of key sources",
+        "A key source is unreadable, or open to others";
+    DATA_DIR: "files.data", Files, "Permissions of the data directory",
+        "The data directory is unreadable, or open to others";
+    OWNERS: "files.owners", Files, "Owners of files",
+        "A file belongs to another user";
+    VOLUME: "host.volume", Host, "Volume encryption",
+        "The volume is in memory, or may be unencrypted";
+    CORE_DUMPS: "host.core-dumps", Host, "Core dumps off",
+        "A core dump could expose keys";
+    MEMORY_LOCK: "host.memory-lock", Host, "Memory locking",
+        "Too little memory can be locked";
+    SWAP: "host.swap", Host, "Swap off or encrypted",
+        "Swap is on, and may be unencrypted";
+    CLOCK: "host.clock", Host, "Clock synchronisation",
+        "The clock may not be synchronised";
+    REACHED: "cluster.reached", Cluster, "The nodes answer",
+        "No node reports its status";
+    ONE_CLUSTER: "cluster.one", Cluster, "One cluster at all endpoints",
+        "The endpoints belong to different clusters";
+    SIZE: "cluster.size", Cluster, "Cluster size and quorum",
+        "The number of working nodes or holders is unsuitable";
+    READY: "cluster.ready", Cluster, "Every node is ready",
+        "A node is not ready";
+    OPENING: "cluster.sealers", Cluster, "Every node would open its keys after a restart",
+        "A node cannot open its keys, now or after a restart";
+    MASTER_KEY: "cluster.master-key", Cluster, "Equal master key",
+        "The master keys differ";
+    VERSIONS: "cluster.versions", Cluster, "Equal versions",
+        "The versions differ";
+    STATE: "cluster.state", Cluster, "Equal state",
+        "The nodes' states differ";
+    LEASE: "cluster.lease", Cluster, "Equal raft.lease",
+        "The nodes differ in raft.lease";
+    CLOCKS: "cluster.clocks", Cluster, "Clocks of the nodes",
+        "The clocks disagree";
+    CLOCK_PROTECTION: "cluster.clock-protection", Cluster, "The ceiling, and the floor after an outage",
+        "Clock protection is incomplete, or a floor is stuck";
+    ARCHIVE_KEPT: "archive.kept", Cluster, "Records of signatures are kept",
+        "Records of signatures get deleted";
+    ARCHIVE_EQUAL: "archive.equal", Cluster, "Equal archive on all nodes",
+        "The nodes have different archives";
+    ARCHIVE_LAG: "archive.lag", Cluster, "The archive keeps up",
+        "The archive is behind or incomplete";
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub struct DoctorArgs {
     access: AccessArgs,
     #[command(flatten)]
     enclave: EnclaveArgs,
-    /// WARN counts as FAIL
+    /// WARN counts as FAIL, unless it says that it is accepted
     #[arg(long)]
     strict: bool,
     /// Also print the checks that passed or were skipped
@@ -44,7 +44,7 @@ const EXAMPLES: &str = "Examples:
 
 For a running cluster, the first line is the verdict of the status page. Each check is PASS, WARN, FAIL or SKIP (not
 checked, with the reason); only WARN and FAIL are printed without --all or --json. Nothing is changed.
-Exit codes: 0 no FAIL (with --strict: no WARN either), 1 otherwise, 2 usage.";
+Exit codes: 0 no FAIL (with --strict: and no WARN that counts), 1 otherwise, 2 usage.";
 
 /// Runs the command.
 pub async fn main(args: DoctorArgs) -> CommandResult {

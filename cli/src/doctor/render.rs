@@ -2,6 +2,7 @@
 
 use super::catalog::Group;
 use super::report::{DoctorReport, Finding, Status};
+use crate::wrap;
 
 /// Columns of a line; longer texts are broken at spaces.
 const WIDTH: usize = 116;
@@ -63,7 +64,7 @@ fn render_finding(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<Strin
 
     let mut lines = vec![format!(
         "{word}  {} ({}) [{}]",
-        finding.title,
+        finding.problem.unwrap_or(finding.title),
         finding.id,
         scopes.join(", ")
     )];
@@ -78,17 +79,7 @@ fn render_finding(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<Strin
 }
 
 fn wrap_and_indent(text: &str) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= WIDTH => {
-                line.push(' ');
-                line.push_str(word);
-            }
-            Some(_) | None => lines.push(format!("{:INDENT$}{word}", "")),
-        }
-    }
-    lines
+    wrap::words(text, INDENT, INDENT, WIDTH)
 }
 
 const RESET: &str = "\u{1b}[0m";
@@ -125,7 +116,7 @@ PASS  Key manager off or protected (access.keymanager) [node1, node2]
       off
 
 Machine and process
-WARN  Swap off or encrypted (host.swap) [machine]
+WARN  Swap is on, and may be unencrypted (host.swap) [machine]
       swap on /dev/sda2
       fix: swapoff
 
@@ -136,7 +127,7 @@ c.yaml: 2 passed, 1 warnings, 0 failed, 0 skipped";
     #[test]
     fn only_what_is_wrong_is_shown_by_default() {
         let expected = "Machine and process
-WARN  Swap off or encrypted (host.swap) [machine]
+WARN  Swap is on, and may be unencrypted (host.swap) [machine]
       swap on /dev/sda2
       fix: swapoff
 

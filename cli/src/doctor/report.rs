@@ -1,6 +1,7 @@
 //! Check results, findings, and the report with its stable JSON form.
 
 use super::catalog::{CHECKS, Check, Group};
+use consigner_node::config::Diagnostics;
 use serde::Serialize;
 
 /// The outcome of a check.
@@ -37,6 +38,8 @@ pub struct CheckResult {
     pub reason: String,
     /// The fix; set for WARN and FAIL.
     pub fix: Option<String>,
+    /// Whether `--strict` accepts it.
+    pub passes_strict: bool,
 }
 
 impl CheckResult {
@@ -46,6 +49,7 @@ impl CheckResult {
             status: Status::Pass,
             reason: reason.into(),
             fix: None,
+            passes_strict: true,
         }
     }
 
@@ -55,14 +59,18 @@ impl CheckResult {
             status: Status::Skip,
             reason: reason.into(),
             fix: None,
+            passes_strict: true,
         }
     }
 
-    /// Weaker than it could be, and how to fix it.
+    /// Weaker than it could be, and how to fix it. As in `config check`, `--strict` accepts a
+    /// reason that ends with [`Diagnostics::NOT_STRICT`].
     pub fn warn(reason: impl Into<String>, fix: impl Into<String>) -> Self {
+        let reason: String = reason.into();
         Self {
             status: Status::Warn,
-            reason: reason.into(),
+            passes_strict: reason.ends_with(Diagnostics::NOT_STRICT),
+            reason,
             fix: Some(fix.into()),
         }
     }
@@ -71,6 +79,7 @@ impl CheckResult {
     pub fn fail(reason: impl Into<String>, fix: impl Into<String>) -> Self {
         Self {
             status: Status::Fail,
+            passes_strict: false,
             reason: reason.into(),
             fix: Some(fix.into()),
         }
@@ -91,6 +100,7 @@ impl CheckResult {
             return Self::pass(pass_reason);
         }
 
+        let passes_strict = results.iter().all(|result| result.passes_strict);
         let mut reasons = Vec::new();
         let mut fixes = Vec::new();
         for result in results.into_iter().filter(|result| result.status == status) {
@@ -105,6 +115,7 @@ impl CheckResult {
             status,
             reason: reasons.join("; "),
             fix,
+            passes_strict,
         }
     }
 
@@ -125,16 +136,24 @@ impl CheckResult {
             status,
             reason,
             fix,
+            passes_strict,
         } = self;
-        let Check { id, group, title } = *check;
+        let Check {
+            id,
+            group,
+            title,
+            problem,
+        } = *check;
         Finding {
             id,
             group,
             title,
+            problem: (status >= Status::Warn).then_some(problem),
             scope: scope.into(),
             status,
             reason,
             fix,
+            passes_strict,
         }
     }
 }
@@ -146,7 +165,11 @@ pub struct Finding {
     pub id: &'static str,
     /// Which part of the guidelines.
     pub group: Group,
+    /// What the check looks for, whatever its status.
     pub title: &'static str,
+    /// What is wrong; set for WARN and FAIL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<&'static str>,
     /// The subject: a node's name, `cluster` or `machine`.
     pub scope: String,
     pub status: Status,
@@ -155,6 +178,9 @@ pub struct Finding {
     /// The fix, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
+    /// Whether `--strict` accepts it.
+    #[serde(skip)]
+    pub passes_strict: bool,
 }
 
 /// All findings.
@@ -214,9 +240,9 @@ impl DoctorReport {
         }
     }
 
-    /// Whether the exit code is 0: no FAIL, and with `strict` no WARN either.
-    pub const fn passes(&self, strict: bool) -> bool {
-        self.summary.fail == 0 && !(strict && self.summary.warn > 0)
+    /// Whether the exit code is 0: no FAIL, and with `strict` no WARN that counts.
+    pub fn passes(&self, strict: bool) -> bool {
+        self.summary.fail == 0 && (!strict || self.findings.iter().all(|it| it.passes_strict))
     }
 }
 
@@ -253,10 +279,21 @@ mod tests {
                 vec![verdict.into_finding(&catalog::SWAP, "machine")],
             )
         };
+        let accepted = || CheckResult::warn(Diagnostics::NOT_STRICT, "");
         for (verdict, plain, strict) in [
             (CheckResult::pass(""), true, true),
             (CheckResult::skip(""), true, true),
             (CheckResult::warn("", ""), true, false),
+            (
+                CheckResult::combine([CheckResult::pass(""), accepted()]),
+                true,
+                true,
+            ),
+            (
+                CheckResult::combine([CheckResult::warn("", ""), accepted()]),
+                true,
+                false,
+            ),
             (CheckResult::fail("", ""), false, false),
         ] {
             let report = report(verdict);
@@ -285,7 +322,7 @@ mod tests {
                 {"id": "keys.sealer", "group": "keys", "title": catalog::SEALER.title, "scope": "node1",
                  "status": "PASS", "reason": "fine"},
                 {"id": "host.swap", "group": "host", "title": catalog::SWAP.title, "scope": "machine",
-                 "status": "FAIL", "reason": "r", "fix": "f"},
+                 "status": "FAIL", "reason": "r", "fix": "f", "problem": catalog::SWAP.problem},
             ],
         });
 

@@ -88,14 +88,15 @@ fn the_reference_of_commands_is_current() {
 #[test]
 fn the_reference_of_the_doctor_is_current() {
     let mut page = "# What `consigner doctor` checks\n\nGenerated from the program.\n\n".to_owned();
-    page.push_str("| id | group | check |\n|---|---|---|\n");
+    page.push_str("| id | group | check | title of a WARN or FAIL |\n|---|---|---|---|\n");
     for check in CHECKS {
         writeln!(
             page,
-            "| `{}` | {} | {} |",
+            "| `{}` | {} | {} | {} |",
             check.id,
             check.group.title(),
-            check.title
+            check.title,
+            check.problem
         )
         .unwrap();
     }

@@ -187,7 +187,8 @@ fn a_bad_configuration_fails_at_every_point_that_it_deserves() {
     let (code, text, _) = output(&["doctor", "--config", &config]);
     assert_eq!(code, 1);
     assert!(
-        text.contains("FAIL  Host allowlist (access.hosts) [node1]") && text.contains("fix: "),
+        text.contains("FAIL  A listener accepts any host name (access.hosts) [node1]")
+            && text.contains("fix: "),
         "{text}"
     );
     assert!(!text.contains('\u{1b}'), "no colour but on a terminal");

@@ -16,7 +16,8 @@ pub struct Diagnostics<'s> {
 }
 
 impl<'s> Diagnostics<'s> {
-    /// The suffix of a warning that may be a false alarm.
+    /// The suffix of a warning that may be a false alarm, or is about something that an earlier
+    /// release accepted.
     pub const NOT_STRICT: &'static str = " (accepted even with --strict)";
 
     /// An empty collection.

@@ -1,6 +1,7 @@
 //! The text and origin of each key, from the file, the environment and the flags; the later one
 //! wins.
 
+use super::Diagnostics;
 use super::error::{Origin, Problem};
 use super::keys::{self, Directories, KEYS, Key, VARIABLE_PREFIX};
 use super::tree::{Tree, Value};
@@ -205,8 +206,10 @@ impl Settings {
         if let Some(earlier) = self.by_path.get(key.path).filter(|it| it.texts != texts) {
             self.warnings.push(format!(
                 "{origin}: {} is set a second time, so its value at {} is ignored: remove one of \
-                 them",
-                key.path, earlier.origin
+                 them{}",
+                key.path,
+                earlier.origin,
+                Diagnostics::NOT_STRICT
             ));
         }
         self.by_path.insert(key.path, RawValue { texts, origin });
@@ -260,6 +263,15 @@ impl Settings {
                 origin,
             },
         );
+    }
+
+    /// Takes every key that `other` sets and whose path has this prefix.
+    pub fn take_all(&mut self, prefix: &str, other: &Self) {
+        for (path, value) in &other.by_path {
+            if path.starts_with(prefix) {
+                self.by_path.insert(path, value.clone());
+            }
+        }
     }
 
     /// Unsets every key whose path has this prefix.

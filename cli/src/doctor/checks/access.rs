@@ -4,7 +4,7 @@ use super::listeners::allows_anybody;
 use crate::doctor::report::CheckResult;
 use consigner_api::wire::TokenEntry;
 use consigner_net::tls::ClientAuth;
-use consigner_node::config::{ApiConfig, Config};
+use consigner_node::config::{ApiConfig, Config, Diagnostics};
 use consigner_rules::command::AuditAnchor;
 use consigner_rules::policy::Policy;
 use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
@@ -51,13 +51,17 @@ pub fn check_policy(version: u64) -> CheckResult {
 
 /// Checks that no role may name just any fee recipient. `policy` is the applied document.
 pub fn check_fee_recipients(policy: Option<&str>) -> CheckResult {
+    // Pinning is optional, and a cluster that passed `--strict` before it existed must still pass.
+    let warn = |problem: &str, fix| {
+        CheckResult::warn(format!("{problem}{}", Diagnostics::NOT_STRICT), fix)
+    };
     let fix = "add `fee-recipients: [ADDRESS]` to the role in the output of `consigner policy \
          show`, and apply it with `consigner policy apply`";
     let policy = match policy.map(Policy::parse) {
         Some(Ok(policy)) => policy,
         Some(Err(error)) => return CheckResult::skip(format!("policy: {error}")),
         None => {
-            return CheckResult::warn(
+            return warn(
                 "without a policy, a client may direct builders' payments to any address",
                 "apply a policy whose roles have `fee-recipients`",
             );
@@ -70,7 +74,7 @@ pub fn check_fee_recipients(policy: Option<&str>) -> CheckResult {
         .filter(|(_, role)| role.may_name_any_fee_recipient());
     let warnings = unpinned.map(|(name, _)| {
         let problem = format!("role {name} may direct builders' payments to any address");
-        CheckResult::warn(problem, fix)
+        warn(&problem, fix)
     });
     CheckResult::worst_of(warnings, "no role may name any address that it likes")
 }

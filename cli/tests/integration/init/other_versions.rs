@@ -1,0 +1,68 @@
+//! Commands that scripts run keep working when the program and the cluster differ in age.
+
+use super::running::formed_alone;
+use super::site::{Site, assert_says, ended};
+use consigner_testkit::wait::eventually;
+use std::os::unix::process::CommandExt as _;
+
+/// Under this name, a debug build knows one more rules version.
+const NEXT_RELEASE: &str = "consigner-next-rules";
+
+#[test]
+#[ignore = "needs bash"]
+fn the_backup_of_a_newer_cluster_is_saved_and_costs_no_older_one() {
+    let mut site = formed_alone("", |_| ());
+    site.write("pass", "a passphrase for the test");
+    let older = "backups/backup-2020-01-01T000000Z.consigner";
+    site.shell(&format!("mkdir backups; touch {older}"));
+
+    site.kill("node1");
+    let mut run = site.command("run --config cluster/node1/consigner.yaml");
+    site.spawn("node1", run.arg0(NEXT_RELEASE));
+    let raised = format!("{0} of {0}", consigner_rules::RULES_VERSION + 1);
+    eventually("the next rules", || {
+        let status = site.ends(0, "cluster status --wait 2min");
+        status.contains(&raised).then_some(())
+    });
+
+    let backup = "cluster backup --to backups --keep 1 --passphrase-file pass";
+    let said = site.ends(0, backup);
+    assert_says(
+        &said,
+        &["not checked", "Upgrade consigner", "deletes no older"],
+    );
+    assert!(!said.contains("is good"), "{said}");
+    assert!(site.path(older).exists());
+
+    let (file, _) = said.split_once(':').unwrap();
+    let verify = format!(
+        "cluster backup verify {file} --passphrase-file pass --key-file cluster/sealing.key"
+    );
+    assert_says(&site.ends(1, &verify), &["run a newer binary"]);
+    let as_next_release = |line: &str| ended(0, site.command(line).arg0(NEXT_RELEASE));
+    assert_says(&as_next_release(&verify), &["is good", "opens them"]);
+
+    as_next_release(backup);
+    assert!(!site.path(older).exists());
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_strict_doctor_accepts_a_cluster_from_before_pinned_fee_recipients() {
+    let mut site = Site::new();
+    site.init_three("");
+    site.form_three();
+
+    // A new cluster takes a moment to turn on the gap rule.
+    let report = eventually("a strict pass", || {
+        let output = site
+            .command("doctor --dir cluster --strict")
+            .output()
+            .unwrap();
+        output.status.success().then_some(output.stdout)
+    });
+    assert_says(
+        &String::from_utf8(report).unwrap(),
+        &["WARN  Fee recipients are not pinned"],
+    );
+}
