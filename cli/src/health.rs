@@ -2,7 +2,7 @@
 //! certificate.
 
 use crate::exit::{CommandResult, Exit, failed};
-use crate::output;
+use crate::{output, stand_in};
 use bytes::Bytes;
 use clap::Args;
 use consigner_net::HttpsClient;
@@ -40,10 +40,12 @@ Exit codes: 0 ready (with --live: it answers), 1 otherwise (the reason is printe
 
 /// Runs the command.
 pub async fn main(args: HealthArgs) -> CommandResult {
-    let listener = match (args.url, args.config) {
-        (Some(url), _) => url,
-        (None, Some(file)) => format!("http://{}", metrics_address(&file)?),
-        (None, None) => DEFAULT_URL.to_owned(),
+    let stand_in = stand_in::Mode::read().map_err(failed)?;
+    let listener = match (args.url, stand_in, args.config) {
+        (Some(url), ..) => url,
+        (None, Some(stand_in), _) => stand_in.health_url()?,
+        (None, None, Some(file)) => format!("http://{}", metrics_address(&file)?),
+        (None, None, None) => DEFAULT_URL.to_owned(),
     };
     let listener = listener.trim_end_matches('/').trim_end_matches("/metrics");
 

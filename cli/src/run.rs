@@ -14,7 +14,9 @@ use consigner_node::config::{
 use consigner_node::serve::{self, preflight};
 use consigner_node::user::User;
 use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
 use std::path::{Path, PathBuf};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::SignalKind;
 
 /// `consigner run`.
@@ -26,7 +28,7 @@ pub struct RunArgs {
     config: Option<PathBuf>,
     /// Check the configuration and the files it names, then stop
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Stop when standard input ends; a supervisor holds the other end
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -38,6 +40,12 @@ pub struct RunArgs {
     overrides: Overrides,
     #[arg(skip)]
     pub(super) web3signer: CommandLine,
+}
+
+impl RunArgs {
+    pub(super) fn flags(&self) -> &[FlagValue] {
+        &self.overrides.flags
+    }
 }
 
 /// One flag for each key of the configuration.
@@ -99,7 +107,10 @@ Flags override CONSIGNER_* variables, which override the file.
 Exit codes: 0 clean shutdown, 1 failed but worth retrying (a file, mount or address may become available),
 2 the configuration is invalid and must be fixed.";
 
-const WEB3SIGNER: &str = "Web3Signer's command line is accepted too, with or without the word `run`:
+const WEB3SIGNER: &str = "With CONSIGNER_STAND_IN=true and without --config, Web3Signer's command line is enough: one node forms itself in
+/var/lib/consigner, and serves Web3Signer's port without authentication (docs/getting-started/stand-in.md).
+
+For any other node, Web3Signer's command line is accepted too, with or without the word `run`:
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration does not set. Options that are
 not listed here are accepted with a note or refused with the reason (docs/getting-started/migration.md):";
@@ -168,20 +179,31 @@ pub fn main(args: &RunArgs) -> CommandResult {
         )
     };
 
-    let user = User::this_process();
     if args.dry_run {
+        let user = User::this_process();
         return Ok(super::config::check(&settings, &user, false, false));
     }
 
     require_linux("run")?;
+    node(args, &settings, runtime()?, Box::pin(async { Ok(()) }))
+}
 
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+pub(super) fn runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
         .enable_all()
-        .build()?;
+        .build()
+}
 
+/// Runs a node until it stops or `beside` fails. `beside` begins once the node handles signals.
+pub(super) fn node(
+    args: &RunArgs,
+    settings: &Settings,
+    runtime: Runtime,
+    beside: LocalBoxFuture<'_, CommandResult<()>>,
+) -> CommandResult {
     // Resolve the configuration early, because metrics and the watchdog must be set up before any
     // other file is read. Errors are ignored here; the preflight reports them.
-    let early_config = config::resolve(&settings).ok().map(|loaded| loaded.config);
+    let early_config = config::resolve(settings).ok().map(|loaded| loaded.config);
     // Install the metrics recorder before loading, because loaders set gauges that would otherwise
     // be lost.
     if early_config
@@ -195,12 +217,12 @@ pub fn main(args: &RunArgs) -> CommandResult {
     let loading = async {
         // A SIGHUP during startup must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
-        preflight::load(&settings, &user).await
+        preflight::load(settings, &User::this_process()).await
     };
     // Boxed to avoid duplicated code; see `exit::run_async`.
     let mut prepared = match runtime.block_on(loading.boxed_local()) {
         Ok(prepared) => prepared,
-        Err(error) => return Ok(report_startup_error(&settings, &error)),
+        Err(error) => return Ok(report_startup_error(settings, &error)),
     };
 
     prepared.config.accept_digest = args.accept_digest;
@@ -222,15 +244,21 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
 
+    let running = async {
+        let node = serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin);
+        tokio::select! {
+            biased;
+            result = node.boxed_local() => Ok(result),
+            Err(error) = beside => Err(error),
+        }
+    };
     // Boxed to avoid duplicated code; see `exit::run_async`.
-    let result = runtime.block_on(
-        serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
-    );
+    let result = runtime.block_on(running.boxed_local());
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
 
     // Reported in the node's log format, not as a command's error.
-    let Err(error) = result else {
+    let Err(error) = result? else {
         return Ok(Exit::Done);
     };
     tracing::error!(%error, "the node cannot run");

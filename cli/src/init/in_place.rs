@@ -1,13 +1,15 @@
 //! Prepares the directory for a first node that runs in its folder, as the stand-in for Web3Signer
 //! does.
 
-use super::derive::{self, Generated};
+use super::derive;
 use super::host::Host;
 use super::plan::Plan;
+use super::scripts::JOIN;
 use super::shared;
+use super::steps::HAND_OUT_SCRIPT;
 use crate::exit::{CommandResult, usage};
 use consigner_net::IpAllowlist;
-use consigner_node::batch::Batch;
+use consigner_node::batch::{self, Batch};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
@@ -58,8 +60,11 @@ pub(crate) fn place_first_node(dir: &Path, host: Option<&ContainerHost>) -> Comm
     plan.check().map_err(usage)?;
     shared::read_settings(&mut plan, dir)?;
 
+    if !old_plan.is_trial() {
+        remove_scripts(dir)?;
+    }
+
     let mut batch = Batch::new(dir);
-    remove_obsolete_files(&old_plan, &plan, &batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
     derive::regenerate_files(Some(&old_plan), &plan, &mut batch)?;
     batch.write()?;
@@ -67,12 +72,12 @@ pub(crate) fn place_first_node(dir: &Path, host: Option<&ContainerHost>) -> Comm
 }
 
 /// The scripts for a node with a host of its own would install a second node 1.
-fn remove_obsolete_files(old_plan: &Plan, plan: &Plan, batch: &Batch) -> CommandResult<()> {
-    let current = Generated::new(plan, batch)?;
-    for file in Generated::new(old_plan, batch)?.files() {
-        let path = batch.path(file);
-        if path.exists() && !current.files().any(|kept| kept == file) {
-            std::fs::remove_file(path)?;
+fn remove_scripts(dir: &Path) -> CommandResult<()> {
+    for name in batch::list(dir)? {
+        if name == "scripts" {
+            std::fs::remove_dir_all(dir.join(name))?;
+        } else if [HAND_OUT_SCRIPT, JOIN].contains(&name.as_str()) {
+            std::fs::remove_file(dir.join(name))?;
         }
     }
     Ok(())

@@ -18,6 +18,7 @@ use super::settings::{FlagValue, Settings};
 use super::tree::Tree;
 use given::{OptionValue, is_web3signers};
 use launcher::Launch;
+use options::Meaning;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use translate::Purpose;
@@ -187,6 +188,52 @@ pub fn convert(
     let database = translate::import_url(&given).filter(|_| settings.has_slashing_database);
 
     Ok(Converted { settings, database })
+}
+
+/// Launchers rely on Web3Signer's image to listen on all addresses.
+const IMAGE_DEFAULTS: [(&str, &str); 3] = [
+    ("WEB3SIGNER_HTTP_LISTEN_HOST", "0.0.0.0"),
+    ("WEB3SIGNER_METRICS_HOST", "0.0.0.0"),
+    ("WEB3SIGNER_ETH2_NETWORK", "mainnet"),
+];
+
+/// Translates Web3Signer's command line, variables and file for a node that stands in for it.
+///
+/// A launcher's options cannot be removed, so those that would turn slashing protection off or move
+/// the history are dropped instead of refused.
+#[must_use]
+pub fn stand_in_options(environment: &[(String, String)], line: &CommandLine) -> Converted {
+    let (variables, remarks) = given::variables(environment);
+    let mut settings = Settings::default();
+    settings.remarks = remarks;
+    settings.problems.clone_from(&line.problems);
+
+    let file = line
+        .config_file()
+        .or_else(|| given::config_file(&variables));
+    let mut given = merge_by_precedence(line, variables, file.map(read), &mut settings.problems);
+    let defaults = IMAGE_DEFAULTS.map(|(name, text)| (name.to_owned(), text.to_owned()));
+    add_missing_options(&mut given, given::variables(&defaults).0);
+
+    given.retain(|value| {
+        let meaning = value.option.meaning;
+        let is_turned_off = given::switch(&value.text) == Some(false);
+        let reason = if matches!(meaning, Meaning::Off(_)) && is_turned_off {
+            "slashing protection stays on"
+        } else if meaning == Meaning::DataPath {
+            "the node keeps its data on its own volume"
+        } else {
+            return true;
+        };
+
+        let remark = format!("{}: not followed: {reason}", value.origin);
+        settings.remarks.push(remark);
+        false
+    });
+
+    translate::apply(&mut settings, &given, Purpose::Start);
+    let database = translate::import_url(&given);
+    Converted { settings, database }
 }
 
 fn read(file: PathBuf) -> File {

@@ -1,0 +1,99 @@
+//! `consigner run` in Web3Signer's place: one ordinary node, and the sidecar on Web3Signer's port.
+//!
+//! ```text
+//! options -> `init` on an empty volume -> `run` -> `cluster init`, once -> `connect`
+//! ```
+//!
+//! Node and sidecar share this process, so the container needs no supervisor.
+
+mod certificates;
+mod genesis;
+mod mode;
+mod old_keys;
+mod options;
+mod sidecar;
+mod volume;
+
+pub(crate) use mode::Mode;
+
+use crate::exit::{CommandResult, Exit};
+use crate::platform::require_linux;
+use crate::run::{self, RunArgs};
+use crate::{init, output};
+use consigner_node::config::{self, Settings};
+use futures::FutureExt as _;
+use options::Options;
+use rustix::process::{Signal, getpid, kill_process};
+use tokio::signal::unix::{SignalKind, signal};
+use volume::Volume;
+
+/// Runs the stand-in until it is stopped.
+pub(crate) fn main(mode: &Mode, args: &RunArgs) -> CommandResult {
+    let options = Options::read(args)?;
+    if args.dry_run {
+        volume::check(&mode.dir)?;
+        output::line("the options and the volume are fit for a stand-in");
+        return Ok(Exit::Done);
+    }
+    require_linux("run")?;
+
+    let runtime = run::runtime()?;
+    let stop = runtime.block_on(async { stop_signal() })?;
+    let volume = Volume::lock(mode)?;
+    let host = runtime.block_on(prepare(mode, &options, &volume).boxed_local())?;
+    let settings = options.node_settings(&volume, args.flags())?;
+
+    let beside = serve(&options, &volume, &settings, &host, stop);
+    run::node(args, &settings, runtime, beside.boxed_local())
+}
+
+/// Remembers a signal from now on. The kernel drops those for which process 1 has no handler yet.
+fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+/// Brings the volume's files up to date, and returns the node's host name.
+async fn prepare(mode: &Mode, options: &Options, volume: &Volume) -> CommandResult<String> {
+    if !volume.cluster().exists() {
+        let port = options.listen.port();
+        volume.fill(&options.network, port).await?;
+    }
+
+    let host = init::place_first_node(&volume.cluster(), mode.host.as_ref())?;
+    certificates::renew_if_due(volume, &host).await;
+    Ok(host)
+}
+
+/// Everything that happens beside the running node.
+async fn serve(
+    options: &Options,
+    volume: &Volume,
+    settings: &Settings,
+    host: &str,
+    stop: impl Future<Output = ()>,
+) -> CommandResult<()> {
+    let config = config::resolve(settings)?.config;
+    let start = async {
+        volume.form_once(&sidecar::node_url(&config)).await?;
+        sidecar::prepare(options, volume, &config).await
+    };
+
+    let sidecar = tokio::select! {
+        biased;
+        // The node may have installed its handlers after the signal came.
+        () = stop => return Ok(kill_process(getpid(), Signal::TERM)?),
+        sidecar = start => sidecar?,
+    };
+
+    tokio::select! {
+        result = sidecar::serve(sidecar, options, volume, &config) => result,
+        never = certificates::keep_renewing(volume, host) => match never {},
+    }
+}

@@ -1,0 +1,186 @@
+//! Divides Web3Signer's options between the sidecar and the node.
+
+use super::genesis;
+use super::mode::SWITCH;
+use super::volume::Volume;
+use crate::exit::{CommandResult, usage};
+use crate::run::RunArgs;
+use consigner_net::HostAllowlist;
+use consigner_node::config::keys::{KEYS, Key, TABLE};
+use consigner_node::config::web3signer::{self, Converted};
+use consigner_node::config::{
+    self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, values,
+};
+use std::net::SocketAddr;
+
+/// What a launcher asks for.
+pub(super) struct Options {
+    /// Web3Signer's options, in our keys.
+    pub given: Settings,
+    /// Its slashing database, as `--web3signer-db` takes it.
+    pub database: Option<String>,
+    /// Its HTTP port.
+    pub listen: SocketAddr,
+    pub network: NetworkConfig,
+}
+
+impl Options {
+    /// Checks what the first start writes to the volume, and what the sidecar needs.
+    pub(super) fn read(args: &RunArgs) -> CommandResult<Self> {
+        let line = &args.web3signer;
+        if let Some(reason) = &line.other_command {
+            return Err(usage(reason));
+        }
+        if !line.is_eth2 {
+            return Err(usage(format!(
+                "{SWITCH} needs Web3Signer's command line, such as `eth2 --network=hoodi`. For an \
+                 ordinary node, remove the variable or give --config"
+            )));
+        }
+
+        let Converted {
+            settings: given,
+            database,
+        } = web3signer::stand_in_options(&environment(), line);
+        if !given.problems.is_empty() {
+            return Err(usage(ConfigError(given.problems)));
+        }
+        if let Some(key) = keys_set(&given, "api.tls.").next() {
+            return Err(usage(format!(
+                "{}: the stand-in serves only plain HTTP. To keep TLS, run an ordinary node: see \
+                 `consigner config from-web3signer`",
+                given.origin(key.path)
+            )));
+        }
+
+        HostAllowlist::parse(&given.texts("api.host-allowlist"))
+            .map_err(|error| usage(format!("--http-host-allowlist: {error}")))?;
+        let listen = values::listen(&given.texts("api.listen").concat()).ok_or_else(|| {
+            usage("--http-listen-host must be an IP address, and --http-listen-port a port")
+        })?;
+        Ok(Self {
+            network: network(&given, args.flags())?,
+            given,
+            database,
+            listen,
+        })
+    }
+
+    /// The key manager is served unless the options turn it off.
+    pub(super) fn has_key_manager(&self) -> bool {
+        !self.given.is_set("keymanager.enabled") || self.is_on("keymanager.enabled")
+    }
+
+    fn is_on(&self, switch: &str) -> bool {
+        self.given.is_set(switch) && self.given.texts(switch) == ["true"]
+    }
+
+    /// The volume's configuration, with the options that concern the node.
+    pub(super) fn node_settings(
+        &self,
+        volume: &Volume,
+        flags: &[FlagValue],
+    ) -> CommandResult<Settings> {
+        let file = volume.cluster().join("node1/consigner.yaml");
+        let saved = config::load(&file, [], &[]).map_err(usage)?.config.network;
+        let (root, time) = genesis::identify(&saved)?;
+        if genesis::identify(&self.network)? != (root, time) {
+            return Err(usage(format!(
+                "--network names another chain than the volume's ({}, genesis time {time}, root \
+                 {root}): correct the option, or give this chain an empty volume",
+                saved.name_or_file
+            )));
+        }
+
+        let mut settings = config::gather(&file, environment(), flags);
+        if settings.path("node.data-dir") != Some(volume.data()) {
+            return Err(usage(format!(
+                "{}: the stand-in keeps its history in {}: remove node.data-dir",
+                settings.origin("node.data-dir"),
+                volume.data().display()
+            )));
+        }
+
+        // The launcher's network file may have newer forks than the volume's copy.
+        settings.take_all("network", &self.given);
+        settings.take_all("log.", &self.given);
+        if self.is_on("metrics.enabled") {
+            settings.take_all("metrics.", &self.given);
+        }
+        settings.remarks.extend_from_slice(&self.given.remarks);
+        self.add_key_sources(&mut settings);
+        Ok(settings)
+    }
+
+    fn add_key_sources(&self, settings: &mut Settings) {
+        if let Some(database) = &self.database {
+            settings.has_slashing_database = true;
+            settings.warnings.push(format!(
+                "Web3Signer's database and key files are not read. If it has keys, move them with \
+                 `consigner keys take-over --web3signer-db {database}`"
+            ));
+            return;
+        }
+
+        settings.take_all("keys.source.", &self.given);
+        settings.logins = self.given.logins.clone();
+
+        // Web3Signer's key manager would write there, so the folder need not be a source.
+        let key_folder = "keys.source.key-config-path";
+        if let Some(folder) = self.given.path(key_folder)
+            && self.is_on("keymanager.enabled")
+            && folder.try_exists().is_ok_and(|exists| !exists)
+        {
+            settings.unset_all(key_folder);
+            let remark = format!("{} does not exist, and is not watched", folder.display());
+            settings.remarks.push(remark);
+        }
+
+        // Launchers mount key files that everybody can read.
+        let loose = &TABLE.keys.source.allow_loose_permissions;
+        if keys_set(settings, "keys.source.").next().is_some() && !settings.is_set(loose.path) {
+            settings.set(loose, "true", Origin::Default);
+        }
+    }
+}
+
+/// The variables of this process, but for the stand-in's own, which are no settings.
+fn environment() -> Vec<(String, String)> {
+    Vec::from_iter(config::environment().filter(|(name, _)| !name.starts_with(SWITCH)))
+}
+
+fn keys_set(settings: &Settings, prefix: &str) -> impl Iterator<Item = &'static Key> {
+    KEYS.iter()
+        .filter(move |key| key.path.starts_with(prefix) && settings.is_set(key.path))
+}
+
+fn network(given: &Settings, flags: &[FlagValue]) -> CommandResult<NetworkConfig> {
+    let mut own = Settings::default();
+    own.take_environment(environment());
+    own.take_flags(flags);
+
+    let mut network = NetworkConfig {
+        name_or_file: given.texts("network").concat(),
+        genesis_validators_root: parsed(&own, &TABLE.genesis_validators_root, |text| {
+            text.parse().ok()
+        })?,
+        genesis_time: parsed(&own, &TABLE.genesis_time, values::date)?,
+    };
+    genesis::complete(&mut network)?;
+    genesis::identify(&network)?;
+    Ok(network)
+}
+
+fn parsed<T>(
+    settings: &Settings,
+    key: &Key,
+    parse: fn(&str) -> Option<T>,
+) -> CommandResult<Option<T>> {
+    let invalid = || {
+        let origin = settings.origin(key.path);
+        usage(format!("{origin}: expected {}", key.form.allowed()))
+    };
+    let text = settings.text(key.path);
+    text.map(|text| parse(&text).ok_or_else(invalid))
+        .transpose()
+}

@@ -1,0 +1,151 @@
+//! `consigner connect` on Web3Signer's port.
+
+use super::old_keys;
+use super::options::Options;
+use super::volume::{CLIENT, KEY_MANAGER, Volume};
+use crate::connect::ConnectArgs;
+use crate::exit::{CommandResult, failed, usage};
+use crate::output;
+use clap::{Args as _, Command, FromArgMatches as _};
+use consigner_api::client::{self, CallError, ClusterClient, QUICK_TIMEOUT};
+use consigner_base::error::one_line;
+use consigner_connect::{ConnectError, ConnectOptions, Sidecar};
+use consigner_node::config::Config;
+use consigner_node::config::profile::Profile;
+use consigner_rules::PublicKey;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+/// How long the port stays closed while the node lists no keys.
+const KEYS_WAIT_MAX: Duration = Duration::from_secs(90);
+
+/// Where this process reaches its node. The name that others use may not resolve in the container.
+pub(super) fn node_url(config: &Config) -> String {
+    let listen = config.api.listener.listen;
+    match &config.api.advertise_url {
+        Some(url) if !listen.ip().is_unspecified() => url.clone(),
+        Some(_) | None => format!("https://{}", reachable(listen)),
+    }
+}
+
+fn reachable(mut listen: SocketAddr) -> SocketAddr {
+    if listen.ip().is_unspecified() {
+        listen.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    listen
+}
+
+/// Returns the sidecar's options once the node lists its keys. Launchers start the validator client
+/// as soon as the port is open, and some clients ask for the keys only once.
+pub(super) async fn prepare(
+    options: &Options,
+    volume: &Volume,
+    config: &Config,
+) -> CommandResult<ConnectOptions> {
+    let mut sidecar = connect_options(options, volume, config)?;
+    if let (Some(manager), Some(database)) = (&mut sidecar.key_manager, &options.database) {
+        manager.import_refusal = old_keys::import_refusal(&options.given, database).await;
+        if let Some(reason) = &manager.import_refusal {
+            tracing::warn!("{reason}");
+        }
+    }
+    if sidecar.endpoints.len() > 1 && !config.keys.source.is_empty() {
+        tracing::warn!(
+            "the cluster has grown: remove the key sources from the options. If its volume were \
+             lost, it would form a second cluster with the same keys"
+        );
+    }
+
+    let nodes = ClusterClient::new(sidecar.endpoints.clone(), &sidecar.tls, 1)?;
+    let list_keys = || async {
+        let answer = nodes.get_json("/api/v1/eth2/publicKeys", QUICK_TIMEOUT);
+        answer.await?.json::<Vec<PublicKey>>()
+    };
+    if let Err(error) = client::retry(KEYS_WAIT_MAX, CallError::is_transient, list_keys).await {
+        tracing::warn!(error = one_line(&error), "the node does not list its keys");
+    }
+    Ok(sidecar)
+}
+
+fn connect_options(
+    options: &Options,
+    volume: &Volume,
+    config: &Config,
+) -> CommandResult<ConnectOptions> {
+    let matches = ConnectArgs::augment_args(Command::new("connect").no_binary_name(true))
+        .try_get_matches_from(flags(options, volume, config)?)?;
+    ConnectArgs::from_arg_matches(&matches)?.options()
+}
+
+fn flags(options: &Options, volume: &Volume, config: &Config) -> CommandResult<Vec<String>> {
+    let cluster = volume.cluster();
+    let profile = cluster.join(KEY_MANAGER).join("profile.yaml");
+    let mut endpoints = Profile::default()
+        .complete(Some(&profile), false, &|_| None)
+        .map_err(usage)?
+        .endpoints;
+    endpoints.retain(|url| Some(url) != config.api.advertise_url.as_ref());
+    endpoints.insert(0, node_url(config));
+
+    let cluster = cluster.display();
+    let listen = options.listen;
+    let hosts = options.given.texts("api.host-allowlist").join(",");
+    let mut flags = vec![
+        format!("--listen={listen}"),
+        "--allow-non-loopback".to_owned(),
+        format!("--host-allowlist={hosts}"),
+        format!("--endpoint={}", endpoints.join(",")),
+        format!("--ca={cluster}/{CLIENT}/ca.pem"),
+        format!("--cert={cluster}/{CLIENT}/cert.pem"),
+        format!("--key={cluster}/{CLIENT}/key.pem"),
+        // The node's level applies. Its variable may hold one that `connect` does not take.
+        "--log-level=info".to_owned(),
+    ];
+    if options.has_key_manager() {
+        flags.extend([
+            format!("--keymanager-listen={listen}"),
+            format!("--keymanager-cert={cluster}/{KEY_MANAGER}/cert.pem"),
+            format!("--keymanager-key={cluster}/{KEY_MANAGER}/key.pem"),
+        ]);
+    }
+    Ok(flags)
+}
+
+/// Serves until SIGTERM or SIGINT. SIGHUP reads the list of nodes again.
+pub(super) async fn serve(
+    sidecar: ConnectOptions,
+    options: &Options,
+    volume: &Volume,
+    config: &Config,
+) -> CommandResult<()> {
+    let announce = |sidecar: &Sidecar| {
+        if let Some(metrics) = &config.metrics
+            && let Err(error) =
+                volume.note_health_url(&format!("http://{}", reachable(metrics.listen)))
+        {
+            tracing::warn!(%error, "the volume cannot be written, so the health check will fail");
+        }
+
+        let powers = match sidecar.key_manager_listen {
+            Some(_) => "sign, and import and delete keys",
+            None => "sign",
+        };
+        // No log level may hide this.
+        output::stderr_line(&format!(
+            "standing in for Web3Signer on {}. THIS PORT HAS NO AUTHENTICATION: whoever reaches it \
+             can {powers}. Do not publish it",
+            sidecar.listen
+        ));
+    };
+
+    let read_again = || {
+        connect_options(options, volume, config)
+            .map_err(|error| ConnectError::Usage(error.to_string()))
+    };
+    consigner_connect::until_stopped(sidecar, read_again, announce)
+        .await
+        .map_err(|error| match error {
+            ConnectError::Usage(reason) => usage(reason),
+            ConnectError::Failed(error) => failed(error),
+        })
+}

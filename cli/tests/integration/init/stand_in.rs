@@ -1,0 +1,328 @@
+//! The stand-in for Web3Signer, with the options and the calls of eth-docker and ethereum-package.
+
+use super::site::{Site, assert_says, ended};
+use crate::common::START;
+use consigner_base::time::{now_ms, now_secs};
+use consigner_dev::signing::{Chain, Vote};
+use consigner_keys::development::interop_secret;
+use consigner_keys::keystore::{Kdf, Keystore, Password};
+use consigner_net::HttpsClient;
+use consigner_rules::{Network, PublicKey, Root};
+use consigner_testkit::capacity::wait_for_room;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::{Deadline, eventually};
+use http::header::AUTHORIZATION;
+use http::{HeaderValue, Method};
+use rustix::process::Signal;
+use serde_json::json;
+use std::fs;
+use std::process::Command;
+
+const ETH_DOCKER: &str = "--key-store-path=old-keys --metrics-enabled --metrics-host-allowlist=* \
+    --http-host-allowlist=* --logging=info eth2 --network=hoodi --enable-key-manager-api=true \
+    --slashing-protection-db-url=jdbc:postgresql://127.0.0.1/web3signer \
+    --slashing-protection-db-username=postgres --slashing-protection-db-password=hunter2 \
+    --slashing-protection-pruning-enabled=true";
+
+const KURTOSIS: &str = "--http-host-allowlist=* --metrics-enabled=true --metrics-host-allowlist=* \
+    eth2 --network=config.yaml --keystores-path=teku-keys --keystores-passwords-path=teku-secrets \
+    --slashing-protection-enabled=false";
+
+/// Short epochs, so that floors end soon.
+const NETWORK: &str = "PRESET_BASE: minimal\nGENESIS_FORK_VERSION: 0x10000038\n\
+    SLOT_DURATION_MS: 1000\nSLOTS_PER_EPOCH: 2\n";
+
+const ROOT: Root = Root([7; 32]);
+const KEYSTORES: &str = "/eth/v1/keystores";
+const PUBLIC_KEYS: &str = "/api/v1/eth2/publicKeys";
+const CLUSTER: &str = "--dir volume/cluster";
+
+/// The files of both launchers, and a volume. Web3Signer's port is at the site's first place, and
+/// the node's at the second.
+struct Launcher {
+    site: Site,
+    chain: Chain,
+}
+
+fn key() -> PublicKey {
+    interop_secret(0).public_key()
+}
+
+fn keystore() -> String {
+    let password = Password::new("secret");
+    let keystore = Keystore::encrypt(&interop_secret(0), &password, "", Kdf::Pbkdf2 { c: 2 });
+    keystore.unwrap().to_json()
+}
+
+impl Launcher {
+    fn new() -> Self {
+        let site = Site::new();
+        for folder in ["old-keys", "teku-keys", "teku-secrets"] {
+            fs::create_dir(site.path(folder)).unwrap();
+        }
+        fs::write(site.path(&format!("teku-keys/{}.json", key())), keystore()).unwrap();
+        fs::write(site.path(&format!("teku-secrets/{}.txt", key())), "secret").unwrap();
+
+        let genesis = now_secs() - 100;
+        site.write("config.yaml", NETWORK);
+        let state = [&genesis.to_le_bytes()[..], &ROOT.0].concat();
+        fs::write(site.path("genesis.ssz"), state).unwrap();
+
+        let network = Network::from_yaml(NETWORK, "config").unwrap();
+        let chain = Chain::new(network.with_genesis_time(genesis), ROOT);
+        Self { site, chain }
+    }
+
+    /// Any command in the container.
+    fn command(&self, line: &str) -> Command {
+        let port = |place| self.site.host(place).replace("127.0.0.1:", "");
+        let mut command = self.site.command(line);
+        command.envs([
+            ("CONSIGNER_STAND_IN", "true"),
+            ("CONSIGNER_STAND_IN_DIR", "volume"),
+            ("CONSIGNER_CONFIG", "absent.yaml"),
+            ("CONSIGNER_API_DRAIN_DELAY", "1ms"),
+            ("WEB3SIGNER_HTTP_LISTEN_HOST", "127.0.0.1"),
+            ("WEB3SIGNER_HTTP_LISTEN_PORT", &port(1)),
+            ("WEB3SIGNER_METRICS_HOST", "127.0.0.1"),
+            ("WEB3SIGNER_METRICS_PORT", &port(5)),
+        ]);
+        command
+    }
+
+    fn spawn(&self, command: &mut Command) -> Process {
+        // A command that a killed stand-in had started may still hold the lock.
+        if let Ok(volume) = fs::File::open(self.site.path("volume")) {
+            volume.lock().unwrap();
+            volume.unlock().unwrap();
+        }
+        let log = fs::File::create(self.site.path("log")).unwrap();
+        Process(command.stderr(log).spawn().unwrap())
+    }
+
+    fn start(&self, command: &mut Command) -> Process {
+        let mut process = self.spawn(command);
+        eventually("Web3Signer's port", || {
+            let status = process.try_wait().unwrap();
+            let log = self.site.read("log");
+            assert_eq!(status, None, "{log}");
+            log.contains("HAS NO AUTHENTICATION").then_some(())
+        });
+        process
+    }
+
+    /// The status and the body of the first answer that is not 503.
+    async fn call(&self, method: Method, path: &str, body: &[u8]) -> (u16, String) {
+        let url = format!("http://{}{path}", self.site.host(1));
+        let headers = [(AUTHORIZATION, HeaderValue::from_static("Bearer NIL"))];
+        let http = HttpsClient::plain(1).unwrap();
+
+        let deadline = Deadline::after(START);
+        loop {
+            let answer = http.request(method.clone(), &url, &headers, body.to_vec().into(), START);
+            let answer = answer.await.unwrap();
+            let text = String::from_utf8_lossy(&answer.body).into_owned();
+            if answer.status != 503 {
+                return (answer.status.as_u16(), text);
+            }
+            deadline.pause(text).await;
+        }
+    }
+
+    async fn lists_key(&self, path: &str) -> bool {
+        let (status, list) = self.call(Method::GET, path, b"").await;
+        assert_eq!(status, 200, "{list}");
+        list.contains(&key().to_string())
+    }
+
+    async fn sign(&self, body: &[u8]) -> (u16, String) {
+        let path = format!("/api/v1/eth2/sign/{}", key());
+        self.call(Method::POST, &path, body).await
+    }
+
+    async fn vote(&self, target: u64, head: u64) -> (u16, String) {
+        let vote = Vote {
+            slot: self.chain.first_slot(target),
+            source: target - 1,
+            target,
+            head,
+        };
+        self.sign(&self.chain.attestation(&vote)).await
+    }
+
+    /// Votes as soon as no floor is in the way, and returns the epoch.
+    async fn vote_now(&self) -> u64 {
+        let deadline = Deadline::after(START);
+        loop {
+            let epoch = self.chain.network().epoch_at_time(now_ms()).unwrap();
+            match self.vote(epoch, 1).await {
+                (200, _) => return epoch,
+                (_, reason) => deadline.pause(reason).await,
+            }
+        }
+    }
+}
+
+fn stop(mut process: Process) {
+    process.signal(Signal::TERM);
+    assert_eq!(process.ended(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn under_kurtosis_a_rival_is_refused_after_a_kill_and_after_growing_to_three() {
+    wait_for_room();
+    let mut launcher = Launcher::new();
+    let process = launcher.start(&mut launcher.command(KURTOSIS));
+    assert_says(&launcher.site.read("log"), &["protection stays on"]);
+    assert!(launcher.lists_key(PUBLIC_KEYS).await);
+
+    let epoch = launcher.vote_now().await;
+    assert_eq!(launcher.vote(epoch, 2).await.0, 412);
+    assert_eq!(launcher.sign(&launcher.chain.exit(epoch)).await.0, 403);
+
+    drop(process);
+    let mut moved = launcher.command(KURTOSIS);
+    let process = launcher.start(moved.env("CONSIGNER_STAND_IN_HOST", "127.0.0.2"));
+    assert_eq!(launcher.vote(epoch, 2).await.0, 412);
+
+    for place in [3, 4] {
+        let line = format!("init node {CLUSTER} {}", launcher.site.host(place));
+        let steps = ended(0, &mut launcher.command(&line));
+        for step in steps.lines().map(str::trim) {
+            let line = step.split(" 2>>").next().unwrap();
+            let mut command = launcher.command(line.trim_start_matches("consigner "));
+            if step.starts_with("consigner run ") {
+                launcher.site.spawn(&format!("place{place}"), &mut command);
+            } else if step.starts_with("consigner cluster ") {
+                ended(0, &mut command);
+            }
+        }
+    }
+
+    stop(process);
+    let _process = launcher.start(&mut launcher.command(KURTOSIS));
+    let status = format!("cluster status {CLUSTER} --wait 2m");
+    assert_says(&launcher.site.ends(0, &status), &["node2", "node3"]);
+    assert_eq!(launcher.vote(epoch, 2).await.0, 412);
+    launcher.site.kill("place3");
+    launcher.vote_now().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn eth_docker_manages_keys_but_imports_none_while_web3signer_has_some() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    let site = &launcher.site;
+    let import = json!({"keystores": [keystore()], "passwords": ["secret"]}).to_string();
+    let import = async || {
+        launcher
+            .call(Method::POST, KEYSTORES, import.as_bytes())
+            .await
+    };
+
+    let secret = interop_secret(0).expose_hex();
+    let key_file = format!("type: file-raw\nprivateKey: \"{}\"\n", secret.as_str());
+    site.write("old-keys/0.yaml", &key_file);
+    let unprotected = format!("{ETH_DOCKER} --slashing-protection-enabled=false");
+    let process = launcher.start(&mut launcher.command(&unprotected));
+    let (status, refusal) = import().await;
+    assert_eq!(status, 409, "{refusal}");
+    assert_says(&refusal, &["keys take-over"]);
+    assert!(!launcher.lists_key(KEYSTORES).await);
+    assert!(!site.read("log").contains("hunter2"));
+    assert_says(&ended(1, &mut launcher.command(ETH_DOCKER)), &["in use"]);
+    stop(process);
+
+    fs::remove_file(site.path("old-keys/0.yaml")).unwrap();
+    site.ends(0, &format!("init renew {CLUSTER} --valid-for 9d"));
+    let _process = launcher.start(&mut launcher.command(ETH_DOCKER));
+    let renewed = site.certificate("volume/cluster/clients/validator/cert.pem");
+    assert!(renewed.not_after - renewed.not_before > 300 * 86_400);
+
+    assert_says(&import().await.1, &["imported"]);
+    assert!(launcher.lists_key(KEYSTORES).await);
+    assert_eq!(launcher.call(Method::GET, "/healthcheck", b"").await.0, 200);
+    eventually("a health check that passes", || {
+        let check = launcher.command("health").output().unwrap();
+        check.status.success().then_some(())
+    });
+
+    let delete = json!({"pubkeys": [key()]}).to_string();
+    let (_, deleted) = launcher
+        .call(Method::DELETE, KEYSTORES, delete.as_bytes())
+        .await;
+    assert_says(&deleted, &["deleted", "slashing_protection"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_interrupted_first_start_is_finished_but_a_used_volume_is_never_formed_again() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    let site = &launcher.site;
+    let start_until = |file: &str| {
+        let process = launcher.spawn(&mut launcher.command(KURTOSIS));
+        eventually(file, || site.path(file).exists().then_some(()));
+        process
+    };
+
+    stop(start_until("volume"));
+    fs::rename(
+        site.path("volume/cluster"),
+        site.path("volume/cluster.unfinished"),
+    )
+    .unwrap();
+    let _written_if_the_start_was_faster = fs::remove_file(site.path("volume/health-url"));
+    drop(start_until("volume/cluster"));
+    drop(start_until("volume/cluster/node1/data/initialized"));
+    let process = launcher.start(&mut launcher.command(KURTOSIS));
+    assert!(launcher.lists_key(PUBLIC_KEYS).await);
+    stop(process);
+
+    for script in ["hand-out.sh", "join.sh", "scripts"] {
+        assert!(!site.path("volume/cluster").join(script).exists());
+    }
+
+    let refusal = |line| ended(2, &mut launcher.command(line));
+    assert_says(&refusal(ETH_DOCKER), &["another chain"]);
+
+    fs::rename(site.path("volume/cluster/node1/data"), site.path("data")).unwrap();
+    assert_says(&refusal(KURTOSIS), &["has lost the keys"]);
+
+    fs::remove_dir_all(site.path("volume")).unwrap();
+    fs::rename(site.path("data"), site.path("volume")).unwrap();
+    assert_says(&refusal(KURTOSIS), &["ordinary node's volume"]);
+}
+
+#[test]
+fn wrong_options_and_other_commands_leave_the_volume_alone() {
+    let launcher = Launcher::new();
+    for (code, line, message) in [
+        (2, "run", "needs Web3Signer's command line"),
+        (2, "eth2 --netwrok=hoodi", "did you mean --network?"),
+        (2, "eth2 --network=minimal", "CONSIGNER_GENESIS_TIME"),
+        (2, "--tls-keystore-file=a.p12 eth2", "only plain HTTP"),
+        (2, "--http-listen-port=x eth2", "--http-listen-port"),
+        (2, "eth2 export --to file", "consigner history export"),
+        (0, "--data-path=tmp eth2 --dry-run", "fit for a stand-in"),
+        (1, "run --config other.yaml", "other.yaml"),
+        (1, "health", "has not opened"),
+    ] {
+        assert_says(&ended(code, &mut launcher.command(line)), &[message]);
+    }
+
+    let mut without_opt_in = launcher.command(KURTOSIS);
+    let refusal = ended(2, without_opt_in.env("CONSIGNER_STAND_IN", "false"));
+    assert_says(&refusal, &["slashing protection is always on"]);
+    assert!(!launcher.site.path("volume").exists());
+}
+
+#[test]
+fn init_leaves_its_steps_out_for_compose() {
+    let line = "init --to cluster --host node1,node2,node3 --no-steps --network hoodi";
+    let printed = Site::new().ends(0, line);
+    assert_says(&printed, &["sealing.key"]);
+    assert!(!printed.contains("cluster init"), "{printed}");
+}

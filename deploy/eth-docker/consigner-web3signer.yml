@@ -1,0 +1,69 @@
+# Consigner in Web3Signer's place, for eth-docker. See docs/getting-started/stand-in.md.
+# Copy this file into eth-docker's folder, and set these in .env:
+#   CUSTOM_FILES=consigner-web3signer.yml
+#   WEB3SIGNER=true
+# It works with or without web3signer.yml in CORE_FILES. Keep its name: `ethd keys` looks for that ending.
+
+x-consigner: &consigner
+  image: consigner:0.3.0
+  pull_policy: never
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+services:
+  # With Web3Signer's name, this service replaces its container, so the two never run at once.
+  # Port 9000 has NO AUTHENTICATION: whoever reaches it can sign, and import and delete keys. Never publish it.
+  web3signer:
+    <<: *consigner
+    build: !reset null
+    user: "10001:10001"
+    restart: unless-stopped
+    stop_grace_period: 15s
+    environment:
+      CONSIGNER_STAND_IN: "true"
+      CONSIGNER_STAND_IN_HOST: ${CONSIGNER_STAND_IN_HOST:-web3signer}
+    command:
+      - --http-host-allowlist=*
+      - --metrics-enabled
+      - --metrics-host-allowlist=*
+      - --logging=${LOG_LEVEL:-info}
+      # With this folder and the database below, Consigner notices keys that need `keys take-over`.
+      - --key-store-path=/var/lib/web3signer/keys
+      - eth2
+      - --network=${NETWORK}
+      - --slashing-protection-db-url=jdbc:postgresql://${PG_ALIAS:-${NETWORK}-postgres}/web3signer
+      - --slashing-protection-db-username=postgres
+    volumes:
+      - consigner-data:/var/lib/consigner
+      - web3signer-keys:/var/lib/web3signer:ro
+    networks:
+      default:
+        aliases: ["${W3S_ALIAS:-${NETWORK}-web3signer}"]
+    logging:
+      driver: ${LOG_DRIVER:-json-file}
+      options: {max-size: "${LOG_MAX_SIZE:-100m}", max-file: "${LOG_MAX_FILE:-3}"}
+    labels:
+      logs.collect: "true"
+      metrics.instance: web3signer
+      metrics.network: ${NETWORK}
+      metrics.path: /metrics
+      metrics.port: "9001"
+      metrics.scrape: "true"
+
+  # For `keys take-over` and `keys hand-back`. It is root only to read the files of both signers.
+  consigner-move:
+    <<: *consigner
+    profiles: [tools]
+    user: "0:0"
+    cap_add: [DAC_READ_SEARCH]
+    healthcheck: {disable: true}
+    entrypoint: [/usr/bin/consigner, keys]
+    volumes:
+      - consigner-data:/var/lib/consigner:ro
+      - web3signer-keys:/var/lib/web3signer:ro
+
+# consigner-data holds the validator keys, their slashing history and the master key.
+volumes:
+  consigner-data:
+  web3signer-keys:
