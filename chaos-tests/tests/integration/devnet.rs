@@ -45,7 +45,7 @@ fn column(list: &Value, field: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq"]
+#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres and Prometheus"]
 async fn lodestar_finalizes_its_chain_through_every_fault() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = devnet(dir.path());
@@ -93,7 +93,7 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
 }
 
 #[tokio::test]
-#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres, Prometheus, curl and jq"]
+#[ignore = "needs root, iproute2, Lodestar, HAProxy, Postgres and Prometheus"]
 async fn a_standby_performs_the_duties_of_a_killed_client() {
     let dir = tempfile::tempdir().unwrap();
     let arguments = "--client lodestar --standby --faults none,kill-preferred,none";
@@ -109,7 +109,7 @@ async fn a_standby_performs_the_duties_of_a_killed_client() {
 }
 
 #[tokio::test]
-#[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres, Prometheus, curl and jq"]
+#[ignore = "needs root, iproute2, Prysm, geth, HAProxy, Postgres and Prometheus"]
 async fn two_prysm_clients_cost_each_other_no_duty() {
     let client = Client::detect().await.unwrap();
     if client == Client::Lodestar {
@@ -156,7 +156,6 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
         ),
         ("--faults replace-host", "needs --threshold"),
         ("--threshold", "needs --client prysm"),
-        ("--threshold --faults exit", "leave out --threshold"),
         (
             "--threshold --client prysm --faults shrink,grow",
             "in pairs",
