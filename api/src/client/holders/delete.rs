@@ -3,7 +3,7 @@
 
 use super::census::stop_order;
 use super::{Holders, key_error, new_stop, refusal};
-use crate::client::{CallError, keys};
+use crate::client::{CallError, keys, retry};
 use crate::wire::{DeleteKeys, Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
@@ -16,6 +16,10 @@ use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Outlasts an election.
+const ROOT_PATIENCE: Duration = Duration::from_secs(15);
 
 const IN_FUTURE: &str =
     "the history lies in the future, so the next signer will not sign until then";
@@ -100,10 +104,10 @@ impl Holders<'_> {
             .flatten()
             .filter(Stopped::has_records)
             .map(|it| it.history);
-        let root = self
-            .confirmed_root()
-            .await
-            .unwrap_or(*file.genesis_validators_root());
+        let root = retry(ROOT_PATIENCE, CallError::is_transient, || {
+            self.confirmed_root()
+        })
+        .await?;
         let export = Interchange::for_other_signers(root, histories);
         Ok(Deletion {
             data,
@@ -124,7 +128,7 @@ impl Holders<'_> {
     }
 
     /// The chain, by the word of two nodes. The next signer would refuse a history of another.
-    async fn confirmed_root(&self) -> Option<Root> {
+    async fn confirmed_root(&self) -> Result<Root, CallError> {
         let nothing = DeleteKeys {
             pubkeys: Vec::new(),
         };
@@ -137,9 +141,13 @@ impl Holders<'_> {
             .into_iter()
             .flatten()
             .flat_map(|it| Interchange::parse(it.slashing_protection));
-        confirmed(&Vec::from_iter(
-            files.map(|it| *it.genesis_validators_root()),
-        ))
+        let roots = Vec::from_iter(files.map(|it| *it.genesis_validators_root()));
+        confirmed(&roots).ok_or_else(|| CallError::Holders {
+            reason: "the keys have stopped, but no two nodes confirm the chain of their history; \
+                     see `consigner cluster status`, and repeat the command"
+                .to_owned(),
+            is_transient: true,
+        })
     }
 
     async fn stop_for_deletion(
