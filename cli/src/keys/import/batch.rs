@@ -65,6 +65,35 @@ impl Sender<'_> {
         outcomes
     }
 
+    /// The deleted keys that the history lets back in.
+    pub(super) async fn returning_keys(&self, keys: &[PublicKey]) -> Result<Vec<String>> {
+        let Some(history) = self.history else {
+            return Ok(Vec::new());
+        };
+
+        let mut returning = Vec::new();
+        for batch in keys.chunks(BATCH) {
+            let without = self.rejected(batch, None).await?;
+            if !without.is_empty() {
+                let with = self
+                    .rejected(batch, Some(&history.interchange_for(batch)))
+                    .await?;
+                returning.extend(&without - &with);
+            }
+        }
+        Ok(returning)
+    }
+
+    async fn rejected(
+        &self,
+        batch: &[PublicKey],
+        history: Option<&str>,
+    ) -> Result<BTreeSet<String>> {
+        let terms = self.importer.terms(history, self.accept);
+        let rejected = self.importer.rejected_keys(batch, terms).await?;
+        Ok(rejected.into_iter().filter_map(|it| it.pubkey).collect())
+    }
+
     /// Returns a status for each key of the batch.
     async fn send_batch(&self, batch: &[OpenedKey]) -> Result<Vec<KeyStatus>> {
         let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));

@@ -315,7 +315,6 @@ impl Importer {
     }
 
     /// The keys that the cluster would reject in [`Self::send`], with the reasons.
-    #[cfg(feature = "postgres")]
     pub(in crate::keys) async fn rejected_keys(
         &self,
         batch: &[PublicKey],

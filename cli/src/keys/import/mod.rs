@@ -148,7 +148,7 @@ async fn import(
     );
     check_imports_are_accepted(client, opening.named.keys().next()).await?;
     importer.refresh_justified().await.context(NOTHING_SENT)?;
-    if importer.chain.is_some() || selection.has_repairs() {
+    if importer.chain.is_some() || selection.has_repairs() || history.is_some() {
         opening.name_all().await;
     }
 
@@ -178,6 +178,7 @@ async fn import(
     }
 
     ask_operator(&selection, &to_send, args.yes)?;
+    ask_about_deleted_keys(&sender, &to_send, args.yes).await?;
     prepare_holders(client, &inventory, &selection)
         .await
         .context(NOTHING_SENT)?;
@@ -234,6 +235,33 @@ fn ask_operator(selection: &Selection, to_send: &[PublicKey], yes: bool) -> Comm
         output::stderr_line(&format!("  {key}"));
     }
     confirm_at_terminal(yes, &question)
+}
+
+/// No history shows whether the signer to which it was given has stopped again.
+async fn ask_about_deleted_keys(
+    sender: &Sender<'_>,
+    to_send: &[PublicKey],
+    yes: bool,
+) -> CommandResult<()> {
+    let fact = match sender.returning_keys(to_send).await {
+        Ok(keys) if keys.is_empty() => return Ok(()),
+        Ok(keys) => {
+            keys.iter()
+                .for_each(|key| output::stderr_line(&format!("  {key}")));
+            format!(
+                "This import brings back the {} deleted keys above",
+                keys.len()
+            )
+        }
+        // Older nodes do not support this check.
+        Err(error) => {
+            format!("This import may bring back deleted keys; the check failed ({error})")
+        }
+    };
+    confirm_at_terminal(
+        yes,
+        &format!("{fact}. A key that still has another signer gets slashed."),
+    )
 }
 
 /// Tells the holders what they must know even if the command is interrupted.

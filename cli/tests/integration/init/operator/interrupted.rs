@@ -1,4 +1,4 @@
-//! An import that the operator gives up on, while a node is still working on it.
+//! An import that the operator gives up on, or repeats.
 
 use crate::init::site::assert_says;
 use crate::init::threshold::cluster::{Cluster, Frozen, IMPORT};
@@ -32,4 +32,26 @@ async fn a_key_does_not_arrive_after_its_import_was_given_up() {
 
     cluster.until_ready();
     assert_says(&cluster.site.ends(0, IMPORT), &["3 imported"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
+    for (hosts, flags) in [(1, ""), (3, "--threshold")] {
+        let mut cluster = Cluster::init(hosts, flags);
+        cluster.form();
+        let (site, key) = (&cluster.site, cluster.keys()[0]);
+        site.ends(0, IMPORT);
+        site.ends(
+            0,
+            &format!("keys delete --dir cluster {key} --slashing-protection-out out.json"),
+        );
+
+        let import = format!("{IMPORT} --slashing-protection out.json");
+        assert_says(
+            &site.ends(0, &import),
+            &[&format!("  {key}\n"), "brings back the 1 deleted"],
+        );
+        assert!(!site.ends(0, &import).contains("deleted keys"));
+    }
 }
