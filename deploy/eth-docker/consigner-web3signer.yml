@@ -34,6 +34,7 @@ services:
       - --network=${NETWORK}
       - --slashing-protection-db-url=jdbc:postgresql://${PG_ALIAS:-${NETWORK}-postgres}/web3signer
       - --slashing-protection-db-username=postgres
+      - --slashing-protection-db-password=postgres
     volumes:
       - consigner-data:/var/lib/consigner
       - web3signer-keys:/var/lib/web3signer:ro

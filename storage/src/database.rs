@@ -1,8 +1,10 @@
 //! Options for connecting to Postgres. Always compiled, because the configuration and the flags use
 //! these types even in a build without Postgres.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
+use zeroize::Zeroizing;
 
 /// The address and credentials of the archive's database. Files and variables are read on every
 /// connect.
@@ -51,6 +53,18 @@ pub enum PasswordSource {
     File(PathBuf),
     /// The value of this environment variable.
     Env(String),
+    /// The password itself, as Web3Signer's options have it.
+    Given(Password),
+}
+
+/// Never shown, and erased when dropped.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Password(pub Zeroizing<String>);
+
+impl fmt::Debug for Password {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Password(..)")
+    }
 }
 
 /// How the server proves who it is.

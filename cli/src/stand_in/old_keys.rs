@@ -1,83 +1,82 @@
 //! Keeps the key manager from importing keys that have a history in Web3Signer's database.
 //!
-//! The database is not asked which keys those are, because its password would go to a server that
-//! nobody has verified. So any sign of such keys stops all imports.
+//! The sidecar cannot tell which key a keystore holds, so any sign of such keys stops all imports.
 
 use consigner_node::config::Settings;
+use consigner_storage::database::PasswordSource;
 use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-const PROBE_TIME_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Why imports are refused, if they are. `database` is `postgres://USER@HOST:PORT/NAME`.
-pub(super) async fn import_refusal(options: &Settings, database: &str) -> Option<String> {
-    let sign = sign_of_keys(options, database).await?;
+pub(super) async fn import_refusal(
+    options: &Settings,
+    database: &str,
+    password: &PasswordSource,
+) -> Option<String> {
+    let sign = sign_of_keys(options, database, password).await?;
     Some(format!(
         "no key is imported while Web3Signer may have keys with a history: {sign}. Move them with \
          `consigner keys take-over --web3signer-db {database}`. Then empty Web3Signer's key \
-         folder, and restart this container (docs/getting-started/stand-in.md)"
+         folder, and restart this container. If Web3Signer is retired for good, you can instead \
+         stop its database (docs/getting-started/stand-in.md)"
     ))
 }
 
-async fn sign_of_keys(options: &Settings, database: &str) -> Option<String> {
+async fn sign_of_keys(
+    options: &Settings,
+    database: &str,
+    password: &PasswordSource,
+) -> Option<String> {
     for store in ["aws-secrets", "azure-vault", "gcp-secrets"] {
         if options.texts(&format!("keys.source.{store}.enabled")) == ["true"] {
             return Some(format!("the options have --{store}-enabled"));
         }
     }
 
-    let mut has_empty_folder = false;
     let folders = ["keys.source.key-config-path", "keys.source.keystores-path"];
     for folder in folders.into_iter().filter_map(|key| options.path(key)) {
         match std::fs::read_dir(&folder).map(|mut entries| entries.next()) {
-            Ok(None) => has_empty_folder = true,
+            Ok(None) => {}
             Ok(Some(_)) => return Some(format!("{} is not empty", folder.display())),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Some(format!("{} cannot be read: {error}", folder.display())),
         }
     }
-    if has_empty_folder {
-        return None;
-    }
 
     let (address, _name) = database.split_once('@')?.1.split_once('/')?;
     let probe = tokio::time::timeout(PROBE_TIME_MAX, TcpStream::connect(address)).await;
-    matches!(probe, Ok(Ok(_)))
-        .then(|| "its database runs, and its key folder is not mounted here".to_owned())
+    let answer = match probe {
+        // A stack that has never run Web3Signer has no such server.
+        Ok(Err(error)) if error.kind() != ErrorKind::InvalidInput => return None,
+        Ok(_) | Err(_) => has_enabled_validators(database, password).await,
+    };
+    match answer {
+        Ok(false) => None,
+        Ok(true) => Some("its database has enabled validators".to_owned()),
+        Err(reason) => Some(format!("its database cannot be read ({reason})")),
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use consigner_node::config::Origin;
-    use consigner_node::config::keys::TABLE;
-    use consigner_testkit::ports::reserve_port;
+/// Connects without TLS, as Web3Signer may with a plain URL.
+#[cfg(feature = "postgres")]
+async fn has_enabled_validators(url: &str, password: &PasswordSource) -> Result<bool, String> {
+    use consigner_storage::web3signer::{self, ServerProof, Web3SignerDb};
 
-    #[tokio::test]
-    async fn imports_wait_for_a_take_over_unless_web3signer_is_empty_or_absent() {
-        let dir = tempfile::tempdir().unwrap();
-        let keys = dir.path().join("keys");
-        let mut options = Settings::default();
-        let source = &TABLE.keys.source;
-        options.set(
-            &source.key_config_path,
-            keys.to_str().unwrap(),
-            Origin::Default,
-        );
+    let database = Web3SignerDb {
+        url: url.to_owned(),
+        password: password.clone(),
+        server: ServerProof::None,
+        deadline: PROBE_TIME_MAX,
+    };
+    web3signer::has_enabled_validators(&database)
+        .await
+        .map_err(|error| error.to_string())
+}
 
-        let address = format!("127.0.0.1:{}", reserve_port());
-        let database = format!("postgres://postgres@{address}/web3signer");
-        let refusal = async || import_refusal(&options, &database).await;
-        assert_eq!(refusal().await, None);
-
-        let _server = std::net::TcpListener::bind(&address).unwrap();
-        assert!(refusal().await.unwrap().contains("is not mounted"));
-
-        std::fs::create_dir(&keys).unwrap();
-        assert_eq!(refusal().await, None);
-
-        std::fs::write(keys.join("0xab.yaml"), "").unwrap();
-        assert!(refusal().await.unwrap().contains("is not empty"));
-    }
+#[cfg(not(feature = "postgres"))]
+async fn has_enabled_validators(_url: &str, _password: &PasswordSource) -> Result<bool, String> {
+    Err("this build lacks Postgres".to_owned())
 }

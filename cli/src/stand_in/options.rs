@@ -11,6 +11,7 @@ use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{
     self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, values,
 };
+use consigner_storage::database::PasswordSource;
 use std::net::SocketAddr;
 
 /// What a launcher asks for.
@@ -19,6 +20,7 @@ pub(super) struct Options {
     pub given: Settings,
     /// Its slashing database, as `--web3signer-db` takes it.
     pub database: Option<String>,
+    pub database_password: PasswordSource,
     /// Its HTTP port.
     pub listen: SocketAddr,
     pub network: NetworkConfig,
@@ -38,10 +40,13 @@ impl Options {
             )));
         }
 
-        let Converted {
-            settings: given,
-            database,
-        } = web3signer::stand_in_options(&environment(), line);
+        let (
+            Converted {
+                settings: given,
+                database,
+            },
+            database_password,
+        ) = web3signer::stand_in_options(&environment(), line);
         if !given.problems.is_empty() {
             return Err(usage(ConfigError(given.problems)));
         }
@@ -62,6 +67,7 @@ impl Options {
             network: network(&given, args.flags())?,
             given,
             database,
+            database_password,
             listen,
         })
     }
@@ -116,7 +122,7 @@ impl Options {
         if let Some(database) = &self.database {
             settings.has_slashing_database = true;
             settings.warnings.push(format!(
-                "Web3Signer's database and key files are not read. If it has keys, move them with \
+                "Web3Signer's history and key files are not read. If it has keys, move them with \
                  `consigner keys take-over --web3signer-db {database}`"
             ));
             return;

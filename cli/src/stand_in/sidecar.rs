@@ -44,7 +44,8 @@ pub(super) async fn prepare(
 ) -> CommandResult<ConnectOptions> {
     let mut sidecar = connect_options(options, volume, config)?;
     if let (Some(manager), Some(database)) = (&mut sidecar.key_manager, &options.database) {
-        manager.import_refusal = old_keys::import_refusal(&options.given, database).await;
+        manager.import_refusal =
+            old_keys::import_refusal(&options.given, database, &options.database_password).await;
         if let Some(reason) = &manager.import_refusal {
             tracing::warn!("{reason}");
         }

@@ -29,6 +29,7 @@ pub(super) fn password(source: &PasswordSource) -> Result<Option<Zeroizing<Strin
                     .and_then(read)
                     .map_err(|error| format!("{}: {error}", path.display()))?
             }
+            PasswordSource::Given(password) => password.0.clone(),
             PasswordSource::Env(name) => Zeroizing::new(std::env::var(name).map_err(|_| {
                 format!("the environment variable {name} is not set, or is not UTF-8")
             })?),

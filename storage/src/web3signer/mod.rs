@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use consigner_rules::command::HighWatermark;
 use consigner_rules::{HistoryImport, PublicKey, Root};
+use tokio_postgres::error::SqlState;
 
 use crate::database::ChannelBinding;
 pub use crate::database::{PasswordSource, ServerProof};
@@ -75,6 +76,25 @@ pub struct SignerValidator {
 /// [`SignerRecords::unreadable`].
 pub async fn read(db: &Web3SignerDb) -> Result<SignerRecords, Web3SignerError> {
     let reading = async { read::all(&mut connect(db).await?.client, db.deadline).await };
+    tokio::time::timeout(db.deadline, reading)
+        .await
+        .map_err(|_| Web3SignerError::deadline(db.deadline))?
+}
+
+/// Whether Web3Signer would sign with any validator. It has none before its first migration.
+pub async fn has_enabled_validators(db: &Web3SignerDb) -> Result<bool, Web3SignerError> {
+    let reading = async {
+        let session = connect(db).await?;
+        match session
+            .client
+            .query_opt("SELECT FROM validators WHERE enabled LIMIT 1", &[])
+            .await
+        {
+            Ok(row) => Ok(row.is_some()),
+            Err(cause) if cause.code() == Some(&SqlState::UNDEFINED_TABLE) => Ok(false),
+            Err(cause) => Err(error::reading("the validators")(cause)),
+        }
+    };
     tokio::time::timeout(db.deadline, reading)
         .await
         .map_err(|_| Web3SignerError::deadline(db.deadline))?

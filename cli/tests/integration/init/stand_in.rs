@@ -20,7 +20,6 @@ use std::process::Command;
 
 const ETH_DOCKER: &str = "--key-store-path=old-keys --metrics-enabled --metrics-host-allowlist=* \
     --http-host-allowlist=* --logging=info eth2 --network=hoodi --enable-key-manager-api=true \
-    --slashing-protection-db-url=jdbc:postgresql://127.0.0.1/web3signer \
     --slashing-protection-db-username=postgres --slashing-protection-db-password=hunter2 \
     --slashing-protection-pruning-enabled=true";
 
@@ -215,6 +214,7 @@ async fn eth_docker_manages_keys_but_imports_none_while_web3signer_has_some() {
     wait_for_room();
     let launcher = Launcher::new();
     let site = &launcher.site;
+    let options = with_database(&site.host(4));
     let import = json!({"keystores": [keystore()], "passwords": ["secret"]}).to_string();
     let import = async || {
         launcher
@@ -225,19 +225,19 @@ async fn eth_docker_manages_keys_but_imports_none_while_web3signer_has_some() {
     let secret = interop_secret(0).expose_hex();
     let key_file = format!("type: file-raw\nprivateKey: \"{}\"\n", secret.as_str());
     site.write("old-keys/0.yaml", &key_file);
-    let unprotected = format!("{ETH_DOCKER} --slashing-protection-enabled=false");
+    let unprotected = format!("{options} --slashing-protection-enabled=false");
     let process = launcher.start(&mut launcher.command(&unprotected));
     let (status, refusal) = import().await;
     assert_eq!(status, 409, "{refusal}");
     assert_says(&refusal, &["keys take-over"]);
     assert!(!launcher.lists_key(KEYSTORES).await);
     assert!(!site.read("log").contains("hunter2"));
-    assert_says(&ended(1, &mut launcher.command(ETH_DOCKER)), &["in use"]);
+    assert_says(&ended(1, &mut launcher.command(&options)), &["in use"]);
     stop(process);
 
     fs::remove_file(site.path("old-keys/0.yaml")).unwrap();
     site.ends(0, &format!("init renew {CLUSTER} --valid-for 9d"));
-    let _process = launcher.start(&mut launcher.command(ETH_DOCKER));
+    let _process = launcher.start(&mut launcher.command(&options));
     let renewed = site.certificate("volume/cluster/clients/validator/cert.pem");
     assert!(renewed.not_after - renewed.not_before > 300 * 86_400);
 
@@ -254,6 +254,49 @@ async fn eth_docker_manages_keys_but_imports_none_while_web3signer_has_some() {
         .call(Method::DELETE, KEYSTORES, delete.as_bytes())
         .await;
     assert_says(&deleted, &["deleted", "slashing_protection"]);
+}
+
+fn with_database(address: &str) -> String {
+    format!("{ETH_DOCKER} --slashing-protection-db-url=jdbc:postgresql://{address}/postgres")
+}
+
+#[cfg(feature = "postgres")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
+async fn an_empty_key_folder_does_not_hide_the_validators_of_the_database() {
+    wait_for_room();
+    let server = tempfile::tempdir().unwrap();
+    let postgres = consigner_testkit::postgres::Postgres::start(server.path());
+    let rules = postgres.sql("postgres", "SHOW hba_file");
+    let plain = "host all all 127.0.0.1/32 scram-sha-256\n";
+    fs::write(
+        rules.trim(),
+        plain.to_owned() + &fs::read_to_string(rules.trim()).unwrap(),
+    )
+    .unwrap();
+    postgres.restart();
+    let port = postgres.sql("postgres", "SHOW port");
+    let options = with_database(&format!("127.0.0.1:{}", port.trim()));
+
+    let launcher = Launcher::new();
+    let import = json!({"keystores": [keystore()], "passwords": ["secret"]}).to_string();
+    for (statement, expected) in [
+        ("ALTER ROLE postgres PASSWORD 'another'", "cannot be read"),
+        ("ALTER ROLE postgres PASSWORD 'hunter2'", "\"imported\""),
+        (
+            "CREATE TABLE validators AS SELECT true AS enabled",
+            "has enabled validators",
+        ),
+        ("UPDATE validators SET enabled = false", "duplicate"),
+    ] {
+        postgres.sql("postgres", statement);
+        let process = launcher.start(&mut launcher.command(&options));
+        let (_, answer) = launcher
+            .call(Method::POST, KEYSTORES, import.as_bytes())
+            .await;
+        assert_says(&answer, &[expected]);
+        stop(process);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

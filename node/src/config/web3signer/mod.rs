@@ -16,6 +16,7 @@ use super::error::{Origin, Problem};
 use super::keys::{KEYS, TABLE};
 use super::settings::{FlagValue, Settings};
 use super::tree::Tree;
+use consigner_storage::database::PasswordSource;
 use given::{OptionValue, is_web3signers};
 use launcher::Launch;
 use options::Meaning;
@@ -200,9 +201,12 @@ const IMAGE_DEFAULTS: [(&str, &str); 3] = [
 /// Translates Web3Signer's command line, variables and file for a node that stands in for it.
 ///
 /// A launcher's options cannot be removed, so those that would turn slashing protection off or move
-/// the history are dropped instead of refused.
+/// the history are dropped instead of refused. Also returns the database's password.
 #[must_use]
-pub fn stand_in_options(environment: &[(String, String)], line: &CommandLine) -> Converted {
+pub fn stand_in_options(
+    environment: &[(String, String)],
+    line: &CommandLine,
+) -> (Converted, PasswordSource) {
     let (variables, remarks) = given::variables(environment);
     let mut settings = Settings::default();
     settings.remarks = remarks;
@@ -233,7 +237,10 @@ pub fn stand_in_options(environment: &[(String, String)], line: &CommandLine) ->
 
     translate::apply(&mut settings, &given, Purpose::Start);
     let database = translate::import_url(&given);
-    Converted { settings, database }
+    (
+        Converted { settings, database },
+        translate::database_password(&given),
+    )
 }
 
 fn read(file: PathBuf) -> File {

@@ -7,6 +7,7 @@ use crate::config::error::{Origin, Problem};
 use crate::config::keys::{self, Form, Key, TABLE};
 use crate::config::settings::Settings;
 use consigner_keys::remote::SecretText;
+use consigner_storage::database::{Password, PasswordSource};
 use std::path::Path;
 
 /// Web3Signer's default.
@@ -440,6 +441,24 @@ pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
     let location = database_location(&url.text);
     let location = location.as_deref().unwrap_or("HOST:PORT/DATABASE");
     Some(format!("postgres://{user}@{location}"))
+}
+
+/// The password for [`import_url`]. It is withheld if the JDBC URL has parameters, which may demand TLS
+/// or name another schema.
+pub(super) fn database_password(given: &[OptionValue]) -> PasswordSource {
+    let has_parameters =
+        |it: &OptionValue| it.option.meaning == Meaning::Database && it.text.contains('?');
+    let is_password = |it: &&OptionValue| {
+        it.option
+            .names()
+            .any(|name| name == "slashing-protection-db-password")
+    };
+    match given.iter().find(is_password) {
+        Some(password) if !given.iter().any(has_parameters) => {
+            PasswordSource::Given(Password(password.text.clone()))
+        }
+        Some(_) | None => PasswordSource::None,
+    }
 }
 
 /// `HOST:PORT/DATABASE` of a JDBC URL, if the host and the database have plain names.
