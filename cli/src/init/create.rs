@@ -312,7 +312,7 @@ fn plan_nodes(args: &CreateArgs) -> CommandResult<Vec<Node>> {
             host: host.clone(),
             runs_in_folder,
             joins: false,
-            replaces: Vec::new(),
+            replaces: None,
         }
     };
     Ok((1..).zip(hosts).map(node).collect())

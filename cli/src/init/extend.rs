@@ -7,9 +7,10 @@ use super::host::Host;
 use super::plan::{Node, OPERATOR, Plan, parse_holder_name};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, revoke, shared, threshold};
+use super::{derive, hand_out, lockout, revoke, scripts, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
+use consigner_base::durable::PUBLIC;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
 use std::net::IpAddr;
@@ -48,7 +49,8 @@ pub(super) struct AdminArgs {
   consigner init node --dir cluster 10.0.0.4
   consigner init node --dir cluster 10.0.0.2 --replaces 2
 
-It changes no running cluster. The script join.sh in that directory then does.")]
+It changes no running cluster. The script join.sh in that directory then does. Until then, `consigner init
+update --cancel ID` takes this command back.")]
 pub(super) struct NodeArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
@@ -136,6 +138,34 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
+/// Takes back the `init node` of a node that has not begun to join.
+pub(super) fn cancel_node(plan: &mut Plan, id: u64, batch: &mut Batch) -> CommandResult<()> {
+    let position = plan.nodes.iter().position(|it| it.id == id && it.joins);
+    let Some(position) = position else {
+        return Err(usage(format!(
+            "--cancel {id}: give the id of a node that `consigner init node` has written"
+        )));
+    };
+    let token = batch.path(&format!("node{id}/join-token"));
+    if token.exists() {
+        return Err(usage(format!(
+            "--cancel {id}: that node may have joined, so replace or remove it instead. If `consigner \
+             cluster status` does not show it, stop it, delete {}, and repeat this",
+            token.display()
+        )));
+    }
+
+    plan.last_removed_id = plan.last_id();
+    let cancelled = plan.nodes.remove(position);
+    plan.nodes.extend(cancelled.replaces.map(|node| *node));
+    plan.nodes.sort_by_key(|node| node.id);
+    if plan.nodes.is_empty() {
+        return Err(usage("--cancel would leave no node: add another first"));
+    }
+    batch.replace(&format!("node{id}/{}", scripts::NO_MEMBER), "", PUBLIC);
+    plan.check().map_err(usage)
+}
+
 /// Returns the host's address if the allowlist lacked it.
 pub(super) fn extend_allowlist(plan: &mut Plan, host: &Host) -> CommandResult<Option<IpAddr>> {
     let allowlist = IpAllowlist::parse(&plan.allow)?;
@@ -177,16 +207,13 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
         other.host.shares_machine_with(&args.host)
             && (other.runs_in_folder || Some(other.id) != args.replaces)
     };
-    let replaced = plan.nodes.iter().filter(|it| Some(it.id) == args.replaces);
+    let replaced = plan.nodes.iter().find(|it| Some(it.id) == args.replaces);
     Ok(Node {
         id,
         host: args.host.clone(),
         runs_in_folder: plan.nodes.iter().any(shares_machine),
         joins: true,
-        replaces: replaced
-            .flat_map(|it| it.replaces.clone())
-            .chain(args.replaces)
-            .collect(),
+        replaces: replaced.cloned().map(Box::new),
     })
 }
 

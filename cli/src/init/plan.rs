@@ -97,7 +97,8 @@ pub(super) struct Plan {
 /// The cluster whose place a restored one takes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct FormerCluster {
-    pub cluster_id: String,
+    /// Its id. If it was an unfinished restore, the ids before it follow.
+    pub ids: Vec<String>,
     /// Its hosts that get no new node.
     pub unused_hosts: Vec<Host>,
 }
@@ -111,9 +112,9 @@ pub(super) struct Node {
     pub runs_in_folder: bool,
     /// Whether the node joins an existing cluster instead of being an initial member.
     pub joins: bool,
-    /// The nodes that had its place, oldest first. The last ones may never have joined.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replaces: Vec<u64>,
+    /// The node whose place it takes, which may itself never have joined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<Box<Self>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -10,13 +10,14 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{FormerCluster, Node, Plan};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
+use super::{derive, hand_out, lockout, master_key, revoke, scripts, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
 use consigner_base::durable::SECRET;
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
+use consigner_node::config;
 use consigner_raft::VOTERS_MAX;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -63,9 +64,9 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     }
     for (index, node) in plan.nodes.iter_mut().enumerate() {
         node.joins = index > 0;
-        node.replaces.clear();
+        node.replaces = None;
     }
-    plan.restores = Some(former_cluster(&old, &plan, dir));
+    plan.restores = Some(former_cluster(&old, &plan, dir)?);
     master_key::readd_former_keys(&mut plan, dir)?;
 
     let source = Batch::new(dir);
@@ -127,7 +128,7 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
             },
             runs_in_folder: neighbours.count() > 1 || kept.is_some_and(|it| it.runs_in_folder),
             joins: true,
-            replaces: Vec::new(),
+            replaces: None,
         });
         extend_allowlist(plan, host)?;
     }
@@ -139,26 +140,46 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
     lockout::check_shared_lists(plan)
 }
 
-fn former_cluster(old: &Plan, plan: &Plan, dir: &Path) -> FormerCluster {
-    let mut unused_hosts = Vec::from_iter(old.nodes.iter().map(|node| node.host.clone()));
+fn former_cluster(old: &Plan, plan: &Plan, dir: &Path) -> Result<FormerCluster> {
+    let mut ids = vec![old.cluster_id.clone()];
+    let mut hosts = Vec::from_iter(old.nodes.iter().map(|node| node.host.clone()));
+    hosts.extend(hosts_of_folders(dir)?);
     // An unfinished restore may not have stopped its own predecessors.
     if let Some(earlier) = old
         .restores
         .as_ref()
         .filter(|_| !dir.join(FINISHED).exists())
     {
-        unused_hosts.extend_from_slice(&earlier.unused_hosts);
+        ids.extend_from_slice(&earlier.ids);
+        hosts.extend_from_slice(&earlier.unused_hosts);
     }
-    unused_hosts.retain(|host| {
-        !plan
+
+    let mut unused_hosts: Vec<Host> = Vec::new();
+    for host in hosts {
+        let mut known = plan
             .nodes
             .iter()
-            .any(|it| it.host.shares_machine_with(host))
-    });
-    FormerCluster {
-        cluster_id: old.cluster_id.clone(),
-        unused_hosts,
+            .map(|node| &node.host)
+            .chain(&unused_hosts);
+        if !known.any(|it| it.shares_machine_with(&host)) {
+            unused_hosts.push(host);
+        }
     }
+    Ok(FormerCluster { ids, unused_hosts })
+}
+
+/// A node that was replaced or removed only in the directory is still a member, and has its folder.
+fn hosts_of_folders(dir: &Path) -> Result<Vec<Host>> {
+    let mut hosts = Vec::new();
+    for name in batch::list(dir)? {
+        let folder = dir.join(name);
+        let file = folder.join("consigner.yaml");
+        if file.exists() && !folder.join(scripts::NO_MEMBER).exists() {
+            let urls = config::gather(&file, [], &[]).texts("api.advertise-url");
+            hosts.extend(urls.iter().flat_map(|url| Host::parse(url)));
+        }
+    }
+    Ok(hosts)
 }
 
 /// Whether a path, which need not exist yet, is inside of a directory.

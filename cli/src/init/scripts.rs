@@ -13,6 +13,9 @@ pub(super) const JOIN: &str = "join.sh";
 pub(super) const RESTORE: &str = "restore.sh";
 pub(super) const MODE: Mode = Mode::Exact(0o755);
 
+/// The marker file in the folder of a node that is known to be out of the cluster.
+pub(super) const NO_MEMBER: &str = "no-member";
+
 /// A trial cluster gets none, because its nodes are started by hand.
 pub(super) fn add(plan: &Plan, batch: &mut Batch) -> Result<()> {
     if plan.is_trial() {
@@ -52,7 +55,7 @@ fn describe_hosts(plan: &Plan) -> Result<String> {
         ("sidecars", words(sidecars)),
         ("other_clients", words(plan.clients_without_host())),
         ("balancer", machine(&plan.balancer).to_owned()),
-        ("former_cluster", former.cluster_id),
+        ("former_clusters", words(&former.ids)),
         (
             "former_hosts",
             words(former.unused_hosts.iter().map(machine)),
@@ -70,13 +73,16 @@ fn describe_hosts(plan: &Plan) -> Result<String> {
 fn describe_node(node: &Node) -> String {
     let host = &node.host;
     let listen = host.listen.map(|ip| format!("={ip}")).unwrap_or_default();
+    let replaced = Vec::from_iter(std::iter::successors(node.replaces.as_deref(), |it| {
+        it.replaces.as_deref()
+    }));
     let variables = assignments(&[
         ("host", machine(host).to_owned()),
         ("address", host.authority() + &listen),
         ("peer", host.peer_addr()),
         ("allowlist_entry", words(host.source_ip())),
         ("joins", node.joins.to_string()),
-        ("replaces", words(&node.replaces)),
+        ("replaces", words(replaced.iter().rev().map(|it| it.id))),
     ]);
     format!("    {}) {} ;;", node.id, variables.join(" "))
 }

@@ -442,9 +442,7 @@ impl Steps<'_> {
                 "This script lets the node join, and tells the clients. If the host lacks Consigner, add --package FILE.",
                 [self.script_command(scripts::JOIN)],
             );
-            return output::line(
-                "\nFor hosts without SSH or systemd, see \"Without the script\" in docs/runbooks/members.md.",
-            );
+            output::line("\nOnly if you cannot use the script, take these steps by hand.");
         }
 
         if let Some(address) = unlisted_address {

@@ -35,6 +35,9 @@ pub(super) struct UpdateArgs {
     /// Ids of nodes to remove from the balancer's configuration and the profiles, comma-separated
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     remove: Vec<u64>,
+    /// Take back the `init node` of this id, before it joins. The node that it was to replace stays
+    #[arg(long, value_name = "ID", conflicts_with_all = ["remove", "revoke"])]
+    cancel: Option<u64>,
     /// Clients and administrators to remove permanently from all files and future renewals,
     /// comma-separated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -71,6 +74,10 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     plan.has_threshold_keys |= args.threshold;
     plan.has_keyholder |= args.threshold;
     shared::read_settings(&mut plan, dir)?;
+    let mut batch = Batch::new(dir);
+    if let Some(id) = args.cancel {
+        super::extend::cancel_node(&mut plan, id, &mut batch)?;
+    }
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
     sidecar::set_hosts(&mut plan, &args.clients)?;
@@ -90,7 +97,6 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
         lockout::check_an_operator_remains(&plan, dir).await?;
     }
 
-    let mut batch = Batch::new(dir);
     revoke::save_replaced(&Holder::removed(&old_plan, &plan), &mut batch);
     if !args.revoke.is_empty() {
         revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;
@@ -130,7 +136,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     // The steps of a removal include this one.
-    if args.remove.is_empty() && read_balancer() != old_balancer {
+    if args.remove.is_empty() && args.cancel.is_none() && read_balancer() != old_balancer {
         steps.print_update_balancer();
     }
     print_next_steps(args, &old_plan, &due, &steps);
@@ -155,6 +161,9 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>)
     if !args.remove.is_empty() {
         steps.print_remove(&args.remove);
     }
+    if let Some(id) = args.cancel {
+        output::line(&format!("Node {id} is no longer in the folders."));
+    }
     if !args.clients.is_empty() {
         steps.print_update_sidecars();
     }
@@ -168,7 +177,8 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>)
     let is_plain_update = args.remove.is_empty()
         && args.retire.is_empty()
         && args.revoke.is_empty()
-        && args.clients.is_empty();
+        && args.clients.is_empty()
+        && args.cancel.is_none();
 
     // With no known change, the folders may still be newer than the hosts.
     let may_be_behind = is_plain_update && !due.exits;

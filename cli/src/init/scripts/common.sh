@@ -4,6 +4,7 @@
 . "$dir/scripts/hosts.sh"
 
 work=/var/lib/consigner-setup
+old_files=/var/lib/consigner-old/latest
 yes='' package='' repair_flags='' remedy=''
 # Only the commands that ask the operator get the standard input, because ssh would swallow the answers.
 exec 3<&0 </dev/null
@@ -90,11 +91,8 @@ on() (
 # task NAME [ARGUMENT...]: runs a task of on-host.sh on the selected node's host. The lock waits for that of a killed run.
 task() {
     on "$host" flock --close --timeout 600 /run/consigner-setup.lock \
-        sh -c "$(cat "$dir/scripts/on-host.sh")" on-host.sh "$data_dir" "$(old_files)" "$work" "$@"
+        sh -c "$(cat "$dir/scripts/on-host.sh")" on-host.sh "$data_dir" "$old_files" "$work" "$@"
 }
-
-# Where the host keeps the files of the node whose place the selected one takes.
-old_files() { printf '/var/lib/consigner-old/before-node%s-%.8s' "$id" "$cluster"; }
 
 # unpack HOST TARGET COMMAND...: makes a new folder from the tar archive that the command prints.
 # shellcheck disable=SC2016

@@ -48,7 +48,17 @@ check_host_is_free() {
         return
     fi
     fail "A node runs on $host, and the cluster may need it: see \`consigner cluster status --dir $dir\`. Bring back the" \
-        "other nodes first. If this one is of no use, run \`ssh root@$host systemctl stop consigner\`."
+        "other nodes first, or $(how_to_cancel). Only if that node is of no use, stop it yourself."
+}
+
+how_to_cancel() { say "take this change back with \`consigner init update --dir $dir --cancel $id\`"; }
+
+# A repair needs every listed holder, so it cannot run between two replacements.
+check_holder_is_spare() {
+    if ! $has_shares || [ -n "$replace_flag" ] || ! say "$members" | grep -q "^$leaving .* yes$"; then return; fi
+    say "$members" | grep -v "^$id " | grep -qv ' yes$' || return 0
+    fail "The shares of node $leaving may be needed while another node is not ready. Bring that one back, or" \
+        "$(how_to_cancel), and replace that one first."
 }
 
 # Prints the members whose folders admit the selected node's address, while their hosts do not yet.
@@ -82,12 +92,13 @@ extend_allowlists() {
 }
 
 describe_node() {
+    check_holder_is_spare
     if [ -z "$(role_of "$id")" ]; then
         check_host_is_free
         [ -z "$(members_without_address)" ] || say "* Restart the other nodes one by one, so that they admit $allowlist_entry."
         case $installed in
         none | "$cluster $id") ;;
-        *) say "* Stop node ${installed#* } on $host for good, and move its files to $(old_files)." ;;
+        *) say "* Stop node ${installed#* } on $host for good, and move its files to ${old_files%/*}." ;;
         esac
     fi
     say "* Let node $id on $host join${leaving:+ in the place of node $leaving}."
@@ -125,7 +136,7 @@ fi
 say "* Tell the clients of the nodes."
 confirm
 
-learners='' replaced=''
+learners=''
 for id in $new_nodes; do
     select_node "$id"
     find_leaving
@@ -139,7 +150,6 @@ for id in $new_nodes; do
     fi
     if [ -n "$leaving" ]; then
         admit replace --id "$leaving" --with "$id" ${replace_flag:+"$replace_flag"}
-        replaced="${replaced:+$replaced,}node$leaving"
     else
         admit add --id "$id" --no-promote
         learners=${learners:+$learners,}$id
@@ -150,8 +160,20 @@ tell_clients
 repair_keys ""
 check_cluster
 
+# A restore looks for the nodes whose folders lack this mark.
+replaced=
+for id in $nodes; do
+    select_node "$id"
+    for former in $replaces; do
+        if [ -d "$dir/node$former" ] && [ ! -e "$dir/node$former/no-member" ]; then
+            : >"$dir/node$former/no-member"
+            replaced="${replaced:+$replaced,}node$former"
+        fi
+    done
+done
+
 say "* Discard older snapshots of all hosts."
 if [ -n "$replaced" ]; then
-    say "* Erase the disk of $replaced, or /var/lib/consigner-old on a host that is used again. If it is out of your hands,"
+    say "* Stop $replaced and erase its disk, or /var/lib/consigner-old on a host that is used again. If you cannot,"
     say "  revoke its access to KMS or Vault, and run \`consigner init update --dir $dir --revoke $replaced\`."
 fi

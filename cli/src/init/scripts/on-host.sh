@@ -1,6 +1,7 @@
 #!/bin/sh
 # on-host.sh DATA_DIR OLD WORK TASK [ARGUMENT...]: what join.sh and restore.sh do on a host, as root.
-# The files of a former node are moved to OLD, never erased. New files arrive in WORK. Each task may be repeated.
+# The files of a former node are moved to OLD, never erased. That folder gets a dated name once the next node runs,
+# so a restore that is started again still finds them. New files arrive in WORK. Each task may be repeated.
 set -eu
 umask 077
 data=$1 old=$2 work=$3 task=$4
@@ -9,16 +10,30 @@ config=/etc/consigner/consigner.yaml
 # In memory, so that an interrupted run leaves no passphrase on the disk.
 secrets=/run/consigner-restore
 
+cluster_of() { grep -oE '[0-9a-f]{32}' "$1" | head -n 1; }
+
 # Prints "none", or the ids of the cluster and of the node.
 installed_node() {
     if [ ! -s $config ]; then
         echo none
         return
     fi
-    cluster=$(grep -oE '[0-9a-f]{32}' $config | head -n 1)
     node=$(sed -n 's/^ *id: *["'\'']\{0,1\}\([0-9][0-9]*\).*/\1/p' $config | head -n 1)
-    echo "$cluster $node"
+    echo "$(cluster_of $config) $node"
 }
+
+# Prints the cluster of the data that set_aside leaves in OLD, or "unknown". Prints nothing if there is none.
+cluster_of_disk() {
+    disk=$data disk_config=$config
+    if [ ! -s $config ]; then
+        disk_config=$old/config/consigner.yaml
+        if [ -e "$old/data" ]; then disk=$old/data; fi
+    fi
+    [ -e "$disk/initialized" ] || return 0
+    if [ -s "$disk_config" ]; then cluster_of "$disk_config"; else echo unknown; fi
+}
+
+date_old_files() { [ ! -e "$old" ] || mv -T "$old" "$(mktemp -d "${old%/*}/$(date +%F).XXXXXX")"; }
 
 # The node needs its keyholder until it has stopped. That one holds the open keys, and would refuse the next node.
 stop() {
@@ -57,8 +72,8 @@ move_out() {
 
 set_aside() {
     stop
-    # The operator has gone back to the old node since an earlier run, so its present files are the newer ones.
-    if [ -s $config ] && [ -e "$old/data" ]; then mv -T "$old" "$(mktemp -d "$old.XXXXXX")"; fi
+    # A node was installed since an earlier run, or the operator went back, so the present files are the newer ones.
+    if [ -s $config ] && [ -e "$old/data" ]; then date_old_files; fi
     mkdir -p "$old"
     move_out /etc/consigner config
     move_out "$data" data
@@ -105,6 +120,7 @@ start() {
         cat "$work/$1/consigner.yaml" >$config
     fi
     sh "$work/$1/install.sh"
+    date_old_files
     rm -rf "$work"
 }
 
@@ -112,6 +128,7 @@ start() {
 trap '' HUP
 case $task in
 installed-node) installed_node ;;
+cluster-of-disk) cluster_of_disk ;;
 set-aside) set_aside ;;
 forget-watermarks) move_out /var/lib/consigner-keyholder keyholder ;;
 keep-watermarks) keep_watermarks ;;

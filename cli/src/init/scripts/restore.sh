@@ -28,6 +28,7 @@ first=${nodes%% *}
 restored_with=$dir/restored-with
 finished=$dir/restore-finished
 start_again="To start again, run \`consigner init restore --dir $dir --to NEW\`."
+if_restored_before="If that comes from an earlier restore, run \`consigner init restore\` on that restore's directory."
 backup='' passphrase='' files='' flags='' ignored='' switched_off=''
 
 node_hosts=$(for id in $nodes; do select_node "$id" && printf '%s ' "$host"; done)
@@ -75,14 +76,27 @@ survey_host() {
     case $installed in
     "$cluster $id") started="$started $host" && return ;;
     "$cluster "*) fail "$host has another node of the new cluster. To replace that one, run $dir/join.sh." ;;
-    none | "$former_cluster "*) ;;
-    *) ! is_running || fail "$host runs a node of cluster ${installed% *}, which is not the one to restore. If it comes" \
-        "from an earlier restore, run \`consigner init restore\` on that restore's directory. Otherwise stop it." ;;
     esac
-    to_stop="$to_stop $host"
-    if ! is_in "$host" "$ignored" && on "$host" test -e "$data_dir/initialized" -o -e "$(old_files)/data/initialized"; then
-        disks="$disks $host"
+    if [ "$installed" != none ] && ! is_in "${installed% *}" "$former_clusters" && is_running; then
+        fail "$host runs a node of cluster ${installed% *}. $if_restored_before Otherwise stop it."
     fi
+    to_stop="$to_stop $host"
+
+    if is_in "$host" "$ignored"; then return; fi
+    owner=$(task cluster-of-disk)
+    [ -z "$owner" ] || is_in "$owner" "unknown $former_clusters" ||
+        fail "$host has data of cluster $owner. $if_restored_before Otherwise add --ignore-disk $host."
+    all_disks="$all_disks${owner:+ $owner=$host}"
+}
+
+# Sets `disks` to those of the newest cluster that has any, which is `owner`. It has what it was restored from.
+choose_disks() {
+    for owner in $former_clusters; do
+        case $all_disks in *" $owner="*) break ;; esac
+    done
+    for disk in $all_disks; do
+        if is_in "${disk%=*}" "unknown $owner"; then disks="$disks ${disk#*=}"; fi
+    done
 }
 
 # Fails before anything is stopped, as far as that can be known.
@@ -92,7 +106,10 @@ check_sources() {
     [ -n "$backup$disks" ] || fail "No host has an old node's data: add --backup FILE --passphrase-file FILE."
     remedy="Nothing was changed. Check the options, the backup and its passphrase."
     eval "consigner cluster restore $flags --help" >/dev/null
-    [ -z "$backup" ] || consigner cluster backup verify "$backup" --passphrase-file "$passphrase" >/dev/null
+    [ -n "$backup" ] || return 0
+    summary=$(consigner cluster backup verify "$backup" --passphrase-file "$passphrase")
+    [ -z "$disks" ] || say "$summary" | grep -q "$owner" || fail "The backup is not of cluster $owner, whose disks are" \
+        "on$disks. If it is from before an earlier restore, leave it and its passphrase out: the disks know more."
 }
 
 # A key that is added to --deleted too late must not look as if it were left out.
@@ -133,10 +150,8 @@ stop_old_node() {
 # The keyholder's files stay behind: no host may have two hosts' shares.
 send_disk() {
     is_in "$host" "$disks" || return 0
-    is_there=$(on "$host" find "$(old_files)/data" -maxdepth 1 -name initialized)
-    [ -n "$is_there" ] || return 0
     unpack "$first_host" "$work/sources/disk-of-$host" \
-        on "$host" tar -cf - -C "$(old_files)/data" --exclude './keyholder*' --exclude ./archive --exclude ./audit .
+        on "$host" tar -cf - -C "$old_files/data" --exclude './keyholder*' --exclude ./archive --exclude ./audit .
     sources=$sources$(quote --survivor "sources/disk-of-$host")
 }
 
@@ -180,8 +195,9 @@ if [ -e "$finished" ]; then
 fi
 
 step "Looking at the hosts" "Nothing was changed."
-started='' to_stop='' disks=''
+started='' to_stop='' all_disks='' disks=''
 for_each_host survey_host
+choose_disks
 select_node "$first"
 first_host=$host
 if is_in "$first_host" "$started"; then

@@ -11,11 +11,11 @@ refuses() {
     fi
 }
 
+new_node() { consigner init node --dir cluster "$@" | sed -n 's/^Wrote cluster.node\([0-9]*\).*/\1/p'; }
+
 flags=(--package consigner_*.deb)
-hosts=10.0.0.1,10.0.0.2,10.0.0.5
 if $has_shares; then
     flags+=(--from validator_keys --password-file=password.txt)
-    hosts+=,10.0.0.4
 fi
 
 # The backup has a key that is deleted later. Only the old disks know that.
@@ -30,12 +30,12 @@ consigner keys delete --dir cluster "$leaving" --slashing-protection-out history
 
 # The operator names a node that runs, instead of the lost one.
 ssh root@10.0.0.1 systemctl disable --now consigner
-cp -r cluster mistaken
-consigner init node --dir mistaken 10.0.0.2 --replaces 2
-refuses 1 "the cluster may need it" sh mistaken/join.sh --yes "${flags[@]}"
+new=$(new_node 10.0.0.2 --replaces 2)
+refuses 1 "--cancel $new" sh cluster/join.sh --yes "${flags[@]}"
+consigner init update --dir cluster --cancel "$new"
 
 # The first choice of a host fails, so the second replaces a node that has never joined.
-new=$(consigner init node --dir cluster 10.0.0.7 --replaces 1 | sed -n 's/^Wrote cluster.node\([0-9]*\).*/\1/p')
+new=$(new_node 10.0.0.7 --replaces 1)
 refuses 1 "--replaces $new" sh cluster/join.sh --yes "${flags[@]}"
 consigner init node --dir cluster 10.0.0.1 --replaces "$new"
 refuses 2 "give --yes" sh cluster/join.sh "${flags[@]}"
@@ -43,7 +43,9 @@ refuses 2 "--typo" sh cluster/join.sh --yes "${flags[@]}" --typo
 $runner sh cluster/join.sh --yes "${flags[@]}"
 sign >replaced.json
 
-consigner init restore --dir cluster --to restored --host $hosts
+# Node 3 is still a member, because its successor never joins.
+new_node 10.0.0.5 --replaces 3
+consigner init restore --dir cluster --to restored
 restore=(sh restored/restore.sh "${flags[@]}" --backup "$backup" --passphrase-file)
 refuses 1 "Nothing was changed" "${restore[@]}" words --yes
 refuses 2 "give --yes" "${restore[@]}" password.txt
@@ -51,6 +53,11 @@ mv machines/10.0.0.3.pid unreachable
 refuses 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv unreachable machines/10.0.0.3.pid
 consigner cluster status --dir cluster --wait 2min
+
+# A restore that is started again still finds the old disks.
+refuses 1 "Nothing signs yet" "${restore[@]}" password.txt --yes --interchange script
+mv restored abandoned
+consigner init restore --dir abandoned --to restored
 
 $runner "${restore[@]}" password.txt --yes
 ssh root@10.0.0.3 '! systemctl is-active consigner'

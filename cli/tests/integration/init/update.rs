@@ -429,17 +429,22 @@ fn a_restored_directory_keeps_the_credentials_and_nothing_of_the_old_cluster() {
 
     assert!(site.files("cluster") == before);
     assert_eq!(
-        site.shell(&format!("grep -rl {} restored || true", plan["cluster_id"])),
-        ""
+        site.shell(&format!("grep -rl {} restored | sort", plan["cluster_id"])),
+        "restored/plan.json\nrestored/scripts/hosts.sh\n",
+        "only to tell the nodes that must stop"
     );
 
     let differences = site.shell(
         "LC_ALL=C diff -rq cluster restored | grep -v consigner.yaml | cut -d' ' -f2- || true",
     );
-    let expected = "cluster/haproxy/haproxy.cfg and restored/haproxy/haproxy.cfg differ
+    let expected =
+        "cluster/clients/validator/profile.yaml and restored/clients/validator/profile.yaml differ
+cluster/haproxy/haproxy.cfg and restored/haproxy/haproxy.cfg differ
 in cluster/node1: data
 in cluster/node2: join-token
 cluster/plan.json and restored/plan.json differ
+in restored: restore.sh
+cluster/scripts/hosts.sh and restored/scripts/hosts.sh differ
 ";
     assert_eq!(differences, expected);
 
