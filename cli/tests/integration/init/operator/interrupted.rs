@@ -34,14 +34,15 @@ async fn a_key_does_not_arrive_after_its_import_was_given_up() {
     assert_says(&cluster.site.ends(0, IMPORT), &["3 imported"]);
 }
 
-#[test]
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
+async fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
     for (hosts, flags) in [(1, ""), (3, "--threshold")] {
         let mut cluster = Cluster::init(hosts, flags);
         cluster.form();
         let (site, key) = (&cluster.site, cluster.keys()[0]);
         site.ends(0, IMPORT);
+        cluster.until_votes(key).await;
         site.ends(
             0,
             &format!("keys delete --dir cluster {key} --slashing-protection-out out.json"),

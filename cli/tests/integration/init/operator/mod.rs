@@ -67,7 +67,7 @@ async fn threshold_keys_never_sign_in_two_places_though_a_node_lies() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
-    let mut operator = Operator::install(true).await;
+    let mut operator = Operator::install(4, true).await;
     let steps = operator.lose_cluster().await;
     let (before_repair, _) = steps.split_once("consigner keys repair").unwrap();
     operator.follow(before_repair, &[]).await;
@@ -84,8 +84,31 @@ async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn one_node_alone_does_not_name_the_chain_of_a_history() {
+    let mut operator = Operator::install(3, true).await;
+    operator.cluster.kill("node3");
+    let key = *operator.here.first().unwrap();
+    operator.cluster.until_votes(key).await;
+
+    for lie in [Some(Lie::ForgesHistory(0)), None] {
+        operator
+            .delete(
+                key,
+                Fault {
+                    lie,
+                    ..Fault::default()
+                },
+            )
+            .await;
+        assert_eq!(operator.judge.elsewhere.contains(&key), lie.is_none());
+    }
+}
+
 async fn play(has_shares: bool) {
-    let mut operator = Operator::install(has_shares).await;
+    let hosts = if has_shares { 4 } else { 3 };
+    let mut operator = Operator::install(hosts, has_shares).await;
     let mut jobs = Vec::from_iter(JOBS.into_iter().flat_map(|(job, times)| vec![job; times]));
     while !jobs.is_empty() {
         let job = jobs.swap_remove(operator.dice.below(jobs.len()));
@@ -134,12 +157,8 @@ struct Said {
 }
 
 impl Operator {
-    async fn install(has_shares: bool) -> Self {
-        let (hosts, flags) = if has_shares {
-            (4, "--threshold")
-        } else {
-            (3, "")
-        };
+    async fn install(hosts: u16, has_shares: bool) -> Self {
+        let flags = if has_shares { "--threshold" } else { "" };
         let cluster = Cluster::init(hosts, flags);
         let keys = cluster.keys();
         let mut dice = Dice::seeded();
