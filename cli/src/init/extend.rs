@@ -7,10 +7,9 @@ use super::host::Host;
 use super::plan::{Node, OPERATOR, Plan, parse_holder_name};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, revoke, scripts, shared, threshold};
+use super::{derive, hand_out, lockout, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
-use consigner_base::durable::PUBLIC;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
 use std::net::IpAddr;
@@ -139,14 +138,14 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
 }
 
 /// Takes back the `init node` of a node that has not begun to join.
-pub(super) fn cancel_node(plan: &mut Plan, id: u64, batch: &mut Batch) -> CommandResult<()> {
+pub(super) fn cancel_node(plan: &mut Plan, id: u64, dir: &Path) -> CommandResult<()> {
     let position = plan.nodes.iter().position(|it| it.id == id && it.joins);
     let Some(position) = position else {
         return Err(usage(format!(
             "--cancel {id}: give the id of a node that `consigner init node` has written"
         )));
     };
-    let token = batch.path(&format!("node{id}/join-token"));
+    let token = dir.join(format!("node{id}/join-token"));
     if token.exists() {
         return Err(usage(format!(
             "--cancel {id}: that node may have joined, so replace or remove it instead. If `consigner \
@@ -162,7 +161,6 @@ pub(super) fn cancel_node(plan: &mut Plan, id: u64, batch: &mut Batch) -> Comman
     if plan.nodes.is_empty() {
         return Err(usage("--cancel would leave no node: add another first"));
     }
-    batch.replace(&format!("node{id}/{}", scripts::NO_MEMBER), "", PUBLIC);
     plan.check().map_err(usage)
 }
 

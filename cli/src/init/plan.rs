@@ -99,8 +99,8 @@ pub(super) struct Plan {
 pub(super) struct FormerCluster {
     /// Its id. If it was an unfinished restore, the ids before it follow.
     pub ids: Vec<String>,
-    /// Its hosts that get no new node.
-    pub unused_hosts: Vec<Host>,
+    /// Every machine on which one of its nodes may run.
+    pub hosts: Vec<Host>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{FormerCluster, Node, Plan};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, master_key, revoke, scripts, shared, threshold};
+use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -24,6 +24,9 @@ use std::path::{Path, PathBuf};
 
 /// The marker file that `restore.sh` writes at its end.
 const FINISHED: &str = "restore-finished";
+
+/// The marker file that `join.sh` writes into the folder of a node that it has replaced.
+const NO_MEMBER: &str = "no-member";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -66,7 +69,7 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
         node.joins = index > 0;
         node.replaces = None;
     }
-    plan.restores = Some(former_cluster(&old, &plan, dir)?);
+    plan.restores = Some(former_cluster(&old, dir)?);
     master_key::readd_former_keys(&mut plan, dir)?;
 
     let source = Batch::new(dir);
@@ -140,7 +143,7 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
     lockout::check_shared_lists(plan)
 }
 
-fn former_cluster(old: &Plan, plan: &Plan, dir: &Path) -> Result<FormerCluster> {
+fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     let mut ids = vec![old.cluster_id.clone()];
     let mut hosts = Vec::from_iter(old.nodes.iter().map(|node| node.host.clone()));
     hosts.extend(hosts_of_folders(dir)?);
@@ -151,21 +154,12 @@ fn former_cluster(old: &Plan, plan: &Plan, dir: &Path) -> Result<FormerCluster> 
         .filter(|_| !dir.join(FINISHED).exists())
     {
         ids.extend_from_slice(&earlier.ids);
-        hosts.extend_from_slice(&earlier.unused_hosts);
+        hosts.extend_from_slice(&earlier.hosts);
     }
 
-    let mut unused_hosts: Vec<Host> = Vec::new();
-    for host in hosts {
-        let mut known = plan
-            .nodes
-            .iter()
-            .map(|node| &node.host)
-            .chain(&unused_hosts);
-        if !known.any(|it| it.shares_machine_with(&host)) {
-            unused_hosts.push(host);
-        }
-    }
-    Ok(FormerCluster { ids, unused_hosts })
+    hosts.sort_by_key(|host| host.name.clone());
+    hosts.dedup_by(|host, other| host.shares_machine_with(other));
+    Ok(FormerCluster { ids, hosts })
 }
 
 /// A node that was replaced or removed only in the directory is still a member, and has its folder.
@@ -174,7 +168,7 @@ fn hosts_of_folders(dir: &Path) -> Result<Vec<Host>> {
     for name in batch::list(dir)? {
         let folder = dir.join(name);
         let file = folder.join("consigner.yaml");
-        if file.exists() && !folder.join(scripts::NO_MEMBER).exists() {
+        if file.exists() && !folder.join(NO_MEMBER).exists() {
             let urls = config::gather(&file, [], &[]).texts("api.advertise-url");
             hosts.extend(urls.iter().flat_map(|url| Host::parse(url)));
         }

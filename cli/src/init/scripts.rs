@@ -13,9 +13,6 @@ pub(super) const JOIN: &str = "join.sh";
 pub(super) const RESTORE: &str = "restore.sh";
 pub(super) const MODE: Mode = Mode::Exact(0o755);
 
-/// The marker file in the folder of a node that is known to be out of the cluster.
-pub(super) const NO_MEMBER: &str = "no-member";
-
 /// A trial cluster gets none, because its nodes are started by hand.
 pub(super) fn add(plan: &Plan, batch: &mut Batch) -> Result<()> {
     if plan.is_trial() {
@@ -41,7 +38,13 @@ fn describe_hosts(plan: &Plan) -> Result<String> {
     let sidecars = plan
         .sidecars()
         .map(|(name, host)| format!("{name}={}", machine(host)));
-    let former = plan.restores.clone().unwrap_or_default();
+    let mut former = plan.restores.clone().unwrap_or_default();
+    former.hosts.retain(|host| {
+        !plan
+            .nodes
+            .iter()
+            .any(|it| it.host.shares_machine_with(host))
+    });
 
     let cluster = assignments(&[
         ("cluster", plan.cluster_id.clone()),
@@ -56,10 +59,7 @@ fn describe_hosts(plan: &Plan) -> Result<String> {
         ("other_clients", words(plan.clients_without_host())),
         ("balancer", machine(&plan.balancer).to_owned()),
         ("former_clusters", words(&former.ids)),
-        (
-            "former_hosts",
-            words(former.unused_hosts.iter().map(machine)),
-        ),
+        ("former_hosts", words(former.hosts.iter().map(machine))),
     ]);
     let nodes = Vec::from_iter(plan.nodes.iter().map(describe_node));
     Ok(format!(

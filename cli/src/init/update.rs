@@ -74,9 +74,8 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     plan.has_threshold_keys |= args.threshold;
     plan.has_keyholder |= args.threshold;
     shared::read_settings(&mut plan, dir)?;
-    let mut batch = Batch::new(dir);
     if let Some(id) = args.cancel {
-        super::extend::cancel_node(&mut plan, id, &mut batch)?;
+        super::extend::cancel_node(&mut plan, id, dir)?;
     }
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
@@ -97,6 +96,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
         lockout::check_an_operator_remains(&plan, dir).await?;
     }
 
+    let mut batch = Batch::new(dir);
     revoke::save_replaced(&Holder::removed(&old_plan, &plan), &mut batch);
     if !args.revoke.is_empty() {
         revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;

@@ -65,10 +65,20 @@ for_each_host() {
     done
 }
 
+# A node in a container, or one that was started by hand, is not found.
+find_former_node() {
+    installed=$(task installed-node) || return
+    if [ "$installed" = none ]; then
+        on "$host" grep -qsE "$(say "$former_clusters" | tr ' ' '|')" "$old_files/config/consigner.yaml"
+    else
+        is_in "${installed% *}" "$former_clusters"
+    fi
+}
+
 survey_host() {
     if [ "$id" = 0 ]; then
-        installed=$(task installed-node) || fail "The old node on $host cannot be stopped from here. Have that host" \
-            "switched off for good, revoke its access to KMS or Vault, and add --switched-off $host."
+        find_former_node || fail "This script cannot reach or find the old node on $host. Make sure that it never runs" \
+            "again, also in a container. Revoke its access to KMS or Vault, and add --switched-off $host."
     else
         check_host "If it is lost, run \`consigner init restore\` again, with --host."
     fi
@@ -109,7 +119,9 @@ check_sources() {
     [ -n "$backup" ] || return 0
     summary=$(consigner cluster backup verify "$backup" --passphrase-file "$passphrase")
     [ -z "$disks" ] || say "$summary" | grep -q "$owner" || fail "The backup is not of cluster $owner, whose disks are" \
-        "on$disks. If it is from before an earlier restore, leave it and its passphrase out: the disks know more."
+        "on$disks. If that cluster was restored from this very backup, leave out the backup and its passphrase." \
+        "Otherwise each may lack the other's deletions. Then name every deleted key with --deleted, and leave out either" \
+        "the backup or, with --ignore-disk, the disks."
 }
 
 # A key that is added to --deleted too late must not look as if it were left out.

@@ -52,6 +52,9 @@ refuses 2 "give --yes" "${restore[@]}" password.txt
 mv machines/10.0.0.3.pid unreachable
 refuses 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv unreachable machines/10.0.0.3.pid
+mv machines/10.0.0.3/etc/consigner/consigner.yaml elsewhere
+refuses 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
+mv elsewhere machines/10.0.0.3/etc/consigner/consigner.yaml
 consigner cluster status --dir cluster --wait 2min
 
 # A restore that is started again still finds the old disks.

@@ -98,11 +98,12 @@ fn a_restore_onto_other_hosts_remembers_those_that_it_must_stop() {
     site.ends(2, "init restore --dir cluster --to first --host d,d,b");
     site.ends(0, "init restore --dir cluster --to first --host d,e,b");
     site.ends(0, "init restore --dir first --to second --host a,b,e");
+    site.ends(0, "init update --dir second --cancel 5");
 
     assert_eq!(
         site.shell(". second/scripts/hosts.sh; echo $nodes / $former_hosts")
             .trim(),
-        "2 5 6 / d c"
+        "2 6 / c d e"
     );
     site.ends(0, "init update --dir second --revoke node1,node4");
 }
