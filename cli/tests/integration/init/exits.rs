@@ -192,10 +192,11 @@ fn only_a_change_beside_the_exits_asks_for_a_restart() {
         assert!(!asks_for_a_restart(settings));
     }
 
-    site.shell("mkdir -p cluster/shared && echo new >cluster/shared/db.password");
+    std::fs::create_dir_all(site.path("cluster/shared")).unwrap();
+    site.write("cluster/shared/db.password", "new");
     assert!(asks_for_a_restart(all));
     assert!(asks_for_a_restart(""), "the restart is still due");
 
-    site.shell("rm cluster/not-restarted");
+    std::fs::remove_file(site.path("cluster/not-restarted")).unwrap();
     assert!(asks_for_a_restart(&format!("{all}\nlog.format: json")));
 }

@@ -49,6 +49,7 @@ fn replace_and_restore(has_shares: bool, runner: &str) {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn the_scripts_follow_the_machines_of_the_clients() {
     let site = Site::new();
     site.ends(
@@ -92,6 +93,7 @@ fn the_scripts_follow_the_machines_of_the_clients() {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn a_restore_onto_other_hosts_remembers_those_that_it_must_stop() {
     let site = Site::new();
     site.ends(0, "init --to cluster --network hoodi --host a,b,c");
