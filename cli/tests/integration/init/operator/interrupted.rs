@@ -37,8 +37,8 @@ async fn a_key_does_not_arrive_after_its_import_was_given_up() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
-    for (hosts, flags) in [(1, ""), (3, "--threshold")] {
-        let mut cluster = Cluster::init(hosts, flags);
+    for flags in ["", "--threshold"] {
+        let mut cluster = Cluster::init(3, flags);
         cluster.form();
         let (site, key) = (&cluster.site, cluster.keys()[0]);
         site.ends(0, IMPORT);

@@ -90,7 +90,7 @@ async fn one_node_alone_does_not_name_the_chain_of_a_history() {
     let mut operator = Operator::install(3, true).await;
     operator.cluster.kill("node3");
     let key = *operator.here.first().unwrap();
-    operator.cluster.until_votes(key).await;
+    operator.until_all_vote().await;
 
     for lie in [Some(Lie::ForgesHistory(0)), None] {
         operator
