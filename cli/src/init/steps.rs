@@ -255,9 +255,7 @@ impl Steps<'_> {
             );
         }
         if is_affected(Ca::Nodes) || is_affected(Ca::Clients) {
-            if self.plan.sidecars().next().is_some() {
-                print_step("Give the sidecars their folders:", self.sidecar_commands());
-            }
+            self.print_known_sidecars();
             self.print_offer_script("");
         }
 

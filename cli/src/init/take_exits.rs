@@ -58,7 +58,8 @@ fn read_and_merge(config: &Path) -> Result<String> {
 /// The installed configuration with the exits of the new one.
 fn merge(installed: &str, new: &str) -> Result<String> {
     let list = list_in(new).context("standard input")?;
-    let (kept, offered) = (other_settings(installed)?, other_settings(new)?);
+    let kept = other_settings(installed)?;
+    let offered = other_settings(new)?;
 
     let is_same = |name: &str| kept.contains_key(name) && kept.get(name) == offered.get(name);
     if !is_same("cluster.id") || !is_same("node.id") {
@@ -125,11 +126,9 @@ mod tests {
 
     #[test]
     fn only_the_list_is_taken() {
-        let (all, own, pending) = (
-            ", exits: [all]",
-            "log.level: debug  # mine\n",
-            "log.format: json\n",
-        );
+        let all = ", exits: [all]";
+        let own = "log.level: debug  # mine\n";
+        let pending = "log.format: json\n";
 
         for (installed, new, expected) in [
             (config("", ""), config(all, ""), config(all, "")),

@@ -141,6 +141,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
     print_next_steps(args, &old_plan, &due, &steps);
     if due.exits && plan.is_trial() {
+        // These nodes read their folders directly, and `keys exit` may follow at once.
         tokio::time::sleep(EXITS_READ_AFTER).await;
     }
     Ok(Exit::Done)

@@ -17,6 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(86_400);
 /// Node and sidecar load the new files by themselves.
 pub(super) async fn keep_renewing(volume: &Volume, host: &str) -> Infallible {
     loop {
+        // The start has just checked, but a container can run for longer than a certificate lasts.
         tokio::time::sleep(CHECK_INTERVAL).await;
         renew_if_due(volume, host).await;
     }

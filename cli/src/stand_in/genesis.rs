@@ -58,7 +58,8 @@ pub(super) fn complete(config: &mut NetworkConfig) -> CommandResult<()> {
 
 /// The `BeaconState` of every fork begins with the genesis time and the genesis validators root.
 fn read_state(file: &Path) -> io::Result<(Root, u64)> {
-    let (mut time, mut root) = ([0; 8], [0; 32]);
+    let mut time = [0; 8];
+    let mut root = [0; 32];
     let mut state = File::open(file)?;
     state.read_exact(&mut time)?;
     state.read_exact(&mut root)?;

@@ -115,8 +115,10 @@ async fn a_cluster_that_gets_its_instance_is_served_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_endpoints_take_over_only_within_the_cluster() {
     let world = World::new();
-    let (old, new) = (node(&world, OURS).await, node(&world, OURS).await);
-    let (stranger, other) = (node(&world, THEIRS).await, node(&world, THEIRS).await);
+    let old = node(&world, OURS).await;
+    let new = node(&world, OURS).await;
+    let stranger = node(&world, THEIRS).await;
+    let other = node(&world, THEIRS).await;
     let mut sidecar = world.sidecar(&[&old]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
 

@@ -17,6 +17,7 @@ pub(super) async fn follow(file: PathBuf, at_start: Exits, signer: Arc<Signer>, 
     let mut watch = FileWatch::new(vec![file.clone()]);
     let mut last = Ok(at_start);
     loop {
+        // An edit sends no signal, and counts only once the file has stayed the same for one poll.
         tokio::time::sleep(POLL_INTERVAL).await;
         if !watch.poll_should_reload() {
             continue;

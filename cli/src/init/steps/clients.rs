@@ -40,10 +40,14 @@ impl Steps<'_> {
     }
 
     pub fn print_update_sidecars(&self) {
+        self.print_known_sidecars();
+        self.print_other_clients();
+    }
+
+    pub(super) fn print_known_sidecars(&self) {
         if self.plan.sidecars().next().is_some() {
             print_step("Give the sidecars their folders:", self.sidecar_commands());
         }
-        self.print_other_clients();
     }
 
     pub(super) fn print_other_clients(&self) {

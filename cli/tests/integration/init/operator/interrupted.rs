@@ -40,7 +40,8 @@ async fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
     for flags in ["", "--threshold"] {
         let mut cluster = Cluster::init(3, flags);
         cluster.form();
-        let (site, key) = (&cluster.site, cluster.keys()[0]);
+        let site = &cluster.site;
+        let key = cluster.keys()[0];
         site.ends(0, IMPORT);
         cluster.until_votes(key).await;
         site.ends(

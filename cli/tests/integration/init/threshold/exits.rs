@@ -22,7 +22,8 @@ fn until_read(cluster: &Cluster, nodes: &[String], words: &str) {
 #[ignore = "slow"]
 async fn holders_follow_their_own_lists_of_exits() {
     let cluster = Cluster::with_shares(4);
-    let (site, nodes) = (&cluster.site, cluster.nodes());
+    let site = &cluster.site;
+    let nodes = cluster.nodes();
     let [first, second, third] = cluster.keys();
     let beacon = Beacon {
         network: Some(cluster.chain.network().clone()),
