@@ -87,10 +87,13 @@ class Sources(unittest.TestCase):
         """
         self.assertEqual(check.size_of(check.code_of(text)), 2)
 
-    def test_files_of_tests_are_not_sources(self):
+    def test_nested_crates_are_sources_and_files_of_tests_are_not(self):
         with tempfile.TemporaryDirectory() as root:
-            for name in ["Cargo.toml", "src/attests.rs", "src/tests.rs", "src/log/tests/crash.rs", "tests/main.rs"]:
+            Path(root, "Cargo.toml").write_text('[workspace]
+members = ["a", "a/b"]
+')
+            for name in ["src/attests.rs", "src/tests.rs", "src/log/tests/crash.rs", "tests/main.rs", "b/src/lib.rs"]:
                 file = Path(root, "a", name)
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.touch()
-            self.assertEqual(list(check.read_sources(Path(root))), ["a/src/attests.rs"])
+            self.assertEqual(list(check.read_sources(Path(root))), ["a/b/src/lib.rs", "a/src/attests.rs"])

@@ -128,11 +128,11 @@ fn crates(metadata: &Metadata) -> BTreeMap<String, &Package> {
     metadata
         .packages
         .iter()
-        .map(|package| (folder(&package.name).to_owned(), package))
+        .map(|package| (short_name(&package.name).to_owned(), package))
         .collect()
 }
 
-fn folder(package: &str) -> &str {
+fn short_name(package: &str) -> &str {
     package.strip_prefix("consigner-").unwrap_or(package)
 }
 
@@ -156,11 +156,8 @@ fn the_table_lists_every_crate_in_its_folder() {
 
     for (name, package) in crates {
         assert!(package.name.starts_with("consigner-"), "{name}");
-        assert_eq!(
-            package.manifest_path.parent().unwrap().file_name(),
-            Some(name.as_str()),
-            "folder = package"
-        );
+        let folder = package.manifest_path.parent().unwrap().file_name().unwrap();
+        assert!(name.ends_with(folder), "{name} is in the folder {folder}");
     }
 }
 
@@ -174,7 +171,7 @@ fn no_edge_points_up_or_sideways() {
             .iter()
             .filter(|dependency| dependency.path.is_some())
         {
-            let other = folder(&dependency.name);
+            let other = short_name(&dependency.name);
             if other == "testkit" && dependency.kind == DependencyKind::Development {
                 continue;
             }
@@ -246,13 +243,13 @@ fn unsafe_code_is_forbidden_but_in_keys_and_crypto() {
     let workspace = std::fs::read_to_string(root.join("Cargo.toml")).unwrap();
     assert!(workspace.contains("unsafe_code = \"forbid\""));
 
-    for (name, ..) in LAYERS {
-        let manifest = std::fs::read_to_string(root.join(name).join("Cargo.toml")).unwrap();
+    for (name, package) in crates(&metadata()) {
+        let manifest = std::fs::read_to_string(&package.manifest_path).unwrap();
         let lints = manifest
             .split("[lints")
             .nth(1)
             .unwrap_or_else(|| panic!("{name} has no [lints]"));
-        if ["crypto", "keys"].contains(name) {
+        if ["crypto", "keys"].contains(&name.as_str()) {
             assert!(
                 lints.contains("unsafe_code = \"deny\""),
                 "{name} denies unsafe code and names its exceptions"

@@ -1,18 +1,19 @@
 //! The shape of the source: no import cycles between files, no test doubles in product code, and
 //! no `Cluster` below the top layer of `raft`.
 
+use super::{crates, metadata};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The path of a module, with its crate's folder first.
+/// The path of a module, with its crate's name first.
 type Module = Vec<String>;
 
 /// The code of every module that is not a test, without comments and blank lines.
 fn sources() -> BTreeMap<Module, String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut sources = BTreeMap::new();
-    for folder in entries(&root).filter(|folder| folder.join("src").is_dir()) {
-        collect(&folder.join("src"), &[stem(&folder)], &mut sources);
+    for (name, package) in crates(&metadata()) {
+        let dir = package.manifest_path.with_file_name("src");
+        collect(dir.as_std_path(), &[name], &mut sources);
     }
     sources
 }

@@ -148,7 +148,8 @@ pub fn components() -> PathBuf {
 }
 
 fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+    let testkit = Path::new(env!("CARGO_MANIFEST_DIR"));
+    testkit.parent().and_then(Path::parent).unwrap()
 }
 
 /// Keeps prerequisites out of the quick suite even on machines that happen to have them.
