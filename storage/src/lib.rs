@@ -3,19 +3,9 @@
 //! Nothing is reported as done before it would survive a power cut. After the first failed write or
 //! fsync the Raft log poisons itself and tells the node to stop.
 
-#[cfg(feature = "postgres")]
-pub mod archive;
-/// Without `postgres`: only the row projection and filter, which reading segments needs.
-#[cfg(not(feature = "postgres"))]
-pub mod archive {
-    pub mod filter;
-    pub mod project;
-    mod text;
-}
 pub mod audit;
 pub mod backup;
 pub mod boot;
-pub mod database;
 pub mod disk;
 pub mod disk_space;
 pub mod identity;
@@ -23,8 +13,6 @@ pub mod log;
 pub mod network;
 mod note;
 pub mod outbox;
-#[cfg(feature = "postgres")]
-mod postgres;
 pub mod progress;
 pub mod records;
 pub mod segments;
@@ -32,8 +20,6 @@ pub mod snapshot;
 pub mod snapshot_body;
 pub mod start;
 pub mod state;
-#[cfg(feature = "postgres")]
-pub mod web3signer;
 
 pub use audit::{AuditError, AuditLog, AuditOptions, AuditStats};
 pub use boot::{Boot, PeerBook};

@@ -3,9 +3,9 @@
 use crate::progress::Progress;
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_postgres::archive::{Archive, ArchiveDb, ArchivedCluster, Gap};
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::archive::{Archive, ArchiveDb, ArchivedCluster, Gap};
 
 /// Rows per query: a few megabytes.
 const PAGE_ROWS: usize = 5_000;

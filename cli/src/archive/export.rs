@@ -127,7 +127,7 @@ impl Export {
 #[cfg(feature = "postgres")]
 async fn export_database(
     args: &ExportArgs,
-    config: &consigner_storage::archive::ArchiveDb,
+    config: &consigner_postgres::archive::ArchiveDb,
     selection: &KeySelection,
 ) -> Result<Export> {
     use super::database::{Database, read_rows};

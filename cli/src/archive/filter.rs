@@ -2,9 +2,9 @@
 
 use crate::records::parse_time_or_age;
 use clap::{Args, ValueEnum};
+use consigner_postgres::archive::filter::{RowFilter, SHOWN_MAX};
+use consigner_postgres::archive::project::Table;
 use consigner_rules::{Network, PublicKey};
-use consigner_storage::archive::filter::{RowFilter, SHOWN_MAX};
-use consigner_storage::archive::project::Table;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
@@ -126,9 +126,9 @@ fn parse_range(text: &str) -> Result<RangeInclusive<u64>, String> {
 mod tests {
     use super::*;
     use clap::Parser as _;
+    use consigner_postgres::archive::project::Projection;
     use consigner_rules::archive::ArchiveRow;
     use consigner_rules::{AgreedDuty, Change, Root};
-    use consigner_storage::archive::project::Projection;
 
     #[derive(clap::Parser)]
     struct CommandLine {

@@ -63,7 +63,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
 #[cfg(feature = "postgres")]
 pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     use crate::{Exit, output};
-    use consigner_storage::archive::{ArchiveError, ErrorKind, Roles, migrate};
+    use consigner_postgres::archive::{ArchiveError, ErrorKind, Roles, migrate};
 
     let database = args.db.database()?.ok_or_else(|| {
         usage("no database specified: use --url, or --config with a node's configuration file")

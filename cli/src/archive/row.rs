@@ -1,9 +1,9 @@
 //! A row as `archive show` prints it.
 
 use crate::records::escaped;
+use consigner_postgres::archive::project::{Marks, Projection, unescape};
 use consigner_rules::AgreedDuty;
 use consigner_rules::archive::ArchiveRow;
-use consigner_storage::archive::project::{Marks, Projection, unescape};
 use serde::Serialize;
 
 /// The JSON's name for a message that the cluster agreed to sign. The holders of a threshold key may

@@ -8,8 +8,8 @@ use crate::exit::CommandResult;
 use crate::records::{keep_newest, print_json};
 use crate::{Exit, output};
 use clap::Args;
+use consigner_postgres::archive::project::Projection;
 use consigner_rules::Change;
-use consigner_storage::archive::project::Projection;
 use std::collections::VecDeque;
 
 #[derive(Debug, Args)]

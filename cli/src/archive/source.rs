@@ -7,9 +7,9 @@ use crate::run::load_config;
 use clap::{Args, ValueEnum};
 use consigner_base::error::one_line;
 use consigner_node::config::Config;
+use consigner_postgres::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use consigner_rules::Root;
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -168,7 +168,7 @@ fn print_report(result: &ClusterReport) {
 
 #[cfg(feature = "postgres")]
 async fn verify_database(
-    config: &consigner_storage::archive::ArchiveDb,
+    config: &consigner_postgres::archive::ArchiveDb,
     args: &VerifyArgs,
     live: Option<&LiveCluster>,
 ) -> Result<Vec<ClusterReport>> {
@@ -194,7 +194,7 @@ async fn verify_database(
         let live = live.filter(|_| is_live);
         let mark = live.and_then(|live| live.mark);
 
-        let report = consigner_storage::archive::verify(
+        let report = consigner_postgres::archive::verify(
             &mut archive,
             cluster,
             mark,

@@ -20,12 +20,12 @@ use consigner_base::error::Result;
 use consigner_base::{bail, time};
 use consigner_node::archive::list_first_keys;
 use consigner_node::files;
+use consigner_postgres::web3signer::{
+    self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb,
+};
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey};
-use consigner_storage::web3signer::{
-    self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb,
-};
 use serde_json::json;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -361,9 +361,9 @@ fn print_result(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_postgres::web3signer::SignerValidator;
     use consigner_rules::command::ImportedAttestation;
     use consigner_rules::{HistoryImport, Root};
-    use consigner_storage::web3signer::SignerValidator;
     use std::os::unix::fs::PermissionsExt as _;
 
     fn args(ca: Option<&str>, insecure: bool) -> DbArgs {

@@ -3,7 +3,7 @@
 //! The sidecar cannot tell which key a keystore holds, so any sign of such keys stops all imports.
 
 use consigner_node::config::Settings;
-use consigner_storage::database::PasswordSource;
+use consigner_postgres::database::PasswordSource;
 use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -63,7 +63,7 @@ async fn sign_of_keys(
 /// Connects without TLS, as Web3Signer may with a plain URL.
 #[cfg(feature = "postgres")]
 async fn has_enabled_validators(url: &str, password: &PasswordSource) -> Result<bool, String> {
-    use consigner_storage::web3signer::{self, ServerProof, Web3SignerDb};
+    use consigner_postgres::web3signer::{self, ServerProof, Web3SignerDb};
 
     let database = Web3SignerDb {
         url: url.to_owned(),

@@ -11,7 +11,7 @@ use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{
     self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, values,
 };
-use consigner_storage::database::PasswordSource;
+use consigner_postgres::database::PasswordSource;
 use std::net::SocketAddr;
 
 /// What a launcher asks for.

@@ -7,7 +7,7 @@
 )]
 
 #[cfg(feature = "postgres")]
-#[path = "../../../storage/tests/support/archive_db.rs"]
+#[path = "../../../storage/postgres/tests/support/archive_db.rs"]
 mod archive_db;
 mod common;
 

@@ -5,13 +5,13 @@
 use crate::common;
 use crate::common::{attestation, deployment, mainnet, output, patiently, start_dev};
 use consigner_dev::signing::{Signed, public_keys};
+use consigner_postgres::archive::{
+    ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate,
+};
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
-use consigner_storage::archive::{
-    ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate,
-};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 use serde_json::Value;

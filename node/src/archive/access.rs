@@ -7,13 +7,13 @@ use crate::config::PostgresConfig;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 use consigner_base::time::{Ticker, now_ms};
+use consigner_postgres::archive::filter::RowFilter;
+use consigner_postgres::archive::{
+    Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind, ServerProof, check_network,
+};
 use consigner_raft::{Cluster, Maintenance, Recorded};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
-use consigner_storage::archive::filter::RowFilter;
-use consigner_storage::archive::{
-    Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind, ServerProof, check_network,
-};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,10 +2,10 @@
 //! batches, because the cursor can only point between entries.
 
 use consigner_base::error::one_line;
+use consigner_postgres::archive::{ArchiveError, ErrorKind};
 use consigner_raft::{Cluster, Recorded, RecordedError};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::codec;
-use consigner_storage::archive::{ArchiveError, ErrorKind};
 use std::time::Duration;
 
 /// Entries read from the outbox at a time. Each entry has at most 256 KiB.

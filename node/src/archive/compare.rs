@@ -5,9 +5,9 @@
 
 use super::batch::read_outbox;
 use super::writer::Writer;
+use consigner_postgres::archive::{ArchiveError, ErrorKind};
 use consigner_raft::Cluster;
 use consigner_rules::archive::ArchiveCursor;
-use consigner_storage::archive::{ArchiveError, ErrorKind};
 
 /// The log range `(after, upto]` that is still to be compared.
 pub(super) struct Comparison {

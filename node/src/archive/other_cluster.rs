@@ -1,9 +1,9 @@
 //! Warnings about two clusters that share an archive, and so probably their keys.
 
 use consigner_base::time::format_ms;
+use consigner_postgres::archive::{ArchiveError, ErrorKind, OtherWriter};
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::archive::{ArchiveError, ErrorKind, OtherWriter};
 use std::time::Duration;
 
 /// A newer cluster that has not written to the archive for this long is considered stopped: a

@@ -2,8 +2,8 @@
 
 use consigner_api::wire::{CursorView, ExportFailure, ExporterState, ExporterStatus};
 use consigner_base::time::now_ms;
+use consigner_postgres::archive::{ArchiveError, ErrorKind};
 use consigner_rules::archive::ArchiveCursor;
-use consigner_storage::archive::{ArchiveError, ErrorKind};
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;

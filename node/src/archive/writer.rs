@@ -5,11 +5,11 @@ use super::batch::{Batch, BatchSize};
 use super::other_cluster::{SUCCESSOR_SILENT, describe_other_writer, superseded_error};
 use super::status::SharedStatus;
 use consigner_base::error::one_line;
+use consigner_postgres::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind};
 use consigner_raft::{AdvanceError, Cluster, Maintenance, ProposeError};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::{Command, PublicKey};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind};
 use std::time::{Duration, Instant};
 
 /// How long to wait until this node has applied everything that was committed.

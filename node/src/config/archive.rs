@@ -3,7 +3,7 @@
 
 use super::keys::{Key, Rows as _, Setting, TABLE};
 use super::resolve::Resolver;
-use consigner_storage::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+use consigner_postgres::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::time::Duration;
 
 /// See `archive.*` in [`TABLE`].
@@ -34,7 +34,7 @@ pub struct PostgresConfig {
 /// A larger share would leave no room for the log and the snapshots.
 const SHARE_PERCENT_MAX: u64 = 80;
 
-/// Keeps a transaction to about a second and some ten megabytes of parameters. `storage` may add
+/// Keeps a transaction to about a second and some ten megabytes of parameters. The writer may add
 /// one more entry.
 const BATCH_ROWS_MAX: u64 = 50_000;
 

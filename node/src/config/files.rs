@@ -15,7 +15,7 @@ use consigner_base::error::one_line;
 use consigner_keys::remote::{ClientSecret, VaultAuth, VaultConfig};
 use consigner_keys::source::{LoosePermissions, Passwords};
 use consigner_net::oauth::KeySet;
-use consigner_storage::database::{PasswordSource, ServerProof};
+use consigner_postgres::database::{PasswordSource, ServerProof};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 

@@ -8,7 +8,7 @@
     reason = "tests"
 )]
 
-#[path = "../../../storage/tests/support/archive_db.rs"]
+#[path = "../../../storage/postgres/tests/support/archive_db.rs"]
 mod archive_db;
 mod backfill;
 mod eip3076;

@@ -6,8 +6,8 @@ use consigner_api::wire::{BackfillReport, ExportFailure, ExporterState, Exporter
 use consigner_api::{ArchiveAccess, ArchiveAccessError};
 use consigner_node::archive::{DatabaseArchive, start};
 use consigner_node::config::archive::PostgresConfig;
+use consigner_postgres::archive::{Archive, ArchiveDb, Roles, VerifyReport, migrate, verify};
 use consigner_raft::{Committer, DiskOptions, Leadership, Maintenance, OutboxOptions};
-use consigner_storage::archive::{Archive, ArchiveDb, Roles, VerifyReport, migrate, verify};
 use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 use consigner_testkit::wait::Deadline;
 use consigner_testkit::wait::until;

@@ -3,11 +3,11 @@
 use crate::site::Site;
 use crate::support::KEY;
 use consigner_api::ArchiveAccess as _;
+use consigner_postgres::archive::migrate;
 use consigner_raft::{OutboxMode, OutboxOptions};
 use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::archive::migrate;
 use consigner_testkit::postgres::{OWNER, Postgres, WRITER};
 
 pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &Postgres) {

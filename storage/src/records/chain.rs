@@ -11,10 +11,10 @@ use super::finding::FINDINGS_MAX;
 
 /// The end of a hash chain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct ChainHead<H = [u8; 32]> {
+pub struct ChainHead<H = [u8; 32]> {
     /// The last line number or log index that it covers.
-    pub(crate) seq: u64,
-    pub(crate) hash: H,
+    pub seq: u64,
+    pub hash: H,
 }
 
 /// For the archive, the hash is paired with the number of rows.
@@ -28,17 +28,17 @@ impl From<ArchiveCursor> for ChainHead<(u64, Root)> {
 }
 
 /// What a record says about its position in the chain.
-pub(crate) struct Link<H = [u8; 32]> {
+pub struct Link<H = [u8; 32]> {
     /// The first line number or log index that it covers.
-    pub(crate) first: u64,
+    pub first: u64,
     /// The hash that it continues; `None` if that is unreadable.
-    pub(crate) prev: Option<H>,
-    pub(crate) end: ChainHead<H>,
+    pub prev: Option<H>,
+    pub end: ChainHead<H>,
 }
 
 impl Link<(u64, Root)> {
     /// The link of a segment or a batch.
-    pub(crate) fn between(before: ArchiveCursor, end: ArchiveCursor) -> Self {
+    pub fn between(before: ArchiveCursor, end: ArchiveCursor) -> Self {
         Self {
             first: before.index.saturating_add(1),
             prev: Some((before.rows, before.chain)),
@@ -49,7 +49,7 @@ impl Link<(u64, Root)> {
 
 /// How a record fails to continue the chain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Break {
+pub enum Break {
     /// Records in between are missing.
     Skips,
     /// It starts before the end of the chain.
@@ -60,25 +60,25 @@ pub(crate) enum Break {
 
 /// A position and hash of the chain that is known from an independent source.
 #[derive(Clone, Copy)]
-pub(crate) struct Witness<H = [u8; 32]> {
+pub struct Witness<H = [u8; 32]> {
     /// The name of that source, for messages.
-    pub(crate) name: &'static str,
-    pub(crate) head: ChainHead<H>,
+    pub name: &'static str,
+    pub head: ChainHead<H>,
 }
 
 /// Walks a chain link by link, compares it with witnesses, and collects findings of type `F`.
-pub(crate) struct Verifier<F, H = [u8; 32]> {
+pub struct Verifier<F, H = [u8; 32]> {
     /// The end of the last link; while it is `None`, any link may start the chain.
-    pub(crate) head: Option<ChainHead<H>>,
+    pub head: Option<ChainHead<H>>,
     /// The witnesses that have not been compared yet.
-    pub(crate) witnesses: Vec<Witness<H>>,
+    pub witnesses: Vec<Witness<H>>,
     /// The first [`FINDINGS_MAX`] findings, and how many more there are.
-    pub(crate) findings: Vec<F>,
-    pub(crate) more_findings: u64,
+    pub findings: Vec<F>,
+    pub more_findings: u64,
 }
 
 impl<F, H: Copy + PartialEq> Verifier<F, H> {
-    pub(crate) fn new(
+    pub fn new(
         head: Option<ChainHead<H>>,
         witnesses: impl IntoIterator<Item = Witness<H>>,
     ) -> Self {
@@ -92,7 +92,7 @@ impl<F, H: Copy + PartialEq> Verifier<F, H> {
 
     /// Moves to the end of `link` even if it breaks the chain, so that one bad record does not hide
     /// the next.
-    pub(crate) fn follow(&mut self, link: &Link<H>) -> Option<Break> {
+    pub fn follow(&mut self, link: &Link<H>) -> Option<Break> {
         let head = self.head.replace(link.end)?;
         match link.first.cmp(&head.seq.saturating_add(1)) {
             Ordering::Greater => Some(Break::Skips),
@@ -103,18 +103,14 @@ impl<F, H: Copy + PartialEq> Verifier<F, H> {
 
     /// Compares the witnesses within `positions` with `hash`, removing each one that it compares.
     /// Returns the first that disagrees.
-    pub(crate) fn compare(
-        &mut self,
-        positions: impl RangeBounds<u64>,
-        hash: H,
-    ) -> Option<Witness<H>> {
+    pub fn compare(&mut self, positions: impl RangeBounds<u64>, hash: H) -> Option<Witness<H>> {
         let mut in_range = self
             .witnesses
             .extract_if(.., |witness| positions.contains(&witness.head.seq));
         in_range.find(|witness| witness.head.hash != hash)
     }
 
-    pub(crate) fn report(&mut self, finding: F) {
+    pub fn report(&mut self, finding: F) {
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(finding);
         } else {

@@ -8,7 +8,7 @@ mod chain;
 mod directory;
 mod finding;
 
-pub(crate) use chain::{Break, ChainHead, Link, Verifier, Witness};
+pub use chain::{Break, ChainHead, Link, Verifier, Witness};
 pub use directory::FileError;
 pub(crate) use directory::{Directory, FileWriter, failed, numbered};
 pub use finding::{FINDINGS_MAX, Finding, Progress};

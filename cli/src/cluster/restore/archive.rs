@@ -6,9 +6,9 @@
 use crate::run::load_config;
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_postgres::database::ArchiveDb;
 use consigner_raft::restore::Records;
 use consigner_rules::command::ClusterIdentity;
-use consigner_storage::database::ArchiveDb;
 use std::path::Path;
 
 /// Reads the archive named in the configuration `file`. The archive must hold records of `old`, the
@@ -55,8 +55,8 @@ async fn read_records(
     new: &ClusterIdentity,
 ) -> Result<Records> {
     use consigner_base::error::Error;
+    use consigner_postgres::archive::{ArchiveError, check_network};
     use consigner_raft::restore::{RecordsKind, Removal};
-    use consigner_storage::archive::{ArchiveError, check_network};
     let name = database.address();
     let with_hint = |source: ArchiveError| {
         let hint = "if you have another source, you can restore without --archive; the restored \

@@ -4,8 +4,8 @@ use crate::doctor::report::CheckResult;
 use consigner_api::cluster_health::ARCHIVE_LAG_MAX_S;
 use consigner_api::wire::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig};
+use consigner_postgres::database::{ChannelBinding, PasswordSource, ServerProof};
 use consigner_raft::OutboxLevel;
-use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
 
 /// Checks TLS, client certificate and channel binding of the database connection.
 pub fn check_connection(postgres: Option<&PostgresConfig>) -> CheckResult {

@@ -15,10 +15,10 @@ use consigner_api::client::{CallError, RETRY_TIMEOUT, keys, retry};
 use consigner_api::wire::Deletion;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
+use consigner_postgres::web3signer::Web3SignerError;
+use consigner_postgres::web3signer::moves::{self, Way};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
-use consigner_storage::web3signer::Web3SignerError;
-use consigner_storage::web3signer::moves::{self, Way};
 
 const EXAMPLES: &str = "Examples:
   consigner keys hand-back --dir cluster --pubkey 0x93247f.. \\

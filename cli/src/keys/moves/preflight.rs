@@ -8,10 +8,10 @@ use crate::keys::import::BATCH;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
+use consigner_postgres::web3signer::moves::Way;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey, Root};
-use consigner_storage::web3signer::moves::Way;
 use std::collections::BTreeMap;
 
 /// How many epochs a record may be ahead of the clock. Floors and repaired watermarks are a few

@@ -12,11 +12,11 @@ use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
+use consigner_postgres::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::threshold::census::Standing;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{Network, PublicKey, Root};
-use consigner_storage::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Tracks which side signs with each key, and decides whether the key can move.
 
+use consigner_postgres::web3signer::SignerRecords;
+use consigner_postgres::web3signer::moves::Move;
 use consigner_rules::PublicKey;
-use consigner_storage::web3signer::SignerRecords;
-use consigner_storage::web3signer::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -188,7 +188,7 @@ fn is_under_way(pending: &Move) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_storage::web3signer::SignerValidator;
+    use consigner_postgres::web3signer::SignerValidator;
 
     const KEY: PublicKey = PublicKey([7; 48]);
 

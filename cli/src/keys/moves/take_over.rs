@@ -23,10 +23,10 @@ use consigner_key_services::fetcher;
 use consigner_keys::DecryptPool;
 use consigner_keys::source::{Loading, LoosePermissions};
 use consigner_node::source::{self, Gathered};
+use consigner_postgres::web3signer::moves::Way;
+use consigner_postgres::web3signer::{self, SignerRecords};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::census::spare_holders;
-use consigner_storage::web3signer::moves::Way;
-use consigner_storage::web3signer::{self, SignerRecords};
 use std::sync::Arc;
 
 /// A database that is in use has an attestation within this many epochs (about an hour on mainnet);

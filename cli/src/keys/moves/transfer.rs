@@ -7,10 +7,10 @@ use consigner_api::client::keys::ImportTerms;
 use consigner_api::client::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
+use consigner_postgres::web3signer::moves::{self, SwitchedOff};
+use consigner_postgres::web3signer::{Web3SignerDb, Web3SignerError};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{PublicKey, Root};
-use consigner_storage::web3signer::moves::{self, SwitchedOff};
-use consigner_storage::web3signer::{Web3SignerDb, Web3SignerError};
 use std::time::{Duration, Instant};
 
 /// The deadline of one import call across all endpoints. Each import is announced in Web3Signer's

@@ -5,8 +5,8 @@ use crate::common::{START, STOP, attestation, deployment, mainnet, output, start
 use consigner_api::client::ClusterClient;
 use consigner_dev::faults;
 use consigner_dev::signing::{Chain, Signed, public_keys, sign};
+use consigner_postgres::archive::{Archive, Roles, migrate, verify};
 use consigner_rules::PublicKey;
-use consigner_storage::archive::{Archive, Roles, migrate, verify};
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};

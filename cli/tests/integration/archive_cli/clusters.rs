@@ -3,11 +3,11 @@
 
 use super::{DEADLINE, archive, archive_json, interchange, targets};
 use crate::archive_db::archive_db;
+use consigner_postgres::archive::{Roles, migrate};
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
-use consigner_storage::archive::{Roles, migrate};
 use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 use serde_json::Value;
 use std::path::Path;

@@ -3,7 +3,7 @@
 use crate::config::tests::{MINIMAL, loaded};
 use crate::config::{Config, ConfigError};
 #[cfg(feature = "postgres")]
-use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
+use consigner_postgres::database::{ChannelBinding, PasswordSource, ServerProof};
 use std::path::Path;
 use std::time::Duration;
 

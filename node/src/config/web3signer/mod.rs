@@ -16,7 +16,7 @@ use super::error::{Origin, Problem};
 use super::keys::{KEYS, TABLE};
 use super::settings::{FlagValue, Settings};
 use super::tree::Tree;
-use consigner_storage::database::PasswordSource;
+use consigner_postgres::database::PasswordSource;
 use given::{OptionValue, is_web3signers};
 use launcher::Launch;
 use options::Meaning;

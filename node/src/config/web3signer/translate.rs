@@ -7,7 +7,7 @@ use crate::config::error::{Origin, Problem};
 use crate::config::keys::{self, Form, Key, TABLE};
 use crate::config::settings::Settings;
 use consigner_keys::remote::SecretText;
-use consigner_storage::database::{Password, PasswordSource};
+use consigner_postgres::database::{Password, PasswordSource};
 use std::path::Path;
 
 /// Web3Signer's default.

@@ -3,11 +3,11 @@
 
 use super::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
 use crate::support::DEADLINE;
-use consigner_raft::Committer;
-use consigner_rules::{ArchiveCursor, ArchiveRow, Command, Outcome, State};
-use consigner_storage::archive::{
+use consigner_postgres::archive::{
     Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate,
 };
+use consigner_raft::Committer;
+use consigner_rules::{ArchiveCursor, ArchiveRow, Command, Outcome, State};
 use consigner_testkit::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
 
 /// Entries per batch, and rows read at a time: few, so that there are many batches and many

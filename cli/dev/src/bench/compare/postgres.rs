@@ -7,7 +7,7 @@ use crate::bench::scratch::Scratch;
 use crate::bench::slot::{Measurements, SLOTS_PER_ROUND, positions_on_duty};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_storage::web3signer::protection::{self, Attestation, Protection, Verdict};
+use consigner_postgres::web3signer::protection::{self, Attestation, Protection, Verdict};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

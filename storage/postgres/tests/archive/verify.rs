@@ -1,9 +1,9 @@
 //! An intact archive verifies: as the reader role, through the pooler, and while the exporter
 //! writes.
 
+use consigner_postgres::archive::{ArchiveDb, ChannelBinding, verify};
 use consigner_rules::Root;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
-use consigner_storage::archive::{ArchiveDb, ChannelBinding, verify};
 
 use crate::common::{Route, Servers, begin, vote};
 use crate::life::archived;

@@ -13,7 +13,7 @@ use super::project::Table;
 use super::read::Gap;
 use super::rows::Stored;
 use super::verify_report::{RowLocation, VerifyReport};
-use crate::records::{Break, ChainHead, Finding, Link, Verifier, Witness};
+use consigner_storage::records::{Break, ChainHead, Finding, Link, Verifier, Witness};
 
 /// A row of the table `batches`.
 pub(super) struct Batch {

@@ -7,7 +7,7 @@ use consigner_rules::primitives::ClusterId;
 use serde::{Serialize, Serializer};
 
 use super::read::Gap;
-use crate::records::Finding;
+use consigner_storage::records::Finding;
 
 /// The result; serialized as the `details` of `archive verify --json`.
 #[derive(Debug, Clone, Serialize)]
@@ -24,7 +24,7 @@ pub struct VerifyReport {
     pub tables: Vec<(&'static str, u64)>,
     /// Losses that the archive itself records; they are not faults.
     pub gaps: Vec<Gap>,
-    /// The first [`crate::records::FINDINGS_MAX`] faults, in log order.
+    /// The first [`consigner_storage::records::FINDINGS_MAX`] faults, in log order.
     #[serde(serialize_with = "with_kind")]
     pub faults: Vec<Finding<RowLocation>>,
     /// How many more there are.

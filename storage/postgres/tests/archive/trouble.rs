@@ -1,8 +1,8 @@
 //! What happens to a database that is used: it turns read-only, fills up, hangs, dies. Nothing is
 //! half written, the reason is precise, and the next attempt succeeds by itself.
 
+use consigner_postgres::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster};
 use std::time::{Duration, Instant};
 use tokio_postgres::NoTls;
 

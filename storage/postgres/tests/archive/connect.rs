@@ -1,7 +1,7 @@
 //! Who does not prove who it is gets the precise reason; what is renewed on the disk is used by the
 //! next connection.
 
-use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+use consigner_postgres::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use consigner_testkit::need;
 use consigner_testkit::wait::eventually;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Maxima of everything, the views that Web3Signer's tools read, and the queries of the document.
 
+use consigner_postgres::archive::{Archive, ArchivedCluster, migrate, verify};
+use consigner_postgres::web3signer::{self, PasswordSource, ServerProof, Web3SignerDb};
 use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{HighWatermark, HistoryImport};
-use consigner_storage::archive::{Archive, ArchivedCluster, migrate, verify};
-use consigner_storage::web3signer::{self, PasswordSource, ServerProof, Web3SignerDb};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use tokio_postgres::{Client, Error, Statement};
 
 use super::error::{failed, reading};
 use super::{Web3SignerDb, Web3SignerError, connect};
-use crate::postgres::Session;
+use crate::connection::Session;
 
 /// Keys and indexes come after the rows, which is faster. Web3Signer has two indexes on the same
 /// columns too.

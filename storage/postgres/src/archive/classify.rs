@@ -12,7 +12,7 @@ use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 
 use super::error::{ArchiveError, ErrorKind};
-use crate::postgres::{ConnectFault, certificate_problem};
+use crate::connection::{ConnectFault, certificate_problem};
 
 /// A table, column or function is missing.
 const MISSING_OBJECT_STATES: [SqlState; 4] = [

@@ -91,8 +91,8 @@ fn everything(servers: &Servers, database: &str) -> Vec<u64> {
 async fn renumbered(
     servers: &Servers,
     database: &str,
-    archive: &mut consigner_storage::archive::Archive,
-    cluster: &consigner_storage::archive::ArchivedCluster,
+    archive: &mut consigner_postgres::archive::Archive,
+    cluster: &consigner_postgres::archive::ArchivedCluster,
     head: &ArchiveCursor,
 ) {
     servers.postgres.sql(

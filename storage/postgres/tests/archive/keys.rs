@@ -1,8 +1,8 @@
 //! Which cluster holds which keys, according to the rows of several clusters.
 
+use consigner_postgres::archive::migrate;
 use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
-use consigner_storage::archive::migrate;
 
 use crate::common::{Route, Servers, begin, identity, key, vote};
 use crate::life::write;

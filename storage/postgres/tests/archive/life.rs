@@ -1,12 +1,12 @@
 //! A fixture: an archive with a few thousand rows of all kinds, and the expected results.
 
+use consigner_postgres::archive::{Archive, ArchivedCluster};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{
     Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock,
 };
 use consigner_rules::interchange::{Interchange, add_change, add_history};
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
-use consigner_storage::archive::{Archive, ArchivedCluster};
 
 use crate::common::{Route, Servers, begin, key};
 

@@ -1,7 +1,7 @@
 //! The way to an archive in the test's Postgres; other crates' tests include this file, as the test
-//! kit cannot depend on `storage`.
+//! kit cannot depend on this crate.
 
-use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+use consigner_postgres::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use consigner_testkit::postgres::Postgres;
 use std::time::Duration;
 

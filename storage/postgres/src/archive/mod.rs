@@ -46,7 +46,7 @@ pub use verify::verify;
 pub use verify_report::{RowLocation, VerifyReport};
 pub use write::BATCH_ROWS_MAX;
 
-use crate::postgres::Session;
+use crate::connection::Session;
 
 /// A connection to the archive.
 pub struct Archive {

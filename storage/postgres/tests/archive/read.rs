@@ -1,10 +1,10 @@
 //! Rows come back as they were written, by range and by filter.
 
+use consigner_postgres::archive::filter::{RowFilter, SHOWN_MAX};
+use consigner_postgres::archive::project::{Projection, Table};
+use consigner_postgres::archive::verify;
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{AgreedDuty, Change};
-use consigner_storage::archive::filter::{RowFilter, SHOWN_MAX};
-use consigner_storage::archive::project::{Projection, Table};
-use consigner_storage::archive::verify;
 use std::collections::BTreeSet;
 
 use crate::common::{Servers, begin, history, identity, key};
@@ -82,8 +82,8 @@ async fn rows_come_back_whole_and_in_order() {
 }
 
 async fn questions(
-    archive: &mut consigner_storage::archive::Archive,
-    cluster: &consigner_storage::archive::ArchivedCluster,
+    archive: &mut consigner_postgres::archive::Archive,
+    cluster: &consigner_postgres::archive::ArchivedCluster,
     rows: &[ArchiveRow],
 ) {
     type Matches = Box<dyn Fn(&ArchiveRow) -> bool>;

@@ -1,7 +1,7 @@
 //! The writer adds, the reader looks, and neither can do anything else: not to tables, not to
 //! partitions.
 
-use consigner_storage::archive::ArchiveDb;
+use consigner_postgres::archive::ArchiveDb;
 
 use crate::common::{Route, Servers, batch, begin, one_of_each};
 use consigner_testkit::postgres::{Postgres, READER, WRITER};

@@ -1,6 +1,6 @@
 //! Tables of every age, and clusters that are not alone.
 
-use consigner_storage::archive::{ErrorKind, Roles, migrate};
+use consigner_postgres::archive::{ErrorKind, Roles, migrate};
 
 use crate::common::{Route, Servers, identity, roles};
 use consigner_testkit::postgres::{OWNER, READER, WRITER};
@@ -145,7 +145,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
 async fn versions(
     servers: &Servers,
     database: &str,
-    archive: &mut consigner_storage::archive::Archive,
+    archive: &mut consigner_postgres::archive::Archive,
 ) {
     let sql = |text: &str| servers.postgres.sql(database, text);
     archive.check_schema().await.unwrap();

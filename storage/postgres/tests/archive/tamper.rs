@@ -1,10 +1,10 @@
 //! Verification detects and locates every change by an attacker with full database rights.
 
+use consigner_postgres::archive::project::{Projection, Table};
+use consigner_postgres::archive::{Archive, ArchivedCluster, RowLocation, verify};
 use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::ClusterIdentity;
-use consigner_storage::archive::project::{Projection, Table};
-use consigner_storage::archive::{Archive, ArchivedCluster, RowLocation, verify};
 use consigner_storage::records::Finding;
 
 use crate::common::{Route, Servers, begin};

@@ -211,7 +211,8 @@ where
     // A pending query reports the same error, so it is only logged here.
     let driver = tokio::spawn(async move {
         if let Err(error) = connection.await {
-            tracing::debug!(%error, "the connection to Postgres ended");
+            // Released log filters name this target.
+            tracing::debug!(target: "consigner_storage::postgres", %error, "the connection to Postgres ended");
         }
     });
     Session { client, driver }

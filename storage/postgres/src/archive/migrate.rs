@@ -118,6 +118,8 @@ impl Archive {
 
         apply(self, &Roles::default()).await?;
         tracing::warn!(
+            // Released log filters name this target.
+            target: "consigner_storage::archive::migrate",
             "the database had no archive schema; the schema was created, and belongs to the role \
              of the nodes"
         );

@@ -1,14 +1,14 @@
 //! A server, two routes to it, and rows to write.
 
+use consigner_postgres::archive::{
+    Archive, ArchiveDb, ArchiveError, ArchivedCluster, ChannelBinding, Roles, migrate,
+};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{
     ClusterIdentity, HistoryImport, ImportedAttestation, ImportedBlock,
 };
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
-use consigner_storage::archive::{
-    Archive, ArchiveDb, ArchiveError, ArchivedCluster, ChannelBinding, Roles, migrate,
-};
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! The archive against a real Postgres, direct and through a real PgBouncer.
-#![cfg(feature = "postgres")]
+#![cfg(feature = "driver")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -16,9 +16,9 @@ use consigner_rules::command::HighWatermark;
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use tokio_postgres::error::SqlState;
 
+use crate::connection::{self, ConnectFault, Session, Target};
 use crate::database::ChannelBinding;
 pub use crate::database::{PasswordSource, ServerProof};
-use crate::postgres::{self, ConnectFault, Session, Target};
 pub use error::Web3SignerError;
 
 /// The only supported schema version, which every current release of Web3Signer requires.
@@ -111,7 +111,7 @@ async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
         writable: false,
     };
 
-    postgres::connect(&target)
+    connection::connect(&target)
         .await
         .map_err(|fault| match fault {
             ConnectFault::Url(reason) => {
@@ -124,7 +124,7 @@ async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
                 Web3SignerError::permanent(format!("the password cannot be used: {reason}"))
             }
             ConnectFault::Connect(cause) | ConnectFault::ReadOnly(cause) => {
-                let reason = postgres::certificate_problem(&cause)
+                let reason = connection::certificate_problem(&cause)
                     .map(|reason| format!(": {reason}"))
                     .unwrap_or_default();
                 Web3SignerError::driver(&format!("cannot connect to the database{reason}"), &cause)

@@ -7,7 +7,7 @@ use consigner_base::dial;
 
 use super::classify::connect_error;
 use super::{Archive, ArchiveDb, ArchiveError, ErrorKind};
-use crate::postgres::{self, ConnectFault, Target};
+use crate::connection::{self, ConnectFault, Target};
 
 /// Extra time for reading password and certificates, on top of the deadline that the servers share.
 const FILES_DEADLINE: Duration = Duration::from_secs(1);
@@ -15,13 +15,13 @@ const FILES_DEADLINE: Duration = Duration::from_secs(1);
 impl ArchiveDb {
     /// Checks that [`ArchiveDb::connect`] can use the URL, without any I/O.
     pub fn check_url(&self) -> Result<(), ArchiveError> {
-        postgres::check_url(&self.url, &self.server).map_err(|fault| self.to_archive_error(fault))
+        connection::check_url(&self.url, &self.server).map_err(|fault| self.to_archive_error(fault))
     }
 
     /// Connects to the primary if there is one, because a standby may lag; otherwise to a standby.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
         // With a single host there is no choice to make, so any server is accepted.
-        let has_several_hosts = postgres::has_several_hosts(&self.url, &self.server);
+        let has_several_hosts = connection::has_several_hosts(&self.url, &self.server);
         match self.open(has_several_hosts).await {
             Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
             // Retry without requiring a primary: an error from a primary that is starting or
@@ -53,7 +53,7 @@ impl ArchiveDb {
 
         let result = dial::timeout_without_lookups(
             deadline + FILES_DEADLINE,
-            Box::pin(postgres::connect(&target)),
+            Box::pin(connection::connect(&target)),
         )
         .await;
         let session = result
