@@ -11,7 +11,7 @@ groups:
           description: >-
             The leader has failed to write to Postgres for five minutes. Signing goes on, and the rows wait on each node's disk, in its
             outbox. `consigner archive status` names the class of the error and its reason, and
-            docs/concepts/archive.md#when-the-database-fails says what to do for each class. The leader retries by itself.
+            docs/runbooks/postgres.md#when-the-database-fails says what to do for each class. The leader retries by itself.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivepaused
       - alert: ConsignerTwoClusters
         expr: increase(consigner_archive_errors_total{class="superseded"}[15m]) > 0
@@ -19,9 +19,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still runs, although a restored cluster has replaced it: stop one of the two clusters at once"
           description: >-
-            A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and share
-            no history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all nodes of one of
-            them now, usually the old one, and revoke their access to KMS or Vault. See docs/concepts/archive.md#after-a-restore.
+            A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and share no
+            history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all nodes of one of them
+            now, usually the old one, and revoke their access to KMS or Vault. See docs/runbooks/postgres.md#after-a-restore.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertwoclusters
       - alert: ConsignerArchiveContradicts
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0
@@ -29,11 +29,11 @@ groups:
         annotations:
           summary: "The archive does not hold what {{ $labels.instance }} expects ({{ $labels.class }})"
           description: >-
-            The database does not match the cluster. Either rows were altered (`conflict`), or it belongs to another cluster
-            (`foreign`), or it lacks rows that only an absent member may still have (`behind`, `hole`). Slashing protection does not
-            depend on the archive, but do not trust the archive until you know the cause. Run `consigner archive status`, then
-            `consigner archive verify`. Depending on the class, correct the URL, start the absent member or restore the database
-            (docs/concepts/archive.md#when-the-database-fails).
+            The database does not match the cluster. Either rows were altered (`conflict`), or it belongs to another cluster (`foreign`), or
+            it lacks rows that only an absent member may still have (`behind`, `hole`). Slashing protection does not depend on the archive,
+            but do not trust the archive until you know the cause. Run `consigner archive status`, then `consigner archive verify`.
+            Depending on the class, correct the URL, start the absent member or restore the database
+            (docs/runbooks/postgres.md#when-the-database-fails).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivecontradicts
       - alert: ConsignerArchiveGap
         expr: increase(consigner_archive_gaps_total[1h]) > 0
@@ -41,10 +41,10 @@ groups:
         annotations:
           summary: "Records are lost: {{ $labels.instance }} wrote a gap into the archive"
           description: >-
-            The database lost rows in a failover or a restore, and no member has them any more. The export goes on and slashing
-            protection is not affected, but the rows before the gap can no longer be proved genuine. `consigner archive status` names
-            the missing range. Restore a database backup that has those rows (docs/concepts/archive.md#lost-rows-and-gaps). To prevent
-            this, keep `archive.postgres.keep-confirmed` above your backup interval.
+            The database lost rows in a failover or a restore, and no member has them any more. The export goes on and slashing protection
+            is not affected, but the rows before the gap can no longer be proved genuine. `consigner archive status` names the missing
+            range. Restore a database backup that has those rows (docs/runbooks/postgres.md#lost-rows-and-gaps). To prevent this, keep
+            `archive.postgres.keep-confirmed` above your backup interval.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivegap
       - alert: ConsignerArchiveBehind
         expr: consigner_archive_lag_seconds > 900

@@ -49,9 +49,9 @@ groups:
         annotations:
           summary: "One more failure stops signing in cluster {{ $labels.cluster_id }}"
           description: >-
-            Only just enough voters are ready to form a quorum. The cluster signs, but the next failure or restart can stop every
-            validator. Pause upgrades and maintenance. `consigner cluster status` names the voters that are unreachable or not ready,
-            and says why. Bring them back, or replace a node whose disk is lost (docs/runbooks/members.md). This alert never fires for a
+            Only just enough voters are ready to form a quorum. The cluster signs, but the next failure or restart can stop every validator.
+            Pause upgrades and maintenance. `consigner cluster status` names the voters that are unreachable or not ready, and says why.
+            Bring them back, or replace a node whose disk is lost (docs/runbooks/members.md#replace-a-host). This alert never fires for a
             cluster of one node.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernonodetospare
       - alert: ConsignerLeaderFlaps
@@ -77,10 +77,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: >-
-            Prometheus has been unable to scrape this node for a minute. The other nodes sign as long as they are a majority. If
-            `consigner cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist`
-            and the firewall. Otherwise the end of the node's log says why it stopped. Start it again, or replace it if its disk is
-            lost (docs/runbooks/members.md).
+            Prometheus has been unable to scrape this node for a minute. The other nodes sign as long as they are a majority. If `consigner
+            cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist` and the
+            firewall. Otherwise the end of the node's log says why it stopped. Start it again, or replace it if its disk is lost
+            (docs/runbooks/members.md#replace-a-host).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernodedown
       - alert: ConsignerNodeNotReady
         expr: consigner_ready == 0
@@ -89,10 +89,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running, but cannot sign"
           description: >-
-            This node has answered 503 on `/ready` for a minute. Load balancers and the sidecar avoid it, but a client that knows only
-            this node misses its duties. `/ready` and `consigner cluster status` give the reason: the node reaches no quorum, cannot
-            open its keys, has a full disk, or is waiting after its start. docs/runbooks/troubleshooting.md says what to do in each
-            case.
+            This node has answered 503 on `/ready` for a minute. Load balancers and the sidecar avoid it, but a client that knows only this
+            node misses its duties. `/ready` and `consigner cluster status` give the reason: the node reaches no quorum, cannot open its
+            keys, has a full disk, or is waiting after its start. docs/runbooks/troubleshooting.md#can-the-cluster-sign says what to do in
+            each case.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernodenotready
       - alert: ConsignerDutiesUnanswered
         expr: sum without (reason) (increase(consigner_duties_lost_total{reason=~"unavailable|internal|abandoned"}[5m])) > 0
@@ -137,11 +137,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused a duty that nobody got signed ({{ $labels.reason }})"
           description: >-
-            Slashing protection refused a block or an attestation with 412, and no other request got that duty signed. The duty is
-            missed and the validator is safe. That is expected for an epoch or two after an outage, an import or a restore. Otherwise,
-            search the log for `refused to sign`, which names the key and the client, and check that client's beacon node and clock. If
-            the reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a refusal.
-            See docs/runbooks/troubleshooting.md#refused-with-412.
+            Slashing protection refused a block or an attestation with 412, and no other request got that duty signed. The duty is missed
+            and the validator is safe. That is expected for some minutes after an outage, an import or a restore
+            (docs/concepts/floors.md#how-long-a-pause-lasts). Otherwise, search the log for `refused to sign`, which names the key and the
+            client, and check that client's beacon node and clock. If the reason is `other_chain`, correct the client's network. Never move
+            the key to another signer to get around a refusal. See docs/runbooks/troubleshooting.md#refused-with-412.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
@@ -149,9 +149,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting sign requests ({{ $labels.outcome }})"
           description: >-
-            Sign requests got 401, 403 or 421 (`forbidden`), or 429 (`too_many`). If the caller is your validator client, it is missing
-            its duties. `consigner audit show --outcome refused` on that node names the caller and the reason. Correct the policy,
-            `api.clients`, the allowlist or the rate limit (docs/concepts/access.md#policy). If you do not know the caller, block its
+            Sign requests got 401, 403 or 421 (`forbidden`), or 429 (`too_many`). If the caller is your validator client, it is missing its
+            duties. `consigner audit show --outcome refused` on that node names the caller and the reason. Correct the policy,
+            `api.clients`, the allowlist or the rate limit (docs/reference/access.md#policy). If you do not know the caller, block its
             access to the listener.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesdenied
       - alert: ConsignerDutiesNotUnderstood
@@ -161,9 +161,9 @@ groups:
           summary: "{{ $labels.instance }} gets sign requests that are malformed or name an unknown key ({{ $labels.outcome }})"
           description: >-
             A client asks for a key that the cluster lacks (404), or sends requests that cannot be read (400). Those duties are missed.
-            Search the log for `not signed`, which names the key and the client. If the key has moved to another signer, remove it from
-            the client. If it belongs here, import it with its history (docs/concepts/keys.md#import). If the 400s began with a fork or
-            an upgrade of the client, upgrade the nodes.
+            Search the log for `not signed`, which names the key and the client. If the key has moved to another signer, remove it from the
+            client. If it belongs here, import it with its history (docs/runbooks/keys.md#import). If the 400s began with a fork or an
+            upgrade of the client, upgrade the nodes.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesnotunderstood
       - alert: ConsignerUnknownFork
         expr: increase(consigner_unknown_fork_requests_total[1h]) > 0
@@ -184,11 +184,10 @@ groups:
         annotations:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
           description: >-
-            These validators have not attested for 3 epochs, and those that are active are penalised in every epoch. `consigner keys
-            list --idle` names them, each with a reason (docs/concepts/keys.md#idle-validators), and `consigner history explain` says
-            what became of a validator's duty. If its requests do not arrive, check the validator client, its beacon node and its
-            connection to the nodes. Validators that await activation or have exited also count as idle. Delete the keys of those that
-            have exited.
+            These validators have not attested for 3 epochs, and those that are active are penalised in every epoch. `consigner keys list
+            --idle` names them, each with a reason (docs/runbooks/keys.md#idle-validators), and `consigner history explain` says what became
+            of a validator's duty. If its requests do not arrive, check the validator client, its beacon node and its connection to the
+            nodes. Validators that await activation or have exited also count as idle. Delete the keys of those that have exited.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
@@ -197,10 +196,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot open keys with {{ $labels.sealer }}: after a restart it would sign nothing"
           description: >-
-            For five minutes, the node has been unable to use its sealer: the KMS key, Vault or key file that opens the validator keys.
-            Keys that are open already go on signing, but a node that restarts could not open them again, so restart no node.
-            `consigner cluster status` shows the error. Unseal Vault, or restore the node's rights, credentials or key file
-            (docs/concepts/keys.md#common-errors). The node retries by itself.
+            For five minutes, the node has been unable to use its master key: the KMS key, Vault or key file that opens the validator keys.
+            Keys that are open already go on signing, but a node that restarts could not open them again, so restart no node. `consigner
+            cluster status` shows the error. Unseal Vault, or restore the node's rights, credentials or key file
+            (docs/runbooks/keys.md#common-errors). The node retries by itself.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersealerdown
       - alert: ConsignerKeysClosed
         expr: consigner_keys_closed > 0
@@ -209,10 +208,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot open {{ $value }} keys and does not sign with them"
           description: >-
-            The node cannot decrypt some validator keys, and answers 503 for them. If other nodes have those keys open, the sidecar
-            gets the signature there, but a load balancer may not. `consigner cluster status` names the master key or sealer that the
-            node lacks. Configure it as on the other nodes (docs/concepts/keys.md#common-errors). Do not restart a node that still has
-            the keys open.
+            The node cannot decrypt some validator keys, and answers 503 for them. If other nodes have those keys open, the sidecar gets the
+            signature there, but a load balancer may not. `consigner cluster status` names the master key or key service that the node
+            lacks. Configure it as on the other nodes (docs/runbooks/keys.md#common-errors). Do not restart a node that still has the keys
+            open.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysclosed
       - alert: ConsignerKeysClosedEverywhere
         expr: min by (job, cluster_id) (consigner_keys_closed * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
@@ -222,7 +221,7 @@ groups:
           summary: "No node of cluster {{ $labels.cluster_id }} can open all keys: validators are missing their duties"
           description: >-
             Every node answers 503 for some validators, because it cannot decrypt their keys. `consigner cluster status` names the master
-            key or sealer that the nodes lack. Restore it (docs/concepts/keys.md#common-errors). The nodes retry by themselves.
+            key or key service that the nodes lack. Restore it (docs/runbooks/keys.md#common-errors). The nodes retry by themselves.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysclosedeverywhere
       - alert: ConsignerDiskRefused
         expr: |
@@ -232,10 +231,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused a node whose disk was wiped, copied or rolled back"
           description: >-
-            A node has started on a disk that lacks records which it once acknowledged. The other nodes reject it, because it could help
-            to sign twice, so the cluster has one voter fewer. The log of the node that raised this alert names the refused node. Stop
-            the refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
-            (docs/runbooks/members.md). If most disks were rolled back, see docs/concepts/backup-and-restore.md#restore.
+            A node has started on a disk that lacks records which it once acknowledged. The other nodes reject it, because it could help to
+            sign twice, so the cluster has one voter fewer. The log of the node that raised this alert names the refused node. Stop the
+            refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
+            (docs/runbooks/members.md#replace-a-host). If most disks were rolled back, see docs/runbooks/restore.md#restore.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskrefused
       - alert: ConsignerFloorNeedsOperator
         expr: max by (job, cluster_id) (consigner_floor_needs_operator * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
@@ -244,10 +243,10 @@ groups:
         annotations:
           summary: "A floor keeps validators of cluster {{ $labels.cluster_id }} from attesting"
           description: >-
-            After an outage, an import or a restore, the cluster sets a floor, up to which everything counts as signed. This floor will
-            not clear by itself. Either attestations are refused only because their source epoch is below it, or wrong clocks have put
-            it into the future. `consigner cluster status` says which. If the chain is not justifying, run `consigner cluster resume
-            --beacon-url URL`. docs/runbooks/correct-a-floor.md has the steps, also for wrong clocks.
+            After an outage, an import or a restore, the cluster sets a floor, up to which everything counts as signed. This floor will not
+            clear by itself. Either attestations are refused only because their source epoch is below it, or wrong clocks have put it into
+            the future. `consigner cluster status` says which. If the chain is not justifying, run `consigner cluster resume --beacon-url
+            URL`. docs/concepts/floors.md#correct-a-floor has the steps, also for wrong clocks.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerfloorneedsoperator
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.

@@ -9,10 +9,10 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has reached disk.warn-percent"
           description: >-
-            The file system of the data directory has reached `disk.warn-percent`, which is 80 % by default. Nothing is affected yet,
-            but at `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory
-            grew. If none did, another program is filling the disk. Enlarge the disk, bring the archive's database back, or set
-            `audit.files-max` or `archive.retention`. Read docs/runbooks/disk-and-memory.md before you delete anything.
+            The file system of the data directory has reached `disk.warn-percent`, which is 80 % by default. Nothing is affected yet, but at
+            `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory grew. If none
+            did, another program is filling the disk. Enlarge the disk, bring the archive's database back, or set `audit.files-max` or
+            `archive.retention`. Read docs/runbooks/troubleshooting.md#disk-and-memory before you delete anything.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskfillsup
       - alert: ConsignerDiskTooFull
         expr: consigner_disk_level == 2
@@ -20,10 +20,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has stopped serving because its disk is too full"
           description: >-
-            The disk has reached `disk.stop-percent`, or has under 32 MiB free. The node is not ready and does not lead, but it still
-            votes, and stores the leader's entries until 12 MiB are left. If this happens to all nodes, nothing is signed. Enlarge the
-            disk or remove other programs' files. In the data directory, you may delete only `state/aside-*`. The node resumes by
-            itself once the usage is 3 percentage points below the threshold and 64 MiB are free (docs/runbooks/disk-and-memory.md).
+            The disk has reached `disk.stop-percent`, or has under 32 MiB free. The node is not ready and does not lead, but it still takes
+            part in elections, and stores the leader's entries until 12 MiB are left. If this happens to all nodes, nothing is signed.
+            Enlarge the disk or remove other programs' files. In the data directory, you may delete only `state/aside-*`. The node resumes
+            by itself once the usage is 3 percentage points below the threshold and 64 MiB are free
+            (docs/runbooks/troubleshooting.md#disk-and-memory).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdisktoofull
       - alert: ConsignerDiskFullWithinADay
         expr: consigner_disk_level < 2 and predict_linear(consigner_disk_free_bytes[6h], 86400) < 0
@@ -57,7 +58,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} records waiting for the archive, and the backlog is growing"
           description: >-
-            For an hour, over a million entries have been waiting for Postgres, and their number is growing. Signing goes on, but they
-            fill this node's disk. `consigner archive status` says why they are not being exported, and
-            docs/concepts/archive.md#when-the-database-fails says what to do.
+            For an hour, over a million entries have been waiting for Postgres, and their number is growing. Signing goes on, but they fill
+            this node's disk. `consigner archive status` says why they are not being exported, and
+            docs/runbooks/postgres.md#when-the-database-fails says what to do.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivelags

@@ -10,8 +10,9 @@ groups:
         annotations:
           summary: "The keyholder of {{ $labels.instance }} is down or keeps restarting"
           description: >-
-            The keyholder is the process that holds this node's validator keys, and the node signs nothing while it is down. The node's
-            log says what happened. Check that the keyholder has enough memory, and that its disk works (docs/concepts/keyholder.md).
+            The keyholder is the process that holds this node's validator keys, and the node signs nothing while it is down. The node's log
+            says what happened. Check that the keyholder has enough memory, and that its disk works
+            (docs/runbooks/troubleshooting.md#a-keyholder-is-down-or-hangs).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderdown
       - alert: ConsignerKeyholderStoppedSignature
         # Never expected, so it stays; increase() would also miss one before the first scrape.
@@ -20,11 +21,10 @@ groups:
         annotations:
           summary: "The keyholder of {{ $labels.instance }} refused a request that its node had allowed ({{ $labels.reason }})"
           description: >-
-            The keyholder checks each request again before it signs, and it has refused one that the node had allowed. That should
-            never happen: the cluster has lost slashing history, or there is a bug or an intruder. The keyholders of other nodes may
-            still sign the same request, so stop the validator that the node's audit log names. Do not delete the keyholder's
-            watermarks, which are its own record of what it signed. The alert ends when the node restarts. See
-            docs/concepts/keyholder.md#refusals.
+            The keyholder checks each request again before it signs, and it has refused one that the node had allowed. That should never
+            happen: the cluster has lost slashing history, or there is a bug or an intruder. The keyholders of other nodes may still sign
+            the same request, so stop the validator that the node's audit log names. Do not delete the keyholder's watermarks, which are its
+            own record of what it signed. The alert ends when the node restarts. See docs/runbooks/troubleshooting.md#keyholder-refusals.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderstoppedsignature
       - alert: ConsignerKeyholderRefusals
         # The second part sees a series that begins with a refusal, as at a node's start.
@@ -39,8 +39,8 @@ groups:
           summary: "{{ $labels.instance }} or its keyholder refused a connection or a request ({{ $labels.reason }})"
           description: >-
             The node or its keyholder has refused a connection or a request. The node's log names the cause and what to do, and
-            docs/concepts/keyholder.md#refusals explains each reason. If you have changed nothing, find out who is connecting to the
-            keyholder.
+            docs/runbooks/troubleshooting.md#keyholder-refusals explains each reason. If you have changed nothing, find out who is
+            connecting to the keyholder.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderrefusals
       - alert: ConsignerHolderAnswersWrongly
         # The series begins with the first wrong answer, which increase() would miss.
@@ -51,8 +51,8 @@ groups:
         annotations:
           summary: "The holder {{ $labels.holder }} gave {{ $labels.instance }} a wrong partial signature"
           description: >-
-            That holder's host is faulty or was broken into. No wrong signature reaches a client, and the other holders sign without
-            it. Reinstall the host and run `consigner keys repair` (docs/runbooks/replace-a-holder.md).
+            That holder's host is faulty or was broken into. No wrong signature reaches a client, and the other holders sign without it.
+            Reinstall the host and run `consigner keys repair` (docs/runbooks/members.md#after-an-intrusion).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderanswerswrongly
       - alert: ConsignerHolderLacksShares
         expr: consigner_holder_shares_missing > 0
@@ -61,8 +61,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot sign for some threshold keys"
           description: >-
-            The cluster can lose one host fewer than planned. If this host is new or has lost its shares, run `consigner keys repair`
-            with the keystores. Otherwise `consigner cluster status` says why its shares are sealed, or why it refuses votes.
+            The cluster can lose one host fewer than planned. If this host is new or has lost its shares, run `consigner keys repair` with
+            the keystores. Otherwise `consigner cluster status` says why its shares are sealed, or why it refuses attestations.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderlacksshares
       - alert: ConsignerImportUnfinished
         # A running import stops each batch for a fraction of a second.
@@ -88,6 +88,6 @@ groups:
         annotations:
           summary: "Too few holders have all their shares, so threshold keys do not sign"
           description: >-
-            Bring back the missing nodes and keyholders; `consigner cluster status` names them. If their shares are lost, or an import
-            was interrupted, run `consigner keys repair` with the keystores (docs/runbooks/replace-a-holder.md).
+            Bring back the missing nodes and keyholders; `consigner cluster status` names them. If their shares are lost, or an import was
+            interrupted, run `consigner keys repair` with the keystores (docs/runbooks/members.md#replace-a-host).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertoofewholders

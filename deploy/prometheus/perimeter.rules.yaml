@@ -10,10 +10,10 @@ groups:
         annotations:
           summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} expires in {{ $value | humanize }} days"
           description: >-
-            A certificate or CA of this listener expires within 14 days, and then clients or peers cannot connect. Certificates that
-            were issued together expire together, which stops the whole cluster. `consigner doctor` lists each one with its expiry
-            date. Renew it and replace the file, which the node reloads by itself (docs/concepts/access.md#replace-certificates). If
-            the alert is about `client`, the certificate is that of a recent caller, and the status page names it.
+            A certificate or CA of this listener expires within 14 days, and then clients or peers cannot connect. Certificates that were
+            issued together expire together, which stops the whole cluster. `consigner doctor` lists each one with its expiry date. Renew it
+            and replace the file, which the node reloads by itself (docs/runbooks/certificates.md#renew-certificates). If the alert is about
+            `client`, the certificate is that of a recent caller, and the status page names it.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificateendssoon
       - alert: ConsignerCertificateEndsNow
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
@@ -21,10 +21,10 @@ groups:
         annotations:
           summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} expires within two days"
           description: >-
-            A certificate or CA of this listener expires within two days, or has expired. From then on, no client or peer can connect
-            to it. Renew it now and replace the file. No restart is needed (docs/concepts/access.md#replace-certificates). If you have
-            done that already, check whether ConsignerCertificateFilesUnusable is firing. If the alert is about `client`, the
-            certificate is that of a caller, and the status page names it.
+            A certificate or CA of this listener expires within two days, or has expired. From then on, no client or peer can connect to it.
+            Renew it now and replace the file. No restart is needed (docs/runbooks/certificates.md#renew-certificates). If you have done
+            that already, check whether ConsignerCertificateFilesUnusable is firing. If the alert is about `client`, the certificate is that
+            of a caller, and the status page names it.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificateendsnow
       - alert: ConsignerRevocationListEndsNow
         # Lists live for a day or a week, so only one that is about to run out is late.
@@ -67,10 +67,10 @@ groups:
         annotations:
           summary: "The audit log of {{ $labels.instance }} was altered, shortened or restored"
           description: >-
-            At startup, the node found its audit log altered, shortened or restored from a copy, and began a new chain. Signing goes on,
-            but the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the endpoints of other
-            nodes, and compare with the lines that you shipped elsewhere (docs/concepts/access.md#audit-log). The alert ends with the
-            node's next start.
+            At startup, the node found its audit log altered, shortened or restored from a copy, and began a new chain. Signing goes on, but
+            the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the endpoints of other nodes, and
+            compare with the lines that you shipped elsewhere (docs/reference/access.md#audit-log). The alert ends with the node's next
+            start.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerauditchainbroken
       - alert: ConsignerAuditLeftOut
         expr: increase(consigner_audit_left_out_total[1h]) > 0

@@ -44,9 +44,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has signed a {{ $labels.type }}"
           description: >-
-            A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show` on
-            that node names the client and the key. If this was not planned, revoke the client's access at once with `consigner policy
-            apply --withdraw NAME`, and check who else may sign exits (docs/concepts/access.md#policy).
+            A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show` on that
+            node names the client and the key. If this was not planned, revoke the client's access at once with `consigner policy apply
+            --withdraw NAME`, and check who else may sign exits (docs/reference/access.md#policy).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerexitordepositsigned
       - record: consigner:cluster_last_backup_seconds
         # A node forgets its last backup when it restarts.
@@ -63,6 +63,6 @@ groups:
           summary: "Cluster {{ $labels.cluster_id }} has no backup from the last 26 hours"
           description: >-
             The cluster holds keys, and no backup has been taken from it for over a day. If most disks were lost now, you would have to
-            import every key that was added since the last backup from its keystore again. Run `consigner cluster backup`, and repair
-            the job that should do so daily (docs/runbooks/backups.md).
+            import every key that was added since the last backup from its keystore again. Run `consigner cluster backup`, and repair the
+            job that should do so daily (docs/runbooks/restore.md#back-up).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbackupold
