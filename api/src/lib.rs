@@ -3,8 +3,8 @@
 //! A request passes `admission` (host, path, credentials, permission, rate) and reaches the handler
 //! that `endpoints` names, in `eth2`, `health`, `keymanager` or `admin`; `page` shows the
 //! `overview`. Changes are recorded in the `audit`; `error` has every status code but 200. `wire`
-//! holds the admin API's messages, and `client` calls it. `cluster_health` judges the members'
-//! reports, for the overview and for the commands.
+//! holds the admin API's messages, which `consigner_client` sends. `cluster_health` judges the
+//! members' reports, for the overview and for the commands.
 //!
 //! Requests must carry the [`consigner_net::Peer`] in their extensions. No error text holds a
 //! secret.
@@ -16,7 +16,6 @@ mod app;
 mod archive;
 pub mod audit;
 mod cached;
-pub mod client;
 pub mod cluster_health;
 #[cfg(doctest)]
 mod door;

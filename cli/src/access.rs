@@ -4,8 +4,8 @@
 use crate::exit::{CommandResult, usage};
 use crate::{init, output};
 use clap::Args;
-use consigner_api::client::ClusterClient;
 use consigner_api::wire::InitMember;
+use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
@@ -190,7 +190,7 @@ fn describe_missing_options(keys: &[&str]) -> String {
 }
 
 /// The node's clock when it answered, in whole seconds.
-pub(crate) fn answered_at(answer: &consigner_api::client::Answer) -> Option<std::time::SystemTime> {
+pub(crate) fn answered_at(answer: &consigner_client::Answer) -> Option<std::time::SystemTime> {
     let date = answer.response.headers.get(http::header::DATE)?;
     httpdate::parse_http_date(date.to_str().ok()?).ok()
 }

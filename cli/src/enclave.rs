@@ -5,7 +5,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::keyholder::KeyholderEvidence;
+use consigner_client::keyholder::KeyholderEvidence;
 use consigner_keyholder::attestation::{self, AttestationError, Document, Expected, Pcr};
 use consigner_keyholder::identity::{self, UntrustedKeyholder};
 use consigner_keys::keyholder::{Identity, Recipient};

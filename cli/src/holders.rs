@@ -1,9 +1,9 @@
 //! What several commands ask about threshold keys.
 
-use consigner_api::client::holders::Census;
-use consigner_api::client::{CallError, ClusterClient, admin, keys};
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::holder_health::HolderHealth;
+use consigner_client::holders::Census;
+use consigner_client::{CallError, ClusterClient, admin, keys};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::census::is_signer;
 use std::collections::BTreeSet;

@@ -34,6 +34,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
         5,
         &["base", "rules", "net", "keys", "raft", "signer"],
     ),
+    ("client", 6, &["base", "rules", "net", "keys", "api"]),
     (
         "node",
         6,
@@ -65,6 +66,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "postgres",
             "raft",
             "api",
+            "client",
             "node",
         ],
     ),
@@ -82,6 +84,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "postgres",
             "raft",
             "api",
+            "client",
             "node",
             "connect",
             "dev",

@@ -11,8 +11,6 @@
 use crate::support::keystores::{KEYSTORES, TOKEN};
 use crate::support::{LONG, Node, sign_path};
 use bytes::Bytes;
-use consigner_api::client::{CallError, ClusterClient};
-use consigner_api::wire::path;
 use consigner_api::{KeyManagerListener, KeyManagerProof, RateLimit, TokenHash, keymanager_router};
 use consigner_keys::development::interop_secret;
 use consigner_net::tls::{ALPN_API, ClientAuth};
@@ -280,38 +278,4 @@ async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
     let api = open(&node).await;
     let actual = status_by_token(&node, &format!("{api}{KEYSTORES}"), Some(TOKEN)).await;
     assert_eq!(actual, "000", "no answer at all");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_large_call_that_breaks_its_connection_goes_to_no_other_node() {
-    let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[]).await;
-    let dying = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoints = vec![
-        format!("http://{}", dying.local_addr().unwrap()),
-        open(&node).await,
-    ];
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = dying.accept().await {
-            stream.readable().await.unwrap();
-        }
-    });
-    let client = ClusterClient::new(endpoints, &node.site.pki.client("admin"), 1).unwrap();
-
-    let export = format!("{}?", path::HISTORY_EXPORT);
-    for (method, path, bytes, is_large) in [
-        (Method::GET, path::CLUSTER_STATUS, 0, false),
-        (Method::POST, path::HISTORY_IMPORT, 100, false),
-        (Method::POST, path::HISTORY_IMPORT, 2 << 20, true),
-        (Method::GET, path::BACKUP, 0, false),
-        (Method::GET, &export, 0, false),
-    ] {
-        let body = Bytes::from(vec![b' '; bytes]);
-        match client.call(method, path, &[], body, LONG).await {
-            Ok(_) => assert!(!is_large, "{path}"),
-            Err(error) => assert!(
-                is_large && matches!(error, CallError::MayHaveKilled(_)),
-                "{path}: {error}"
-            ),
-        }
-    }
 }

@@ -1,8 +1,8 @@
 //! `DIR/cluster.json`, which describes the cluster that `consigner dev` runs. Its format is stable.
 
-use consigner_api::client::{CallError, ClusterClient};
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Error};
+use consigner_client::{CallError, ClusterClient};
 use consigner_net::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};

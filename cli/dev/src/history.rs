@@ -1,8 +1,8 @@
 //! Finds a cluster's highest watermarks, so that the tour and the benchmark start above them.
 
 use crate::signing::Chain;
-use consigner_api::client::{ClusterClient, admin};
 use consigner_base::error::Result;
+use consigner_client::{ClusterClient, admin};
 use consigner_rules::Epoch;
 use consigner_rules::interchange::Interchange;
 

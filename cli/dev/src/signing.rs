@@ -3,7 +3,7 @@
 //! Nodes are not trusted: [`Chain::verify`] computes the signing root itself.
 
 use bytes::Bytes;
-use consigner_api::client::{Answer, CallError, ClusterClient, LONG_TIMEOUT};
+use consigner_client::{Answer, CallError, ClusterClient, LONG_TIMEOUT};
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SignRequest, Signature, Slot};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};

@@ -6,8 +6,8 @@ use crate::exit::CommandResult;
 use crate::records::print_if_json;
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::client::archive;
 use consigner_api::wire::BackfillReport;
+use consigner_client::archive;
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -6,9 +6,9 @@ use crate::progress::format_duration;
 use crate::records::{print_escaped, print_if_json};
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::client::archive::{self, NodeReply};
 use consigner_api::wire::{ArchiveView, ExportFailure, ExporterState};
 use consigner_base::error::one_line;
+use consigner_client::archive::{self, NodeReply};
 use consigner_raft::OutboxLevel;
 use serde_json::json;
 use std::time::Duration;
@@ -246,8 +246,8 @@ fn format_bytes(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::client::CallError;
     use consigner_api::wire::{CursorView, ExporterStatus};
+    use consigner_client::CallError;
     use consigner_raft::OutboxStatus;
 
     fn view(state: ExporterState) -> ArchiveView {

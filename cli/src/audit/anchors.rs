@@ -1,7 +1,7 @@
 //! Fetches the audit anchors from the nodes of a cluster.
 
-use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_api::wire::{AnchorEntry, Data, path};
+use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_rules::command::AuditAnchor;
 use std::collections::BTreeMap;
 

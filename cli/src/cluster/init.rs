@@ -5,9 +5,9 @@ use crate::exit::{CommandError, CommandResult, Exit, failed, usage};
 use crate::policy::FirstPolicy;
 use crate::{durations, output};
 use clap::Args;
-use consigner_api::client::{self, CallError, ClusterClient, QUICK_TIMEOUT, admin};
 use consigner_api::wire::{ClusterInitialised, ClusterStatus, InitMember, MemberStatus, path};
 use consigner_base::error::one_line;
+use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin, retry};
 use consigner_node::config::profile;
 use http::StatusCode;
 use std::cell::RefCell;
@@ -143,7 +143,7 @@ async fn form_with_retry(
         error.is_transient()
     };
 
-    client::retry(wait, is_transient, || try_to_form(client, members))
+    retry(wait, is_transient, || try_to_form(client, members))
         .await
         .map_err(|error| {
             if !error.is_transient() {

@@ -6,11 +6,11 @@ use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::client::{CallError, retry};
 use consigner_api::wire::{
     MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember,
     TransferLeader, path,
 };
+use consigner_client::{CallError, retry};
 use consigner_node::config::values;
 use serde::Serialize;
 use std::time::Duration;

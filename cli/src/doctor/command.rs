@@ -7,7 +7,7 @@ use crate::enclave::{EnclaveArgs, Trust};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::{output, overview};
 use clap::Args;
-use consigner_api::client::admin;
+use consigner_client::admin;
 use consigner_node::user::User;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;

@@ -9,13 +9,13 @@ use super::probe::{self, judge};
 use super::report::{CheckResult, Finding};
 use crate::access::answered_at;
 use crate::enclave::Trust;
-use consigner_api::client::keyholder::{Visit, show, visit_all};
-use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::{
     ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path,
 };
 use consigner_base::error::one_line;
+use consigner_client::keyholder::{Visit, show, visit_all};
+use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -227,7 +227,7 @@ async fn check_archives(client: &ClusterClient, status: &ClusterStatus) -> [Find
     let mut locations = BTreeMap::new();
 
     for (node, url) in api_urls(client, status) {
-        let view = consigner_api::client::archive::view_of_node(&client.only(&url))
+        let view = consigner_client::archive::view_of_node(&client.only(&url))
             .await
             .ok();
         if let Some(view) = &view {

@@ -20,7 +20,7 @@ use crate::enclave::Trust;
 use crate::exit::{CommandResult, usage};
 use catalog::{CHECKS, Group};
 use checks::{access, cluster, keyholder};
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_node::config::ConfigError;
 use consigner_node::config::keyholder::Measurements;

@@ -1,8 +1,8 @@
 //! The flags that select validators.
 
 use clap::Args;
-use consigner_api::client::records::KeySelection;
 use consigner_base::text;
+use consigner_client::records::KeySelection;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -3,10 +3,10 @@
 
 use super::exporter::Exporter;
 use super::maxima::{parse_field, parse_file, parse_root};
-use consigner_api::client::ClusterClient;
-use consigner_api::client::records::{self, KeySelection};
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_client::ClusterClient;
+use consigner_client::records::{self, KeySelection};
 use std::path::Path;
 
 /// What was exported.

@@ -8,9 +8,9 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::ClusterClient;
-use consigner_api::client::records::{self, KeySelection};
 use consigner_base::error::{Context as _, Result};
+use consigner_client::ClusterClient;
+use consigner_client::records::{self, KeySelection};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 

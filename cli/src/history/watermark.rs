@@ -8,8 +8,8 @@ use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::{Args, Subcommand};
-use consigner_api::client::records;
 use consigner_api::wire::{HighMark, HighWatermarkChanged, Marks, Raised};
+use consigner_client::records;
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir cluster

@@ -1,12 +1,12 @@
 //! Prints watermarks and floors.
 
 use crate::output;
-use consigner_api::client::ClusterClient;
-use consigner_api::client::records;
-use consigner_api::client::records::KeySelection;
 use consigner_api::wire::{
     HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
 };
+use consigner_client::ClusterClient;
+use consigner_client::records;
+use consigner_client::records::KeySelection;
 use std::collections::BTreeMap;
 
 pub(super) fn print_marks(watermarks: &Watermarks) {

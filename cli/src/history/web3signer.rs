@@ -12,12 +12,12 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::ClusterClient;
-use consigner_api::client::admin;
-use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::{Data, HighMark, ImportedHistory};
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
+use consigner_client::ClusterClient;
+use consigner_client::admin;
+use consigner_client::records::{self, KeySelection};
 use consigner_node::archive::list_first_keys;
 use consigner_node::files;
 use consigner_postgres::web3signer::{

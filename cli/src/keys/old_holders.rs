@@ -1,7 +1,7 @@
 //! The way out for threshold keys that have lost too many of their holders.
 
 use clap::Args;
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 
 #[derive(Debug, Args)]
 pub(super) struct OldHoldersArgs {

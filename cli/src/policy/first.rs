@@ -3,9 +3,9 @@
 use super::apply::read;
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
-use consigner_api::client::{self, CallError, ClusterClient};
 use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use consigner_base::error::one_line;
+use consigner_client::{CallError, ClusterClient, retry};
 use http::StatusCode;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl FirstPolicy {
     /// Applies the policy, unless the cluster already has one. A cluster that holds keys
     /// (`is_in_use`) is left unchanged too, so that its clients keep their access.
     pub async fn apply(&self, client: &ClusterClient, is_in_use: bool) -> CommandResult<()> {
-        let applied = client::retry(APPLY_TIMEOUT, CallError::is_transient, || {
+        let applied = retry(APPLY_TIMEOUT, CallError::is_transient, || {
             self.try_to_apply(client, is_in_use)
         })
         .await;

@@ -7,8 +7,8 @@ use crate::connect::ConnectArgs;
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
 use clap::{Args as _, Command, FromArgMatches as _};
-use consigner_api::client::{self, CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_base::error::one_line;
+use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, retry};
 use consigner_connect::{ConnectError, ConnectOptions, Sidecar};
 use consigner_node::config::Config;
 use consigner_node::config::profile::Profile;
@@ -62,7 +62,7 @@ pub(super) async fn prepare(
         let answer = nodes.get_json("/api/v1/eth2/publicKeys", QUICK_TIMEOUT);
         answer.await?.json::<Vec<PublicKey>>()
     };
-    if let Err(error) = client::retry(KEYS_WAIT_MAX, CallError::is_transient, list_keys).await {
+    if let Err(error) = retry(KEYS_WAIT_MAX, CallError::is_transient, list_keys).await {
         tracing::warn!(error = one_line(&error), "the node does not list its keys");
     }
     Ok(sidecar)

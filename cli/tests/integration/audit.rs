@@ -2,7 +2,7 @@
 //! tampering is detected.
 
 use crate::common::{STOP, deployment, mainnet, output, start_dev};
-use consigner_api::client::{ClusterClient, keys};
+use consigner_client::{ClusterClient, keys};
 use consigner_dev::signing::{Chain, Duty, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_testkit::ports::reserve_nodes;

@@ -10,7 +10,7 @@ mod secret_files;
 use crate::common::{
     START, attestation, consigner, deployment, mainnet, output, patiently, start_dev,
 };
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_dev::signing::{Signed, public_keys, sign};
 use consigner_keys::SecretKey;

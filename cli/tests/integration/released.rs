@@ -19,7 +19,7 @@ mod shares;
 use crate::common;
 use crate::common::{START, STOP, deployment, output, patiently, start_dev};
 use bytes::Bytes;
-use consigner_api::client::{ClusterClient, admin};
+use consigner_client::{ClusterClient, admin};
 use consigner_dev::deployment::{Deployment, NodeEntry};
 use consigner_dev::signing::{Duty, Signed, public_keys};
 use consigner_net::tls::{ALPN_API, client_config};

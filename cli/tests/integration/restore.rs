@@ -3,7 +3,7 @@
 
 use crate::common;
 use crate::common::{attestation, binary, deployment, mainnet, output};
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
 use consigner_raft::NodeStatus;
@@ -436,7 +436,7 @@ async fn all_vote(admin: &ClusterClient) {
     let until = std::time::Instant::now() + DEADLINE;
     let voters = |status: &NodeStatus| status.voters == [1, 2, 3];
     loop {
-        let status = consigner_api::client::admin::status(admin).await;
+        let status = consigner_client::admin::status(admin).await;
         let nodes = status
             .as_ref()
             .map(|status| status.nodes.as_slice())

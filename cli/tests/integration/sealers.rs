@@ -13,7 +13,7 @@
 use crate::common::{
     START, STOP, attestation, deployment, mainnet, output, start_dev, start_dev_with,
 };
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::dev::signal_pid;
 use consigner_dev::faults;
 use consigner_dev::signing::{Chain, Signed, public_keys, sign};

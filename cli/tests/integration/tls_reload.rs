@@ -1,7 +1,7 @@
 //! A real node whose certificates are replaced while it serves.
 
 use crate::common::{deployment, start_dev};
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
 use consigner_testkit::ports::reserve_nodes;

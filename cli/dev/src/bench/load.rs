@@ -6,9 +6,9 @@
 use crate::deployment::Deployment;
 use crate::signing::{Chain, Duty, SIGN_DEADLINE, Signed, json_headers};
 use bytes::Bytes;
-use consigner_api::client::Answer;
 use consigner_base::bail;
 use consigner_base::error::{self, one_line};
+use consigner_client::Answer;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_rules::{PublicKey, Signature};

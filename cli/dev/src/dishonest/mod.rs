@@ -10,10 +10,10 @@ pub use attempt::{Attempt, Offence};
 
 use crate::faults::TIMEOUT;
 use crate::signing::Chain;
-use consigner_api::client::{ClusterClient, retry};
 use consigner_api::wire::{TransferLeader, path};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_client::{ClusterClient, retry};
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::shares::{
     Declined, Order, OrderAnswer, Partial, Partials, Questions,

@@ -1,10 +1,10 @@
 //! Checks the nodes' report against the holders themselves, key by key.
 
-use consigner_api::client::holders::Census;
-use consigner_api::client::{ClusterClient, keys};
 use consigner_api::holder_health::{CORRECT_FLOORS, REPAIR, STRAYS};
 use consigner_api::wire::{ClusterStatus, Finding, Level};
 use consigner_base::error::one_line;
+use consigner_client::holders::Census;
+use consigner_client::{ClusterClient, keys};
 use consigner_rules::threshold::census::{Standing, is_floor_stuck, spare_holders};
 
 /// What the nodes' report lacks, the worst first. Anything above a notice forbids a restart.

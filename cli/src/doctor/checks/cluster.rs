@@ -1,9 +1,9 @@
 //! Checks across the nodes of a cluster.
 
 use crate::doctor::report::CheckResult;
-use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::cluster_health::{ClusterHealth, Quorum, Readiness, StateComparison};
 use consigner_api::wire::{Finding, Level};
+use consigner_client::admin::{self, Endpoint};
 use consigner_node::config::Config;
 use consigner_node::serve::network;
 use consigner_raft::TimeStatus;

@@ -2,8 +2,8 @@
 
 use crate::doctor::report::CheckResult;
 use crate::enclave::{Accepted, Trust, TrustError, format_measurements};
-use consigner_api::client::keyholder::KeyholderEvidence;
 use consigner_api::wire::KeyholderStatus;
+use consigner_client::keyholder::KeyholderEvidence;
 use consigner_node::config::Config;
 use consigner_node::config::keyholder::{KeyholderAddress, Measurements};
 use consigner_node::config::sealer::SealerKind;

@@ -6,14 +6,14 @@
 
 use crate::output;
 use bytes::Bytes;
-use consigner_api::client::{
-    Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT, keys, retry,
-};
 use consigner_api::wire::{
     ClusterStatus, CreateToken, CurrentPolicy, NewToken, RevokeToken, TokenRevoked, path,
 };
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_ms;
+use consigner_client::{
+    Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT, keys, retry,
+};
 use consigner_node::config::exits;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::{Policy, PublicKey, Root, Signature};

@@ -6,9 +6,9 @@
 use crate::access::AccessArgs;
 use crate::output;
 use clap::ValueEnum;
-use consigner_api::client::keys;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_client::keys;
 use consigner_keys::generate::{Mnemonic, Seed};
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_keys::secret_file::SecretFile;

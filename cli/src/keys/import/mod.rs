@@ -27,9 +27,9 @@ pub(super) use batch::BATCH;
 #[cfg(feature = "postgres")]
 pub(super) use batch::OpenedKey;
 use batch::Sender;
-use consigner_api::client::keys::ImportTerms;
-use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_base::error::{Context as _, Result, one_line};
+use consigner_client::keys::ImportTerms;
+use consigner_client::{CallError, ClusterClient, keys};
 use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;

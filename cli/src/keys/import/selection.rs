@@ -2,7 +2,7 @@
 
 use super::report::{DUPLICATE, KeyOutcome};
 use crate::holders::Inventory;
-use consigner_api::client::holders::Census;
+use consigner_client::holders::Census;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::census::{Standing, spare_holders};
 use consigner_rules::threshold::command::is_dealt;

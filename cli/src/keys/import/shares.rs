@@ -1,7 +1,7 @@
 //! Checks the list of holders before an import splits keys among them.
 
-use consigner_api::client::holders::{Census, Holders};
-use consigner_api::client::{ClusterClient, admin};
+use consigner_client::holders::{Census, Holders};
+use consigner_client::{ClusterClient, admin};
 use std::collections::BTreeSet;
 
 const TWO_OF_THREE: &str =

@@ -3,9 +3,9 @@
 use super::report::{ERROR, LEFT, MoveOutcome};
 use crate::keys::import::{Importer, OpenedKey};
 use crate::output;
-use consigner_api::client::keys::ImportTerms;
-use consigner_api::client::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use consigner_base::error::one_line;
+use consigner_client::keys::ImportTerms;
+use consigner_client::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use consigner_keys::SecretKey;
 use consigner_postgres::web3signer::moves::{self, SwitchedOff};
 use consigner_postgres::web3signer::{Web3SignerDb, Web3SignerError};

@@ -2,7 +2,7 @@
 
 use crate::archive_db::archive_db;
 use crate::common::{START, STOP, attestation, deployment, mainnet, output, start_dev};
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::faults;
 use consigner_dev::signing::{Chain, Signed, public_keys, sign};
 use consigner_postgres::archive::{Archive, Roles, migrate, verify};

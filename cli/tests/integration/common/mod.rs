@@ -7,7 +7,7 @@
     reason = "tests"
 )]
 
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_dev::signing::{Chain, Duty, Signed, Vote, sign};
 use consigner_rules::{Network, PublicKey};

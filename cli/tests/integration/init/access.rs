@@ -3,7 +3,7 @@
 use super::running::formed_alone;
 use super::site::{PROFILE, Site, assert_says, ended};
 use crate::common::{mainnet, patiently};
-use consigner_api::client::CallError;
+use consigner_client::CallError;
 use consigner_dev::signing::{Duty, Signed, public_keys};
 use consigner_testkit::need;
 use consigner_testkit::wait::until;

@@ -4,8 +4,8 @@
 use super::beacon::Beacon;
 use super::site::{Site, assert_says, ended, history_until};
 use crate::common::{mainnet, patiently};
-use consigner_api::client::keys;
 use consigner_base::time::now_ms;
+use consigner_client::keys;
 use consigner_dev::signing::{Duty, Signed, Vote, public_keys};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, Root};

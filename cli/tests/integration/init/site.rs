@@ -1,9 +1,9 @@
 //! A working directory for `consigner init`, and nodes that run from its folders.
 
 use crate::common::{consigner, mainnet, patiently};
-use consigner_api::client::ClusterClient;
-use consigner_api::client::keys::{self, ImportTerms};
 use consigner_base::pem;
+use consigner_client::ClusterClient;
+use consigner_client::keys::{self, ImportTerms};
 use consigner_dev::signing::{Duty, Signed, public_keys};
 use consigner_keys::SecretKey;
 use consigner_net::ClientTls;

@@ -1,7 +1,7 @@
 //! Load balancers that take the nodes in turn, until their runtime ends.
 
 use crate::common::START;
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};

@@ -6,8 +6,8 @@ mod site;
 
 use crate::common::{START, consigner, mainnet, output, patiently};
 use balancers::ByRequest;
-use consigner_api::client::{CallError, keyholder, keys};
 use consigner_api::wire::{Data, KeyStatus, ParcelText, path};
+use consigner_client::{CallError, keyholder, keys};
 use consigner_dev::signing::{Duty, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;

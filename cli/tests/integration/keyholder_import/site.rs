@@ -1,8 +1,8 @@
 //! Nodes and their keyholders as processes, with the test device in place of an enclave's.
 
 use crate::common::{consigner, output};
-use consigner_api::client::{ClusterClient, keyholder};
 use consigner_base::durable;
+use consigner_client::{ClusterClient, keyholder};
 use consigner_dev::deployment::{Deployment, NodeEntry};
 use consigner_keyholder::attestation::Pcr;
 use consigner_keyholder::testing::nsm::{Serving, TestNsm, TestRoot};
@@ -112,7 +112,7 @@ impl Site {
         for id in (1..).take(self.nodes.len()) {
             let client = self.client(id);
             until("a member", async || {
-                consigner_api::client::keys::list(&client).await.is_ok()
+                consigner_client::keys::list(&client).await.is_ok()
             })
             .await;
         }

@@ -2,7 +2,7 @@
 
 use crate::common::{STOP, deployment, start_dev};
 use bytes::Bytes;
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;

@@ -3,7 +3,7 @@
 
 use super::site::{CALL, Site, apply, post, ran};
 use bytes::Bytes;
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_net::ClientTls;
 use consigner_testkit::need;
 use consigner_testkit::wait::until;

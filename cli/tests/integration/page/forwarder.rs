@@ -2,7 +2,7 @@
 
 use crate::common::START;
 use bytes::Bytes;
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use http::{HeaderName, HeaderValue};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -1,9 +1,9 @@
 //! A kept cluster of `consigner init`: the folder `cluster`, its `chain.yaml` and an `expected.json`.
 
 use crate::common::{START, consigner, output, patiently};
-use consigner_api::client::records::{self, KeySelection};
-use consigner_api::client::{CallError, ClusterClient, retry};
 use consigner_base::time::now_ms;
+use consigner_client::records::{self, KeySelection};
+use consigner_client::{CallError, ClusterClient, retry};
 use consigner_dev::signing::{Chain, Duty, Signed, Vote, public_keys};
 use consigner_net::ClientTls;
 use consigner_rules::{Epoch, Network, PublicKey, Root, Slot};

@@ -10,8 +10,8 @@ use super::directory::{
 use super::shares::{dishonest_member, holders_refuse_rivals, holders_remember_the_deletion};
 use super::{fixture, metrics_are_shown, signer_at, unpack};
 use crate::common::{STOP, deployment, patiently, start_dev};
-use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::Marks;
+use consigner_client::records::{self, KeySelection};
 use consigner_dev::signing::{Signed, sign};
 use consigner_raft::restore::Source;
 use consigner_rules::slashing::{Floor, FloorCause};

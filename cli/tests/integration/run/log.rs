@@ -2,7 +2,7 @@
 
 use super::{cluster_of_one, scrape};
 use crate::common::{self, END, consigner};
-use consigner_api::client::ClusterClient;
+use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_dev::dev::signal_pid;
 use consigner_dev::signing::{Signed, public_keys};

@@ -2,7 +2,7 @@
 
 use crate::init::site::assert_says;
 use crate::init::threshold::cluster::{Cluster, Frozen, IMPORT};
-use consigner_api::client::keys::{self, ImportTerms};
+use consigner_client::keys::{self, ImportTerms};
 use consigner_testkit::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,8 +4,8 @@
 use crate::common::patiently;
 use crate::init::site::Site;
 use bytes::Bytes;
-use consigner_api::client::ClusterClient;
 use consigner_base::time::{now_ms, now_secs};
+use consigner_client::ClusterClient;
 use consigner_dev::signing::{Chain, Duty, Signed, Vote, sign};
 use consigner_keys::SecretKey;
 use consigner_rules::{Epoch, Network, PublicKey, Root};

@@ -3,9 +3,9 @@
 use super::cluster::{Cluster, IMPORT};
 use crate::common::{START, patiently};
 use crate::init::site::{assert_says, history_until};
-use consigner_api::client::ClusterClient;
 use consigner_api::wire::{HolderList, THRESHOLD_MARK, path};
 use consigner_base::time::now_ms;
+use consigner_client::ClusterClient;
 use consigner_dev::signing::{Duty, Vote};
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_keys::keystore::{Kdf, Keystore, Password};

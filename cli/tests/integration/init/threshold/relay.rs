@@ -4,8 +4,8 @@
 use crate::common::START;
 use crate::init::site::Site;
 use bytes::Bytes;
-use consigner_api::client::ClusterClient;
 use consigner_api::wire::path::HISTORY_EXPORT;
+use consigner_client::ClusterClient;
 use consigner_keys::keyholder::shares::Order;
 use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};
 use consigner_net::tls::{ALPN_API, ListenerTls};

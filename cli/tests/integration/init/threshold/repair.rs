@@ -3,8 +3,8 @@
 use super::cluster::{Cluster, IMPORT};
 use crate::common::{START, patiently};
 use crate::init::site::assert_says;
-use consigner_api::client::keys::{self, IdleFor};
 use consigner_api::wire::{HOLDERS_STOPPED, path};
+use consigner_client::keys::{self, IdleFor};
 use consigner_dev::signing::{Duty, Vote, sign};
 use consigner_keys::keyholder::shares::LISTED_KEYS_MAX;
 use consigner_rules::PublicKey;

@@ -2,8 +2,8 @@
 //! member can add a key to the log or take one out.
 
 use super::{Answers, HolderClient, Holders, refusal};
-use crate::client::{CallError, ClusterClient, keys};
-use crate::wire::{Data, KeyEntry, ListHolderKeys, path};
+use crate::{CallError, ClusterClient, keys};
+use consigner_api::wire::{Data, KeyEntry, ListHolderKeys, path};
 use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, ORDER_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::Stop;

@@ -1,8 +1,8 @@
 //! The operator's calls to keyholders, below `/admin/v1/keyholder`. Each goes to one node.
 
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, admin};
-use crate::wire::{KeyholderReport, KeyholderStatus, MemberStatus, Unlock, path};
 use bytes::Bytes;
+use consigner_api::wire::{KeyholderReport, KeyholderStatus, MemberStatus, Unlock, path};
 use consigner_base::error::one_line;
 use consigner_rules::Root;
 use futures::future::join_all;

@@ -3,8 +3,8 @@
 
 use super::census::stop_order;
 use super::{Holders, key_error, new_stop, refusal};
-use crate::client::{CallError, keys, retry};
-use crate::wire::{DeleteKeys, Deletion, HOLDERS_STOPPED, KeyStatus, path};
+use crate::{CallError, keys, retry};
+use consigner_api::wire::{DeleteKeys, Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::interchange::Interchange;
@@ -44,10 +44,7 @@ struct Stopped {
 
 impl Holders<'_> {
     /// See [`keys::delete`].
-    pub(in crate::client) async fn delete(
-        &self,
-        keys: &[PublicKey],
-    ) -> Result<Deletion, CallError> {
+    pub(crate) async fn delete(&self, keys: &[PublicKey]) -> Result<Deletion, CallError> {
         if keys.is_empty() {
             self.inspect(&[], false)
                 .await

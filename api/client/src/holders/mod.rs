@@ -8,7 +8,7 @@ mod import;
 pub use census::{Census, CensusKey};
 
 use super::{CallError, ClusterClient, retry};
-use crate::wire::{HolderList, KeyStatus, ListedHolder, path};
+use consigner_api::wire::{HolderList, KeyStatus, ListedHolder, path};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};

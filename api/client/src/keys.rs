@@ -2,12 +2,12 @@
 
 use super::keyholder::post_parcels;
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
-use crate::wire::{
+use bytes::Bytes;
+use consigner_api::wire::{
     CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys, IdleReport,
     ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap,
     Rewrapped, SIGNER_STOPPED, path,
 };
-use bytes::Bytes;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::{Parcel, Recipient};
 use consigner_rules::PublicKey;

@@ -8,10 +8,12 @@ pub mod keyholder;
 pub mod keys;
 pub mod members;
 pub mod records;
+#[cfg(test)]
+mod tests;
 
-use crate::admission::instance::INSTANCE_HEADER;
-use crate::wire::{HOLDER_LIST_FILE, THRESHOLD_MARK, path};
 use bytes::Bytes;
+use consigner_api::INSTANCE_HEADER;
+use consigner_api::wire::{HOLDER_LIST_FILE, THRESHOLD_MARK, path};
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
 use consigner_net::{ClientError, ClientTls, HttpsClient, PeerCertificate, Response, TlsError};

@@ -2,9 +2,9 @@
 //! and records the keys in the log. This is the only place where shares are made.
 
 use super::{Answers, Holders, key_error, refusal};
-use crate::client::keys::{self, ImportTerms};
-use crate::client::{CallError, RETRY_TIMEOUT, retry};
-use crate::wire::KeyStatus;
+use crate::keys::{self, ImportTerms};
+use crate::{CallError, RETRY_TIMEOUT, retry};
+use consigner_api::wire::KeyStatus;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
@@ -61,7 +61,7 @@ struct Plan {
 
 impl Holders<'_> {
     /// See [`keys::import`]. Every key gets new shares, whether or not it has some.
-    pub(in crate::client) async fn import(
+    pub(crate) async fn import(
         &self,
         secrets: &[&SecretKey],
         terms: ImportTerms<'_>,
@@ -79,7 +79,7 @@ impl Holders<'_> {
     }
 
     /// See [`keys::objections`].
-    pub(in crate::client) async fn objections(
+    pub(crate) async fn objections(
         &self,
         keys: &[PublicKey],
         terms: ImportTerms<'_>,

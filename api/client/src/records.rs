@@ -1,7 +1,7 @@
 //! Calls about histories: the interchange, pages of records, and watermarks.
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, retry};
-use crate::wire::{
+use consigner_api::wire::{
     ClearHighWatermark, File, HighMark, HighWatermarkChanged, Marks, Number, Page, RaiseWatermarks,
     Raised, SetHighWatermark, Watermarks, path,
 };

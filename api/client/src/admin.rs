@@ -1,12 +1,12 @@
 //! Calls about the cluster as a whole, and about whole histories.
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
-use crate::admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER};
-use crate::wire::{
+use bytes::Bytes;
+use consigner_api::wire::{
     ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, Overview,
     path,
 };
-use bytes::Bytes;
+use consigner_api::{CLUSTER_HEADER, INSTANCE_HEADER};
 use http::{Method, StatusCode};
 use serde::Serialize;
 use std::collections::BTreeSet;
