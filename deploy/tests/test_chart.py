@@ -75,8 +75,6 @@ VALUES = {
 
 # The last commit of each release.
 RELEASES = {"0.1.0": "babbffb0", "0.2.0": "fe570577", "0.3.0": "45e3510c"}
-INSTALL = "getting-started/kubernetes"
-RESTORE = "runbooks/restore-on-kubernetes"
 
 
 def current_epoch():
@@ -394,9 +392,9 @@ class Chart(InNamespace):
         await_all("ready", PODS)
 
 
-def block(page, name):
+def block(name):
     """The text of a named block of the manual, for the tests' namespace and image."""
-    text = (DEPLOY.parent / f"docs/{page}.md").read_text()
+    text = "".join(page.read_text() for page in DEPLOY.parent.glob("docs/*/*.md"))
     [found] = re.findall(rf"<!-- kubernetes: {name} -->\n```\w+\n(.*?)```", text, re.DOTALL)
     return found.replace(".default.svc", f".{NAMESPACE}.svc").replace("registry.example/", "")
 
@@ -442,21 +440,21 @@ class Manual(InNamespace):
         return said
 
     def connected(self, commands):
-        return self.shell(block(INSTALL, "connect") + commands)
+        return self.shell(block("connect") + commands)
 
     def set_values(self, values):
         file = self.scratch / "values.yaml"
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | values))
 
-    def edited(self, page, name):
+    def edited(self, name):
         """A block, after the edits that its comments ask for."""
-        commands = block(page, name)
+        commands = block(name)
         for edit in re.findall(r"(?m)^# In values.yaml, set `(.*?)`", commands):
             self.set_values(yaml.safe_load(edit))
         return commands
 
     def signature(self):
-        [signature] = re.findall(r"0x\w{192}", self.connected(block(INSTALL, "sign")))
+        [signature] = re.findall(r"0x\w{192}", self.connected(block("sign")))
         return signature
 
     def expect_members(self, ids):
@@ -466,23 +464,23 @@ class Manual(InNamespace):
 
     def test_the_manual_installs_repairs_and_restores(self):
         signature = self.install()
-        self.shell(block(INSTALL, "doctor"))
+        self.shell(block("doctor"))
         self.sign_through_the_sidecar()
         self.restart_all_pods()
         self.renew()
 
-        self.connected(self.edited(INSTALL, "replace"))
+        self.connected(self.edited("replace"))
         self.expect_members([1, 3, 12])
-        self.connected(self.edited(INSTALL, "grow"))
+        self.connected(self.edited("grow"))
         self.expect_members([1, 3, 4, 5, 12])
-        self.connected(self.edited(INSTALL, "shrink"))
+        self.connected(self.edited("shrink"))
         self.expect_members([1, 3, 12])
 
-        self.assertIn("opens them", self.shell(block(INSTALL, "backup") + block(INSTALL, "copy")))
+        self.assertIn("opens them", self.shell(block("backup") + block("copy")))
         self.shell("cp backups/backup-* backup.consigner")
         for name in ("stop", "prepare", "restore", "settle"):
-            self.shell(self.edited(RESTORE, name))
-        self.connected(block(RESTORE, "join"))
+            self.shell(self.edited(name))
+        self.connected(block("join"))
         self.expect_members([1, 2, 3])
         self.assertEqual(self.signature(), signature)
         for pod in self.PODS:
@@ -496,21 +494,21 @@ class Manual(InNamespace):
             "--out validator_keys --password-file password.txt --mnemonic-out mnemonic"
         )
         self.env["PUBKEY"] = re.search(r"0x\w{96}", said)[0]
-        self.shell(block(INSTALL, "values"))
+        self.shell(block("values"))
         self.set_values({name: VALUES[name] for name in ("spread", "resources")} | {"config": {"raft": {"lease": "3s"}}})
         if "cert-manager.io/v1" not in kubectl("api-versions"):
-            self.assertIn("issue-certificates", self.shell(block(INSTALL, "install"), code=1))
-        self.shell(block(INSTALL, "certificates") + block(INSTALL, "install"))
-        self.connected(block(INSTALL, "import"))
+            self.assertIn("issue-certificates", self.shell(block("install"), code=1))
+        self.shell(block("certificates") + block("install"))
+        self.connected(block("import"))
         return self.signature()
 
     def sign_through_the_sidecar(self):
-        spec = yaml.safe_load(block(INSTALL, "sidecar"))
+        spec = yaml.safe_load(block("sidecar"))
         apply(make("Pod", "client", spec=spec))
         await_all("started", ["client"])
         logged_at("client", "listening on")
         with forwarded("client", 9900) as port:
-            command = block(INSTALL, "sign").replace("https://localhost:9000", f"http://127.0.0.1:{port}")
+            command = block("sign").replace("https://localhost:9000", f"http://127.0.0.1:{port}")
             self.assertRegex(self.shell(command), r"0x\w{192}")
 
     def restart_all_pods(self):
@@ -525,7 +523,7 @@ class Manual(InNamespace):
             self.assertLess(wait, 8)
 
     def renew(self):
-        command = block(INSTALL, "certificates").replace(">>values.yaml", "")
+        command = block("certificates").replace(">>values.yaml", "")
         before = get("secret/consigner-api")["data"]
         self.assertIn("another CA", self.shell(command.replace(" ca ", " other "), code=1))
         self.assertEqual(get("secret/consigner-api")["data"], before)

@@ -10,14 +10,13 @@ use crate::oracle::{Content, Exchange};
 use clap::ValueEnum as _;
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, Slot};
+use consigner_testkit::manual::block;
 use consigner_testkit::process::async_command;
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
-
-const EXIT_RUNBOOK: &str = include_str!("../../../docs/runbooks/voluntary-exit.md");
 
 /// How long a leader stays dead or cut off.
 const OUTAGE_SLOTS: u64 = 4;
@@ -266,13 +265,8 @@ impl Site {
     }
 
     async fn exit(&self, index: u64) -> Result<(), Error> {
-        let block = |mark: &str| {
-            let (_, rest) = EXIT_RUNBOOK.split_once(&format!("<!-- {mark} -->\n```sh\n"))?;
-            rest.split("```").next()
-        };
-        let (list, exit) = block("threshold: list")
-            .zip(block("runbook: exit"))
-            .ok_or_else(|| Error::Failed("the runbook for exits lacks its commands".to_owned()))?;
+        let list = block("threshold: list");
+        let exit = block("exit: publish");
 
         // These nodes run in their folders, so only the script's pause is left of handing out.
         let list = if self.cluster.uses_threshold {

@@ -3,6 +3,7 @@
 use crate::common::{START, STOP, attestation, deployment, mainnet, output, patiently, start_dev};
 use consigner_dev::faults;
 use consigner_dev::signing::{Signed, public_keys};
+use consigner_testkit::manual;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::alive;
@@ -297,18 +298,7 @@ fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
 
 #[test]
 #[ignore = "needs curl"]
-fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
-    let readme =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))
-            .unwrap();
-    let script = readme
-        .split_once("<!-- readme: sign -->\n```sh\n")
-        .unwrap()
-        .1
-        .split_once("```")
-        .unwrap()
-        .0;
-
+fn the_request_in_the_manual_is_signed_and_its_rival_refused() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(3);
     let mut dev = start_dev(
@@ -317,7 +307,8 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
     );
     dev.until_ready();
     need::program("curl");
-    let script = script.replace("127.0.0.1:9010", &format!("127.0.0.1:{}", port + 10));
+    let follower = format!("127.0.0.1:{}", port + 10);
+    let script = manual::block("try: sign").replace("127.0.0.1:9010", &follower);
 
     let answers = |script: &str, expected: &str| {
         // A busy machine may answer 503 first.

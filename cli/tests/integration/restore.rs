@@ -9,11 +9,11 @@ use consigner_net::ClientTls;
 use consigner_raft::NodeStatus;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
+use consigner_testkit::manual;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::{Process, command};
 use consigner_testkit::wait::eventually;
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,31 +22,10 @@ use std::time::Duration;
 /// A machine that builds beside the test is slow.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// The steps of the drill, by name, in the order of the document.
-fn steps() -> (Vec<String>, BTreeMap<String, String>) {
-    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/runbooks/restore-drill.md");
-    let text = std::fs::read_to_string(document).unwrap();
-    let (mut order, mut scripts) = (Vec::new(), BTreeMap::new());
-    for part in text.split("<!-- drill: ").skip(1) {
-        let (name, rest) = part
-            .split_once(" -->\n```sh\n")
-            .expect("a block of commands behind its name");
-        let (script, _) = rest.split_once("```").expect("the end of the block");
-        order.push(name.to_owned());
-        assert!(
-            scripts.insert(name.to_owned(), script.to_owned()).is_none(),
-            "{name} twice"
-        );
-    }
-
-    (order, scripts)
-}
-
 /// A directory in which the document's commands work unchanged.
 struct Drill {
     dir: tempfile::TempDir,
     base_port: u16,
-    scripts: BTreeMap<String, String>,
     done: Vec<String>,
 }
 
@@ -58,7 +37,6 @@ impl Drill {
         Self {
             dir,
             base_port: reserve_nodes(3),
-            scripts: steps().1,
             done: Vec::new(),
         }
     }
@@ -69,11 +47,9 @@ impl Drill {
 
     /// Runs one step and returns its output.
     fn step(&mut self, name: &str) -> String {
-        self.done.push(name.to_owned());
-        let script = self
-            .scripts
-            .get(name)
-            .unwrap_or_else(|| panic!("the document has no step {name}"));
+        let name = format!("drill: {name}");
+        let script = manual::block(&name);
+        self.done.push(name.clone());
 
         let path = format!(
             "{}:{}",
@@ -312,7 +288,7 @@ async fn the_drill_of_the_document() {
 
     assert_eq!(
         drill.done,
-        steps().0,
+        manual::steps("drill"),
         "every command of the document was run, in its order"
     );
 }

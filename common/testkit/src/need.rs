@@ -147,7 +147,7 @@ pub fn components() -> PathBuf {
     workspace().join("target/components")
 }
 
-fn workspace() -> &'static Path {
+pub(crate) fn workspace() -> &'static Path {
     let testkit = Path::new(env!("CARGO_MANIFEST_DIR"));
     testkit.parent().and_then(Path::parent).unwrap()
 }

@@ -4,31 +4,20 @@
 use super::{archive, archive_json, interchange, sign_steps, targets};
 use crate::common::{binary, output, start_dev};
 use consigner_rules::PublicKey;
+use consigner_testkit::manual::block;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::postgres::Postgres;
 use consigner_testkit::process::command;
 use consigner_testkit::wait::eventually;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 const ROLES: [&str; 3] = ["archive_owner", "archive_writer", "archive_reader"];
 
-/// The commands of the document, by the name of their step.
-fn script(name: &str) -> String {
-    let (text, mark) = match name {
-        "roles" => (
-            include_str!("../../../../docs/runbooks/postgres-archive.md"),
-            "runbook",
-        ),
-        _ => (
-            include_str!("../../../../docs/concepts/archive.md"),
-            "setup",
-        ),
-    };
-    let (_, rest) = text
-        .split_once(&format!("<!-- {mark}: {name} -->\n```sh\n"))
-        .expect("a step of this name");
-    rest.split_once("```").unwrap().0.to_owned()
+/// The manual's command with the role's certificate, which the test's server asks for.
+fn as_role(role: &str, name: &str) -> String {
+    let command = block(name).trim_end();
+    format!("{command} --db-cert {role}.pem --db-key {role}-key.pem")
 }
 
 /// A directory in which the document's commands work unchanged.
@@ -73,12 +62,12 @@ impl Place {
         format!("localhost:{}", self.postgres.port)
     }
 
-    /// Runs one step and returns its output.
-    fn step(&self, name: &str) -> String {
+    /// Runs commands and returns their output.
+    fn shell(&self, script: &str) -> String {
         let path = format!("{}:{}", self.text("bin"), std::env::var("PATH").unwrap());
         let mut command = command("/bin/sh");
         command
-            .args(["-eu", "-c", &script(name)])
+            .args(["-eu", "-c", script])
             .current_dir(self.path(""))
             .env("PATH", path);
         command
@@ -94,7 +83,7 @@ impl Place {
             String::from_utf8_lossy(&result.stdout),
             String::from_utf8_lossy(&result.stderr),
         );
-        assert!(result.status.success(), "step {name}: {out}\n{err}");
+        assert!(result.status.success(), "{script}: {out}\n{err}");
         out.into_owned()
     }
 
@@ -165,18 +154,20 @@ impl Place {
 #[ignore = "needs Postgres"]
 fn the_archive_as_its_document_sets_it_up() {
     let place = Place::new();
-    for step in ["roles", "migrate", "configure"] {
-        place.step(step);
-    }
+    place.shell(block("postgres: roles"));
+    place.shell(&as_role("archive_owner", "postgres: migrate"));
 
     // The nodes must keep no copy, or the test could not show what is read from the database and
     // lost with it.
-    let section = std::fs::read_to_string(place.path("archive.yaml")).unwrap();
-    std::fs::write(
-        place.path("archive.yaml"),
-        section + "    keep-confirmed-hours: 0\n",
-    )
-    .unwrap();
+    let settings = json!({"archive": {"postgres": {
+        "url": format!("postgres://archive_writer@{}/consigner", place.address()),
+        "ca": place.path("db-ca.pem"),
+        "cert": place.path("archive_writer.pem"),
+        "key": place.path("archive_writer-key.pem"),
+        "password-file": place.path("archive_writer.password"),
+        "keep-confirmed-hours": 0,
+    }}});
+    std::fs::write(place.path("archive.yaml"), settings.to_string()).unwrap();
 
     let (port, dev_dir, overlay) = (
         reserve_nodes(3).to_string(),
@@ -198,7 +189,8 @@ fn the_archive_as_its_document_sets_it_up() {
     let key = sign_steps(&dev_dir, 1..=4);
     place.until_archived(4);
 
-    let printed = place.step("look");
+    let printed = place.shell(block("postgres: check"))
+        + &place.shell(&as_role("archive_reader", "archive: verify"));
     assert!(
         printed.contains("postgres") && printed.contains("the hash chain is intact"),
         "{printed}"
@@ -456,7 +448,7 @@ fn dropped(place: &Place, key: PublicKey) {
     place
         .postgres
         .sql("postgres", "CREATE DATABASE consigner OWNER archive_owner");
-    place.step("migrate");
+    place.shell(&as_role("archive_owner", "postgres: migrate"));
     eventually("a word about what is missing", || {
         let (exit, stdout, _) = archive(&["status", "--dir", &dev]);
         (exit == 0 && stdout.contains("GAP: the rows for log indexes 1 to")).then_some(())

@@ -1,9 +1,8 @@
 //! The commands of docs/getting-started/install.md as they stand.
 
-use super::machines::{
-    INSTALL, Machines, block, curl_for_a_signature, curl_through_haproxy, first_signature,
-};
+use super::machines::{Machines, curl_for_a_signature, curl_through_haproxy, first_signature};
 use super::site::objections;
+use consigner_testkit::manual::{block, steps};
 
 /// Each command of a loop or a chain counts, once.
 #[test]
@@ -24,11 +23,7 @@ fn ten_commands_are_enough() {
         commands.len() <= 10 && commands.last() == Some(&"ssh"),
         "{commands:?}"
     );
-    assert_eq!(
-        INSTALL.matches("<!-- install: ").count(),
-        5,
-        "a block that no test runs"
-    );
+    assert_eq!(steps("install").len(), 5, "a block that no test runs");
 }
 
 #[test]
@@ -54,10 +49,10 @@ fn the_manual_leads_to_a_signature_through_the_sidecar_and_haproxy() {
         scp -r cluster/node1 root@10.0.0.2:
         ! ssh root@10.0.0.2 sh node1/install.sh 2>refused",
         first_signature().trim_end(),
-block(INSTALL, "install: haproxy"),
-        block(INSTALL, "install: renew"),
+        block("install: haproxy"),
+        block("install: renew"),
         curl,
-curl_through_haproxy("cluster/clients/validator"),
+        curl_through_haproxy("cluster/clients/validator"),
     );
 
     let output = machines.run(&script);

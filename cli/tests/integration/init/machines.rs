@@ -4,6 +4,7 @@ use super::site::{Site, VARIABLES, ended};
 use crate::common::binary;
 use consigner_dev::signing::{Chain, Duty};
 use consigner_rules::Network;
+use consigner_testkit::manual::block;
 use consigner_testkit::need;
 use std::path::Path;
 
@@ -16,26 +17,16 @@ const NAMESPACES: [&str; 6] = [
     "--mount-proc",
 ];
 
-pub const INSTALL: &str = include_str!("../../../../docs/getting-started/install.md");
-
-/// The shell block that follows the comment `<!-- MARK -->`.
-pub fn block<'a>(page: &'a str, mark: &str) -> &'a str {
-    let (_, rest) = page
-        .split_once(&format!("<!-- {mark} -->\n```sh\n"))
-        .expect(mark);
-    rest.split_once("```").unwrap().0
-}
-
 /// The commands from nothing to a signature.
 pub fn first_signature() -> String {
     ["install: nodes", "install: cluster", "install: sign"]
-        .map(|mark| block(INSTALL, mark))
+        .map(block)
         .concat()
 }
 
 /// The last of those commands.
 pub fn curl_for_a_signature() -> &'static str {
-    let commands = block(INSTALL, "install: sign");
+    let commands = block("install: sign");
     commands[commands.find("ssh").unwrap()..].trim_end()
 }
 

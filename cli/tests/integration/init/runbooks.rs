@@ -3,23 +3,12 @@
 
 use super::beacon::{Beacon, assert_valid_exit};
 use super::machines::{
-    INSTALL, Machines, block, curl_for_a_signature, curl_through_haproxy, first_signature,
-    unattended,
+    Machines, curl_for_a_signature, curl_through_haproxy, first_signature, unattended,
 };
 use super::site::assert_says;
 use consigner_rules::Network;
+use consigner_testkit::manual::{block, steps};
 use consigner_testkit::{need, postgres};
-
-const ACCESS: &str = include_str!("../../../../docs/runbooks/clients-and-administrators.md");
-const REPLACE_CA: &str = include_str!("../../../../docs/runbooks/replace-a-ca.md");
-const SETTINGS: &str = include_str!("../../../../docs/runbooks/change-settings.md");
-const RESTORE: &str = include_str!("../../../../docs/runbooks/restore.md");
-const POSTGRES: &str = include_str!("../../../../docs/runbooks/postgres-archive.md");
-const MISSED_DUTY: &str = include_str!("../../../../docs/runbooks/missed-duty.md");
-const BACKUPS: &str = include_str!("../../../../docs/runbooks/backups.md");
-const MEMBERS: &str = include_str!("../../../../docs/runbooks/members.md");
-const HOLDER: &str = include_str!("../../../../docs/runbooks/replace-a-holder.md");
-const EXIT: &str = include_str!("../../../../docs/runbooks/voluntary-exit.md");
 
 /// Starts a beacon node on Hoodi. Returns it, and the commands that exit the validator there.
 fn exit_by_the_runbook(machines: &Machines) -> (Beacon, String) {
@@ -34,7 +23,7 @@ fn exit_by_the_runbook(machines: &Machines) -> (Beacon, String) {
     machines.site.write("beacon.cfg", bridge);
     let commands = format!(
         "haproxy -q -D -f beacon.cfg\nBEACON=http://127.0.0.1:5052\necho yes | {}",
-        block(EXIT, "runbook: exit")
+        block("exit: publish")
     );
     (beacon, commands)
 }
@@ -66,12 +55,9 @@ is_refused() {
 }
 "#;
 
-/// All commands of a runbook, in their order.
-fn commands(page: &str) -> String {
-    let marks = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("<!-- ")?.strip_suffix(" -->"));
-    marks.map(|mark| unattended(block(page, mark))).collect()
+/// All commands of a job, in their order.
+fn commands(job: &str) -> String {
+    unattended(&String::from_iter(steps(job).into_iter().map(block)))
 }
 
 /// Runs commands while a validator client signs with its own copy of its folder. A duty that it
@@ -109,17 +95,18 @@ fn the_runbooks_lose_no_duty() {
 
     let (beacon, exit) = exit_by_the_runbook(&machines);
     let before_the_restore = [
-        &commands(POSTGRES),
+        &commands("postgres"),
         &exit,
         "cp cluster/ca/nodes.pem first-ca.pem\n",
-        &commands(REPLACE_CA).replace("hand-out.sh\n", "hand-out.sh\ncp cluster/clients/validator/* client\n"),
+        &commands("ca").replace("hand-out.sh\n", "hand-out.sh\ncp cluster/clients/validator/* client\n"),
         "if curl -s --cacert first-ca.pem --cert client/cert.pem --key client/key.pem https://10.0.0.1:9000/upcheck; then
             exit 1
         fi
         ssh root@10.0.0.3 cat /etc/consigner/tls/nodes-ca.pem | cmp - cluster/ca/nodes.pem
         ",
+        &commands("settings"),
         // The old master key is not dropped before the rewrap.
-        &commands(SETTINGS).replace(
+        &commands("master-key").replace(
             "consigner keys rewrap",
             "if consigner init update --dir cluster --drop-old-master-keys; then exit 1; fi\nconsigner keys rewrap",
         ),
@@ -129,21 +116,21 @@ fn the_runbooks_lose_no_duty() {
         test ! -e cluster/not-restarted
         SLOT=$((($(date +%s) - 1742213400) / 12))
         ",
-        &format!("{{\n{}}} >explained\n", commands(MISSED_DUTY)),
-        &commands(BACKUPS),
-        &commands(MEMBERS),
+        &format!("{{\n{}}} >explained\n", commands("duty")),
+        &commands("backup"),
+        &commands("members"),
     ];
     let script = [
         IS_REFUSED,
         &format!("PATH={}:$PATH\n", postgres::programs().display()),
         &first_signature(),
-        block(INSTALL, "install: haproxy"),
+        block("install: haproxy"),
         START_POSTGRES,
         &while_a_client_signs(&before_the_restore.concat()),
         "cp /var/lib/consigner-backup/backup-*.consigner backup.consigner\n",
-        &commands(RESTORE),
+        &commands("restore"),
         &format!("{} >restored.json\n", curl_for_a_signature()),
-        &while_a_client_signs(&commands(ACCESS)),
+        &while_a_client_signs(&commands("access")),
         "if curl -s --cacert client/ca.pem --cert cluster/clients/teku/cert.pem --key cluster/clients/teku/key.pem \\
             https://10.0.0.2:9000/upcheck; then
             exit 1
@@ -173,11 +160,11 @@ fn holders_are_installed_replaced_added_and_removed() {
     let machines = Machines::new();
     let curl = curl_for_a_signature();
     let script = [
-        block(INSTALL, "threshold: nodes"),
-        block(INSTALL, "install: cluster"),
-        block(INSTALL, "install: sign"),
+        block("threshold: nodes"),
+        block("install: cluster"),
+        block("install: sign"),
         "ssh root@10.0.0.2 'systemctl disable --now consigner && rm -r /etc/consigner /var/lib/consigner/*'\n",
-        &commands(HOLDER),
+        &commands("holder"),
         // Now the host that was replaced must take part.
         "ssh root@10.0.0.3 systemctl disable --now consigner\n",
         &format!("{curl} >last.json\n"),
@@ -195,13 +182,13 @@ fn a_threshold_key_exits_without_a_restart() {
     let machines = Machines::new();
     let (beacon, exit) = exit_by_the_runbook(&machines);
     let script = [
-        block(INSTALL, "threshold: nodes"),
-        block(INSTALL, "install: cluster"),
+        block("threshold: nodes"),
+        block("install: cluster"),
         "pids() { for n in 1 2 3 4; do ssh root@10.0.0.$n cat /run/consigner.pid; done; }
         pids >pids
         for n in 1 2; do ssh root@10.0.0.$n 'echo log.level: info >>/etc/consigner/consigner.yaml'; done
         ",
-        block(EXIT, "threshold: list"),
+        block("threshold: list"),
         &exit,
         "sed -i /exits/d cluster/shared.yaml
         consigner init update --dir cluster

@@ -1,7 +1,8 @@
 //! `join.sh` and `restore.sh`: what they refuse, and that they may be killed at any step.
 
-use super::machines::{INSTALL, Machines, block, curl_for_a_signature};
+use super::machines::{Machines, curl_for_a_signature};
 use super::site::{Site, assert_says};
+use consigner_testkit::manual::block;
 
 #[test]
 #[ignore = "needs root, iproute2, HAProxy and curl"]
@@ -26,16 +27,13 @@ fn replace_and_restore(has_shares: bool, runner: &str) {
     let curl = curl_for_a_signature();
     let script = [
         &format!("has_shares={has_shares} runner={runner}\nsign() {{ {curl}; }}\n"),
-        block(
-            INSTALL,
-            if has_shares {
-                "threshold: nodes"
-            } else {
-                "install: nodes"
-            },
-        ),
-        block(INSTALL, "install: cluster"),
-        block(INSTALL, "install: sign"),
+        block(if has_shares {
+            "threshold: nodes"
+        } else {
+            "install: nodes"
+        }),
+        block("install: cluster"),
+        block("install: sign"),
         include_str!("replace-and-restore.sh"),
     ];
 
