@@ -3,7 +3,6 @@
 //! [`ArchiveAccess`] is a trait because `node` implements it, and this crate knows no database.
 
 use crate::wire::{BackfillReport, ExporterStatus};
-use consigner_base::error::one_line;
 use consigner_raft::Recorded;
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use consigner_signer::ReadArchive;
@@ -60,10 +59,7 @@ pub trait ArchiveAccess: Send + Sync {
 pub fn archive_reader(archive: Arc<dyn ArchiveAccess>) -> ReadArchive {
     Arc::new(move |keys| {
         let archive = Arc::clone(&archive);
-        Box::pin(async move {
-            let histories = archive.signed_at_most(&keys).await;
-            histories.map_err(|error| one_line(&error))
-        })
+        Box::pin(async move { Ok(archive.signed_at_most(&keys).await?) })
     })
 }
 

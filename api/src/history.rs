@@ -4,6 +4,7 @@
 use crate::admission::Admin;
 use crate::app::App;
 use crate::audit::Outcome;
+use consigner_base::error::Error;
 use consigner_base::time::now_ms;
 use consigner_raft::ProposeError;
 use consigner_raft::restore::ahead;
@@ -35,7 +36,7 @@ pub(crate) async fn merge(
     admin: &Admin,
     histories: Vec<HistoryImport>,
 ) -> Result<BTreeMap<PublicKey, Merged>, ProposeError> {
-    let readmit = || admin.recheck_locally().map_err(|error| error.to_string());
+    let readmit = || admin.recheck_locally().map_err(Error::from);
     admin.app.signer.merge_histories(&histories, readmit).await
 }
 

@@ -103,7 +103,7 @@ impl ImportRequest {
         let screening = self.import.screen();
         objections.extend(
             keys.iter()
-                .filter_map(|key| Some((*key, screening.check(key).err()?))),
+                .filter_map(|key| Some((*key, screening.check(key).err()?.to_string()))),
         );
         objections.extend(self.denied_keys(keys)?);
         Ok(objections)
@@ -204,7 +204,7 @@ impl ImportRequest {
                         log_index: None,
                         note: None,
                     }),
-                    Err(reason) => KeyResult::error(key, reason),
+                    Err(objection) => KeyResult::error(key, objection.to_string()),
                 }),
                 (Item::Secret(public_key, secret), None) => {
                     match screening.admit(public_key, secret) {
@@ -212,7 +212,7 @@ impl ImportRequest {
                             candidates.push(candidate);
                             None
                         }
-                        Err(reason) => Some(KeyResult::error(key, reason)),
+                        Err(objection) => Some(KeyResult::error(key, objection.to_string())),
                     }
                 }
             });
@@ -281,8 +281,8 @@ impl ImportRequest {
         });
 
         for (key, result) in merged.await? {
-            if let Err(reason) = result {
-                not_merged.insert(key, reason);
+            if let Err(error) = result {
+                not_merged.insert(key, error.to_string());
             }
         }
         Ok(not_merged)

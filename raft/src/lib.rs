@@ -70,7 +70,7 @@ pub use membership::{
 pub use options::ClusterOptions;
 pub use outbox::{Recorded, RecordedError};
 pub use peer::service::PeerService;
-pub use proposals::authorization::{Admit, AuthorizeError, Release, Routing};
+pub use proposals::authorization::{Admit, AuthorizeError, Denied, Release, Routing};
 pub use proposals::permit::SignPermit;
 pub use proposals::propose::ProposeError;
 pub use rejoin::guard::{AcceptRestartError, MembershipClaim};

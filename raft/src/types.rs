@@ -2,6 +2,7 @@
 
 use crate::status::activity::Activity;
 use crate::status::description::Description;
+use consigner_base::error::Error;
 use consigner_rules::State;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::timeline::TimeRules;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 /// Answers a search of this node's audit log. Question and answer are opaque to this crate.
 pub type OnAuditSearch =
-    Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+    Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, Error>> + Send + Sync>;
 
 /// A member of the cluster as it advertises itself to the others; part of the replicated
 /// membership.

@@ -3,7 +3,7 @@
 use crate::error::SignerError;
 use crate::signer::Signer;
 use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
-use consigner_base::error::one_line;
+use consigner_base::error::{Error, one_line};
 use consigner_base::time::now_ms;
 use consigner_raft::ProposeError;
 use consigner_raft::restore::{FarAhead, check_ahead};
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const BATCH: usize = 200;
 
 /// Whether a watermark rose, or why the merge could not be confirmed.
-pub type Merged = Result<bool, String>;
+pub type Merged = Result<bool, Error>;
 
 /// The newest records of some validators, for another signer.
 pub struct Export {
@@ -111,10 +111,10 @@ impl Signer {
     pub async fn merge_histories(
         &self,
         histories: &[HistoryImport],
-        readmit: impl Fn() -> Result<(), String>,
+        readmit: impl Fn() -> Result<(), Error>,
     ) -> Result<BTreeMap<PublicKey, Merged>, ProposeError> {
         let mut results = BTreeMap::new();
-        let mut abort_reason: Option<String> = None;
+        let mut abort_reason: Option<Error> = None;
 
         for batch in histories.chunks(BATCH) {
             let keys = batch.iter().map(|history| history.public_key);
@@ -133,15 +133,15 @@ impl Signer {
                     Ok(answers) => {
                         let merged = answers
                             .into_iter()
-                            .map(|logged| logged.answer.map_err(|error| error.to_string()));
+                            .map(|logged| logged.answer.map_err(Error::from));
                         results.extend(keys.clone().zip(merged));
                     }
                     Err(error) if results.is_empty() => return Err(error),
                     Err(error) => {
-                        abort_reason = Some(format!(
+                        abort_reason = Some(Error::new(format!(
                             "could not confirm the merge; import the file again: {}",
                             one_line(&error)
-                        ))
+                        )))
                     }
                 }
             }

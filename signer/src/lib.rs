@@ -37,7 +37,7 @@ pub use history::{Export, Merged};
 pub use import::candidate::{ImportCandidate, ImportSecret};
 pub use import::commit::IMPORT_BATCH;
 pub use import::floor::{KeyFloor, ReadArchive};
-pub use import::protection::{Import, Objections, Protection, Screening};
+pub use import::protection::{Import, Objection, Objections, Protection, Screening};
 pub use import::result::{ImportResult, ImportStatus};
 pub use keys::view::{KeyView, KeyholderView, SealerSummary};
 pub use keys::wiring::NodeKeys;

@@ -1,6 +1,7 @@
 //! Raises low watermarks, and sets the high one. Slot, source and target are each raised
 //! independently, and never lowered.
 
+use crate::error::SignerError;
 use crate::signer::Signer;
 use crate::waits::COMMIT_DEADLINE;
 use consigner_raft::{Logged, ProposeError};
@@ -100,10 +101,10 @@ impl Signer {
         &self,
         to: Marks,
         only: Option<&BTreeSet<PublicKey>>,
-    ) -> Result<Vec<RaisePlan>, String> {
+    ) -> Result<Vec<RaisePlan>, SignerError> {
         self.cluster.read(|state| {
             if state.identity().is_none() {
-                return Err(Rejection::NotInitialised.to_string());
+                return Err(SignerError::Conflict(Rejection::NotInitialised.to_string()));
             }
 
             // Refused, as in Web3Signer: with the low watermark above the high one, nothing could
@@ -111,10 +112,10 @@ impl Signer {
             if let Some(high) = state.cluster().high_watermark
                 && (to.slot > Some(high.slot) || to.target > Some(high.epoch))
             {
-                return Err(format!(
+                return Err(SignerError::Conflict(format!(
                     "the requested watermark is above the high watermark (slot {}, epoch {})",
                     high.slot, high.epoch
-                ));
+                )));
             }
 
             Ok(match only {

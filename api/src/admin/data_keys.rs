@@ -109,13 +109,11 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         .to_owned();
 
     let id = admin.audited(Operation::DataKeyAdd, intent, |admin| async move {
-        let added = admin
+        let id = admin
             .app
             .signer
             .add_data_key(params.sealer.as_deref())
-            .await;
-        let id = added
-            .map_err(|why| ApiError::Unavailable(format!("could not create a data key: {why}")))?;
+            .await?;
         let id = hex::encode(id);
         let reason = format!("data key {id}");
         Ok(Audited::done(id).with_reason(reason))

@@ -124,7 +124,7 @@ fn result_entry(
                 describe_counts(report)
             ),
         ),
-        Some(Err(reason)) => ("error", reason),
+        Some(Err(error)) => ("error", error.to_string()),
         None if report.blocks + report.attestations == 0 => (
             "unchanged",
             "no records: the file lists no blocks or attestations for this key".to_owned(),

@@ -11,6 +11,7 @@ use crate::limits::RateLimit;
 use axum::extract::FromRequestParts;
 use consigner_base::time::now_ms;
 use consigner_net::wire::{CAN_WAIT_HEADER, HAS_WAITED_HEADER, NOT_AS_ADMIN_HEADER};
+use consigner_raft::Denied;
 use consigner_rules::policy::{Operation, Rate};
 use consigner_rules::{SignRequest, Slot, State};
 use http::request::Parts;
@@ -45,11 +46,16 @@ impl Client {
 
     /// Checks that the policy in `state` allows the caller this signature. Called when the request
     /// arrives, each time its intent is proposed again, and before the signature is released.
-    pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
-        self.authorizer().may_sign(state, request, self.slot)?;
+    pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), Denied> {
+        self.authorizer()
+            .may_sign(state, request, self.slot)
+            .map_err(Denied)?;
 
         if self.shared.app.has_clock_protection {
-            request.particulars.check_timestamp(self.admitted_at_ms)?;
+            request
+                .particulars
+                .check_timestamp(self.admitted_at_ms)
+                .map_err(Denied)?;
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::wire::DutyReport;
 use audit_log::NodeEvidence;
+use consigner_base::error::Error;
 use consigner_base::time::now_ms;
 use consigner_rules::PublicKey;
 use question::{Question, SEARCH_TIME_MAX};
@@ -65,7 +66,7 @@ pub(crate) async fn explain(
     };
     let nodes = answers
         .into_iter()
-        .map(|(id, answer)| (id, answer.and_then(parse)))
+        .map(|(id, answer)| (id, answer.map_err(|error| error.reason).and_then(parse)))
         .collect();
 
     Ok(judge::report(&question, &archive?, &nodes))
@@ -80,19 +81,18 @@ pub fn answer_audit_searches(app: &App) {
         let audit = audit.clone();
         let permits = Arc::clone(&permits);
         Box::pin(async move {
-            let question: Question =
-                serde_json::from_slice(&message).map_err(|error| error.to_string())?;
+            let question: Question = serde_json::from_slice(&message)?;
             let Ok(Ok(permit)) = tokio::time::timeout(TURN_WAIT, permits.acquire_owned()).await
             else {
-                return Err(BUSY.to_owned());
+                return Err(Error::new(BUSY));
             };
 
             let search = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 audit_log::search(&audit, &question)
             });
-            let evidence = search.await.map_err(|error| error.to_string())??;
-            serde_json::to_vec(&evidence).map_err(|error| error.to_string())
+            let evidence = search.await?.map_err(Error::new)?;
+            Ok(serde_json::to_vec(&evidence)?)
         })
     }));
 }

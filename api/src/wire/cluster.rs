@@ -4,7 +4,7 @@ pub use consigner_raft::MembershipChange;
 
 use super::history::Number;
 use consigner_raft::restore::{Ahead, Wait};
-use consigner_raft::{NodeStatus, Role};
+use consigner_raft::{NodeStatus, Role, Unavailable};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -50,17 +50,20 @@ pub struct ClusterStatus {
 
 impl ClusterStatus {
     /// Builds the status from the responses that `node` collected, by member id.
-    pub(crate) fn new(node: u64, responses: BTreeMap<u64, Result<NodeStatus, String>>) -> Self {
+    pub(crate) fn new(
+        node: u64,
+        responses: BTreeMap<u64, Result<NodeStatus, Unavailable>>,
+    ) -> Self {
         let member = |(id, response)| match response {
             Ok(status) => MemberStatus {
                 id,
                 status: Some(status),
                 error: None,
             },
-            Err(error) => MemberStatus {
+            Err(Unavailable { reason }) => MemberStatus {
                 id,
                 status: None,
-                error: Some(error),
+                error: Some(reason),
             },
         };
 

@@ -88,7 +88,7 @@ impl Committer {
         &self,
         member: (u64, &Member),
         request: Vec<u8>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, Unavailable> {
         ask_keyholder(&self.peers, member, wire::HOLDER, request).await
     }
 

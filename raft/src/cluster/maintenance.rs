@@ -7,7 +7,7 @@ use crate::election::transfer::TransferError;
 use crate::keyring::relay::ask_keyholder;
 use crate::peer::wire;
 use crate::proposals::propose::ProposeError;
-use crate::types::Member;
+use crate::types::{Member, Unavailable};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::AuditAnchor;
 use consigner_rules::{Command, Outcome};
@@ -79,7 +79,7 @@ impl Maintenance {
         &self,
         member: (u64, &Member),
         request: Vec<u8>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, Unavailable> {
         ask_keyholder(&self.peers, member, wire::KEYHOLDER, request).await
     }
 }

@@ -53,12 +53,12 @@ impl Cluster {
 
     /// The status of every member, asked over the peer channel; `Err` holds why a member did not
     /// answer.
-    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         self.parts.reporter.cluster_status().await
     }
 
     /// [`Self::cluster_status`] with each member's activity.
-    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         self.parts.reporter.cluster_activity().await
     }
 
@@ -92,7 +92,7 @@ impl Cluster {
         &self,
         request: &[u8],
         timeout: Duration,
-    ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
+    ) -> BTreeMap<u64, Result<Vec<u8>, Unavailable>> {
         self.parts
             .audit_search
             .search_audit_logs(request, timeout)

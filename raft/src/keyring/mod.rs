@@ -6,6 +6,7 @@ pub mod wait;
 
 use crate::consensus::Consensus;
 use crate::peer::wire::{self, Settling};
+use consigner_base::error::Error;
 use futures::future::BoxFuture;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,9 +17,9 @@ use tokio::time::Instant;
 pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// See [`crate::ClusterOptions::on_keyholder_call`]. Takes the caller's id and request, and returns
-/// the response or an error message.
+/// the response, or an error that is sent to the caller.
 pub type OnKeyholderCall =
-    Arc<dyn Fn(u64, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+    Arc<dyn Fn(u64, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, Error>> + Send + Sync>;
 
 /// Limit on peer calls waiting here at once, each a sleeping task; further callers must retry.
 const WAITERS_MAX: usize = 64;

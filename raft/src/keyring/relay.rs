@@ -2,7 +2,7 @@
 
 use crate::keyring::KeyringSync;
 use crate::peer::Peers;
-use crate::types::Member;
+use crate::types::{Member, Unavailable};
 use consigner_base::error::one_line;
 use serde_bytes::ByteBuf;
 use std::time::Duration;
@@ -16,12 +16,12 @@ pub async fn ask_keyholder(
     member: (u64, &Member),
     path: &str,
     request: Vec<u8>,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, Unavailable> {
     let request = ByteBuf::from(request);
     let response = peers.links.call(member, path, &request, CALL_TIMEOUT).await;
 
-    let answer: Result<ByteBuf, String> = response.map_err(|error| one_line(&error))?;
-    answer.map(ByteBuf::into_vec)
+    let answer: Result<ByteBuf, String> = response.unwrap_or_else(|error| Err(one_line(&error)));
+    answer.map(ByteBuf::into_vec).map_err(Unavailable::because)
 }
 
 impl KeyringSync {
@@ -34,7 +34,8 @@ impl KeyringSync {
             .on_holder_call
             .get()
             .ok_or("it holds no shares: set keys.threshold.admins")?;
-        on_call(caller, request.into_vec()).await.map(ByteBuf::from)
+        let answer = on_call(caller, request.into_vec()).await;
+        answer.map(ByteBuf::from).map_err(|error| error.to_string())
     }
 
     pub async fn answer_for_keyholder(
@@ -46,6 +47,7 @@ impl KeyringSync {
             .on_keyholder_call
             .as_ref()
             .ok_or("it has no keyholder")?;
-        on_call(caller, request.into_vec()).await.map(ByteBuf::from)
+        let answer = on_call(caller, request.into_vec()).await;
+        answer.map(ByteBuf::from).map_err(|error| error.to_string())
     }
 }

@@ -20,7 +20,7 @@ use crate::keyring::{KeyringSync, WAIT_MAX};
 use crate::liveness::Liveness;
 use crate::peer::Peers;
 use crate::peer::wire::{self, Settling};
-use crate::proposals::authorization::{Admit, Release, awaited_resume};
+use crate::proposals::authorization::{Admit, Denied, Release, awaited_resume};
 use crate::proposals::barrier::Barriers;
 use crate::types::{Member, Unavailable};
 use consigner_base::error::one_line;
@@ -225,7 +225,7 @@ pub async fn may_release(
         let release = |request: &&SignRequest| match admit(state, request) {
             _ if !state.holds(&request.public_key) => Release::KeyGone,
             Ok(()) => Release::Yes,
-            Err(reason) => Release::Denied(reason),
+            Err(Denied(reason)) => Release::Denied(reason),
         };
         Ok(requests.iter().map(release).collect())
     })

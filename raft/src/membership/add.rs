@@ -309,7 +309,7 @@ impl MembershipChanger {
     async fn readiness_warning(&self, node: u64, member: &Member) -> Option<String> {
         let reason = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
-            Err(reason) => reason,
+            Err(error) => error.reason,
         };
         Some(format!(
             "node {node} is now a voter, but is not ready to sign yet: {reason}"

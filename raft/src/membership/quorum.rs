@@ -2,7 +2,7 @@
 
 use super::view::list;
 use super::{MembershipChanger, MembershipError, MembershipRefusal};
-use crate::types::{Member, NodeStatus};
+use crate::types::{Member, NodeStatus, Unavailable};
 use consigner_safety::quorum::majority;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -84,7 +84,8 @@ impl MembershipChanger {
         let deadline = Instant::now() + CONTACT_WAIT;
 
         loop {
-            let status = self.fetch_status(node, member).await?;
+            let status = self.fetch_status(node, member).await;
+            let status = status.map_err(|error| error.reason)?;
             if let Some(reason) = status.agrees_to_nothing {
                 return Err(reason);
             }
@@ -108,7 +109,7 @@ impl MembershipChanger {
         &self,
         node: u64,
         member: &Member,
-    ) -> Result<NodeStatus, String> {
+    ) -> Result<NodeStatus, Unavailable> {
         self.reporter
             .status_within(node, member, STATUS_TIMEOUT)
             .await

@@ -15,7 +15,12 @@ pub enum Routing {
 
 /// Checks that the applied state admits a request. Runs under the state lock: it must be short and
 /// must not take the lock again.
-pub type Admit<'a> = &'a (dyn Fn(&State, &SignRequest) -> Result<(), String> + Send + Sync);
+pub type Admit<'a> = &'a (dyn Fn(&State, &SignRequest) -> Result<(), Denied> + Send + Sync);
+
+/// Why a caller is not admitted to a request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Denied(pub String);
 
 /// Why there is no permit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

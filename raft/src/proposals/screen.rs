@@ -3,7 +3,9 @@
 
 use crate::consensus::Consensus;
 use crate::liveness::Liveness;
-use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, awaited_resume};
+use crate::proposals::authorization::{
+    Admit, Authorization, AuthorizeError, Denied, awaited_resume,
+};
 use crate::proposals::barrier::Barriers;
 use crate::same_network::SameNetwork;
 use crate::types::Unavailable;
@@ -144,7 +146,7 @@ impl Screener {
             screened.policy_version = state.cluster().policy_version;
             for (request, progress) in requests.iter().zip(&mut screened.progress) {
                 if progress.is_undecided()
-                    && let Err(reason) = admit(state, request)
+                    && let Err(Denied(reason)) = admit(state, request)
                 {
                     *progress = Progress::Done(Err(AuthorizeError::Denied { reason }));
                 }
@@ -159,7 +161,7 @@ fn screen_request(
     admit: Admit<'_>,
     network_check: &Result<(), Unavailable>,
 ) -> Result<Progress, AuthorizeError> {
-    admit(state, request).map_err(|reason| AuthorizeError::Denied { reason })?;
+    admit(state, request).map_err(|Denied(reason)| AuthorizeError::Denied { reason })?;
 
     if !state.holds(&request.public_key) {
         return Err(AuthorizeError::UnknownKey(request.public_key));

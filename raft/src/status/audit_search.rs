@@ -4,7 +4,7 @@ use crate::consensus::Consensus;
 use crate::peer::error::CallError;
 use crate::peer::{Peers, wire};
 use crate::status::StatusReporter;
-use crate::types::OnAuditSearch;
+use crate::types::{OnAuditSearch, Unavailable};
 use consigner_base::error::one_line;
 use http::StatusCode;
 use serde_bytes::ByteBuf;
@@ -35,7 +35,7 @@ impl AuditSearch {
         &self,
         request: &[u8],
         timeout: Duration,
-    ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
+    ) -> BTreeMap<u64, Result<Vec<u8>, Unavailable>> {
         let calls = self
             .consensus
             .applied_members()
@@ -44,7 +44,7 @@ impl AuditSearch {
                 let request = ByteBuf::from(request);
                 let answer = if id == self.consensus.node_id {
                     self.search_audit_here(request).await
-                } else if let Err(reason) =
+                } else if let Err(Unavailable { reason }) =
                     self.reporter.status_within(id, &member, ALIVE_WITHIN).await
                 {
                     Err(reason)
@@ -56,7 +56,10 @@ impl AuditSearch {
                         .await;
                     call.unwrap_or_else(|error| Err(describe(&error)))
                 };
-                (id, answer.map(ByteBuf::into_vec))
+                (
+                    id,
+                    answer.map(ByteBuf::into_vec).map_err(Unavailable::because),
+                )
             });
 
         futures::future::join_all(calls).await.into_iter().collect()
@@ -67,7 +70,8 @@ impl AuditSearch {
             .on_audit_search
             .get()
             .ok_or("the node is still starting")?;
-        search(request.into_vec()).await.map(ByteBuf::from)
+        let answer = search(request.into_vec()).await;
+        answer.map(ByteBuf::from).map_err(|error| error.to_string())
     }
 }
 

@@ -23,7 +23,7 @@ use crate::status::activity::ActivityLog;
 use crate::status::description::Description;
 use crate::status::readiness::Readiness;
 use crate::status::time::{possible_gap_reason, time_status};
-use crate::types::{Member, NodeStatus, Role};
+use crate::types::{Member, NodeStatus, Role, Unavailable};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use openraft::ServerState;
@@ -130,13 +130,13 @@ impl StatusReporter {
     }
 
     /// See [`crate::Cluster::cluster_activity`].
-    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         self.statuses_in_form(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members())
             .await
     }
 
     /// See [`crate::Cluster::cluster_status`].
-    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         self.status_of(self.consensus.applied_members()).await
     }
 
@@ -144,7 +144,7 @@ impl StatusReporter {
     pub async fn status_of(
         &self,
         members: impl IntoIterator<Item = (u64, Member)>,
-    ) -> BTreeMap<u64, Result<NodeStatus, String>> {
+    ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         self.statuses_in_form(wire::STATUS_FORM, members).await
     }
 
@@ -152,7 +152,7 @@ impl StatusReporter {
         &self,
         form: u32,
         members: impl IntoIterator<Item = (u64, Member)>,
-    ) -> BTreeMap<u64, Result<NodeStatus, String>> {
+    ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         let calls = members.into_iter().map(|(id, member)| async move {
             (
                 id,
@@ -174,7 +174,7 @@ impl StatusReporter {
         id: u64,
         member: &Member,
         timeout: Duration,
-    ) -> Result<NodeStatus, String> {
+    ) -> Result<NodeStatus, Unavailable> {
         self.ask_status(wire::STATUS_FORM, (id, member), timeout)
             .await
     }
@@ -184,7 +184,7 @@ impl StatusReporter {
         form: u32,
         member: (u64, &Member),
         timeout: Duration,
-    ) -> Result<NodeStatus, String> {
+    ) -> Result<NodeStatus, Unavailable> {
         if member.0 == self.consensus.node_id {
             return Ok(self.status_in_form(form));
         }
@@ -194,7 +194,7 @@ impl StatusReporter {
             .links
             .call(member, wire::STATUS, &form, timeout)
             .await;
-        response.map_err(|error| one_line(&error))
+        response.map_err(|error| Unavailable::because(one_line(&error)))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::support::rights::Told;
 use crate::support::{DEADLINE, KEY, Lab, attestation, block, request};
-use consigner_raft::{Admit, AuthorizeError, Committer, Release, Routing};
+use consigner_raft::{Admit, AuthorizeError, Committer, Denied, Release, Routing};
 use consigner_rules::message::SignPath;
 use consigner_rules::message::UnslashableType;
 use consigner_rules::policy::{Caller, CertificateNames};
@@ -37,7 +37,7 @@ fn randao() -> SignRequest {
 
 /// As the node's admission does it: the policy of the state that is shown, or everything if there
 /// is none.
-fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), String> {
+fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), Denied> {
     let Some(policy) = state.policy() else {
         return Ok(());
     };
@@ -56,7 +56,7 @@ fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), String
     policy
         .admit(&caller, request, None)
         .map(drop)
-        .map_err(|denial| denial.to_string())
+        .map_err(|denial| Denied(denial.to_string()))
 }
 
 /// Asks until there is an answer that is not "try again".
@@ -303,7 +303,7 @@ async fn an_admission_counts_for_the_version_it_was_given_under() {
         if state.cluster().policy_version == 1 {
             Ok(())
         } else {
-            Err("not under this version".to_owned())
+            Err(Denied("not under this version".to_owned()))
         }
     };
 

@@ -3,6 +3,7 @@
 mod choice;
 pub(crate) mod rewrap;
 
+use crate::error::SignerError;
 use crate::keys::describe::describe_keys;
 use crate::signer::Signer;
 use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
@@ -34,8 +35,11 @@ const UNSEAL_DEADLINE: Duration = Duration::from_secs(60);
 
 impl Signer {
     /// Creates a data key with the sealer of `kind`, or the one in use, and returns its id.
-    pub async fn add_data_key(&self, kind: Option<&str>) -> Result<[u8; 16], String> {
-        add_data_key(&self.cluster, &self.keys.loader, kind).await
+    pub async fn add_data_key(&self, kind: Option<&str>) -> Result<[u8; 16], SignerError> {
+        let added = add_data_key(&self.cluster, &self.keys.loader, kind).await;
+        added.map_err(|reason| {
+            SignerError::Unavailable(format!("could not create a data key: {reason}"))
+        })
     }
 
     /// Removes data keys that seal no key. Returns for each whether the cluster had it.
@@ -186,7 +190,7 @@ async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberVie
             );
         }
 
-        let to_description = |(id, status): (u64, Result<NodeStatus, String>)| {
+        let to_description = |(id, status): (u64, Result<NodeStatus, Unavailable>)| {
             let is_behind = caught_up_members
                 .as_ref()
                 .is_some_and(|caught_up_members| !caught_up_members.contains(&id));
@@ -195,7 +199,8 @@ async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberVie
                 Ok(status) if is_behind && status.description.sealing.is_none() => {
                     Err("the node is behind the leader".to_owned())
                 }
-                other => other.map(|status| status.description),
+                Ok(status) => Ok(status.description),
+                Err(error) => Err(error.reason),
             };
             (id, description)
         };

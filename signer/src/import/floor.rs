@@ -5,6 +5,7 @@ use super::candidate::{ImportCandidate, ImportSecret};
 use super::note::Outlook;
 use crate::error::SignerError;
 use crate::keys::held::held_keys;
+use consigner_base::error::Error;
 use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
 use consigner_raft::restore::newest_epoch;
@@ -32,7 +33,7 @@ const STALL_EPOCHS_MAX: u64 = 8_192;
 
 /// Reads from an archive the highest slots and epochs that these validators have signed.
 pub type ReadArchive = Arc<
-    dyn Fn(Vec<PublicKey>) -> BoxFuture<'static, Result<Vec<HistoryImport>, String>> + Send + Sync,
+    dyn Fn(Vec<PublicKey>) -> BoxFuture<'static, Result<Vec<HistoryImport>, Error>> + Send + Sync,
 >;
 
 /// Computes the floors of new keys.
@@ -269,7 +270,7 @@ impl KeyFloor {
 
         let reason = match tokio::time::timeout(ARCHIVE_DEADLINE, archive(keys.to_vec())).await {
             Ok(Ok(histories)) => return histories,
-            Ok(Err(reason)) => reason,
+            Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
         };
 

@@ -26,6 +26,11 @@ const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. 
 /// Refused keys, with the reasons.
 pub type Objections = BTreeMap<PublicKey, String>;
 
+/// Why one key may not be imported. The text names the way out.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Objection(String);
+
 /// The slashing protection that comes with the keys of a request.
 #[derive(Debug, Default)]
 pub struct Protection {
@@ -259,16 +264,16 @@ pub struct Screening<'a> {
 
 impl Screening<'_> {
     /// Refuses a key that may be signing elsewhere, or whose floor would stop its attestations.
-    pub fn check(&self, key: &PublicKey) -> Result<(), String> {
+    pub fn check(&self, key: &PublicKey) -> Result<(), Objection> {
         let Signer { cluster, floor, .. } = &*self.import.signer;
         let protection = &self.import.protection;
 
         cluster.read(|state| {
             if self.import.signer.threshold.is_some() && state.holds_whole(key) {
-                return Err(HELD_WHOLE.to_owned());
+                return Err(Objection(HELD_WHOLE.to_owned()));
             }
             if let Some(objection) = protection.objection(floor, state, key) {
-                return Err(objection);
+                return Err(Objection(objection));
             }
 
             let history = self.import.history(key);
@@ -276,7 +281,7 @@ impl Screening<'_> {
                 && !state.holds_whole(key)
                 && floor.needs_justified(self.highest_vote, history, protection.is_signer_stopped)
             {
-                return Err(NEEDS_JUSTIFIED.to_owned());
+                return Err(Objection(NEEDS_JUSTIFIED.to_owned()));
             }
             Ok(())
         })
@@ -287,15 +292,17 @@ impl Screening<'_> {
         &self,
         public_key: PublicKey,
         secret: ImportSecret,
-    ) -> Result<ImportCandidate, String> {
+    ) -> Result<ImportCandidate, Objection> {
         let import = self.import;
         let history = import.history(&public_key);
         if let Some(history) = history {
-            import.check_not_far_ahead(history)?;
+            import.check_not_far_ahead(history).map_err(Objection)?;
         }
         self.check(&public_key)?;
         if matches!(secret, ImportSecret::Shared) && import.signer.threshold.is_none() {
-            return Err("this node has no threshold keys: set keys.threshold.admins".to_owned());
+            return Err(Objection(
+                "this node has no threshold keys: set keys.threshold.admins".to_owned(),
+            ));
         }
 
         Ok(ImportCandidate {

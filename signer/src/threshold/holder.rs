@@ -2,7 +2,7 @@
 //! question shows that the cluster has agreed to anything.
 
 use crate::keys::view::KeyView;
-use consigner_base::error::one_line;
+use consigner_base::error::Error;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{Declined, Partials, QUESTIONS_MAX, Questions};
 use consigner_raft::Committer;
@@ -52,7 +52,7 @@ impl LocalHolder {
                     holder.keys.votes.learn(news);
                     return Ok(Vec::new());
                 }
-                let questions = codec::decode(&body).map_err(|error| one_line(&error))?;
+                let questions = codec::decode(&body)?;
                 Ok(codec::encode(&holder.answer(caller, questions).await?))
             })
         }));
@@ -67,7 +67,7 @@ impl LocalHolder {
         &self,
         caller: u64,
         mut questions: Questions,
-    ) -> Result<Partials, String> {
+    ) -> Result<Partials, Error> {
         let count = questions.messages.len();
         if count > QUESTIONS_MAX || !self.rate.lock().admit(caller, count, Instant::now()) {
             return Err(too_many_questions());
@@ -85,7 +85,7 @@ impl LocalHolder {
             matches!(message.object.duty(), Some(AgreedDuty::Attestation { .. })).then_some(*key)
         }));
         let partials = self.keys.loader.sign_with_shares(questions).await;
-        let partials = partials.map_err(|error| error.to_string())?;
+        let partials = partials.map_err(|error| Error::new(error.to_string()))?;
         self.count_refusals(voters, &partials);
 
         let mut partials = partials.into_iter();
@@ -111,11 +111,11 @@ impl LocalHolder {
     }
 }
 
-fn too_many_questions() -> String {
-    format!(
+fn too_many_questions() -> Error {
+    Error::new(format!(
         "a holder takes at most {QUESTIONS_MAX} questions in a call, and \
          {QUESTIONS_PER_SECOND_MAX} a second from one node"
-    )
+    ))
 }
 
 /// Counts each member's questions in the current second.

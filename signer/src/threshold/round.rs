@@ -2,7 +2,7 @@
 
 use super::holder::LocalHolder;
 use crate::keys::view::KeyView;
-use consigner_base::error::one_line;
+use consigner_base::error::Error;
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::SignRequest;
 use consigner_keys::keyholder::shares::{Declined, Partials, Questions};
@@ -90,8 +90,8 @@ impl Holders {
         while !pending.is_empty()
             && let Some(Ok((node, answer))) = answers.next().await
         {
-            let partials = answer.unwrap_or_else(|reason| {
-                silent.insert(node, reason);
+            let partials = answer.unwrap_or_else(|error| {
+                silent.insert(node, error.to_string());
                 Vec::new()
             });
             for (index, partial) in partials.into_iter().enumerate() {
@@ -131,7 +131,7 @@ impl Holders {
         self: &Arc<Self>,
         members: &BTreeMap<u64, Member>,
         questions: Questions,
-    ) -> FuturesUnordered<JoinHandle<(u64, Result<Partials, String>)>> {
+    ) -> FuturesUnordered<JoinHandle<(u64, Result<Partials, Error>)>> {
         let body = codec::encode(&questions);
         let call = Arc::new((questions, body));
         let ask = |member| tokio::spawn(Arc::clone(self).ask(member, Arc::clone(&call)));
@@ -142,7 +142,7 @@ impl Holders {
         self: Arc<Self>,
         (node, member): (u64, Member),
         call: Arc<(Questions, Vec<u8>)>,
-    ) -> (u64, Result<Partials, String>) {
+    ) -> (u64, Result<Partials, Error>) {
         let (questions, body) = &*call;
         let calls = Arc::clone(
             self.calls
@@ -160,14 +160,14 @@ impl Holders {
                 .cluster
                 .ask_holder((node, &member), body.clone())
                 .await?;
-            codec::decode::<Partials>(&answer).map_err(|error| one_line(&error))
+            Ok(codec::decode::<Partials>(&answer)?)
         };
         let answer = match tokio::time::timeout(ANSWER_DEADLINE, asking).await {
             Ok(Ok(partials)) if partials.len() != questions.messages.len() => {
-                Err("its answers do not match the questions".to_owned())
+                Err(Error::new("its answers do not match the questions"))
             }
             Ok(answer) => answer,
-            Err(_) => Err(format!("no answer within {ANSWER_DEADLINE:?}")),
+            Err(_) => Err(Error::new(format!("no answer within {ANSWER_DEADLINE:?}"))),
         };
 
         if self.keys.other_holders.suspects().contains(&node) {

@@ -13,7 +13,7 @@ use crate::offload::run_blocking;
 use crate::wire::{self, Number, RaiseWatermarks, Raised, RaisedValidator};
 use axum::extract::Request;
 use consigner_rules::PublicKey;
-use consigner_signer::{Marks, RaisePlan};
+use consigner_signer::{Marks, Merged, RaisePlan};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -105,9 +105,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     };
 
     let signer = &admin.app.signer;
-    let plans = signer
-        .plan_raises(raise.to, raise.only.as_ref())
-        .map_err(ApiError::Conflict)?;
+    let plans = signer.plan_raises(raise.to, raise.only.as_ref())?;
     if !raise.allow_future {
         let imports: Vec<_> = plans
             .iter()
@@ -171,12 +169,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     }))
 }
 
-fn result_entry(
-    app: &App,
-    plan: &RaisePlan,
-    result: Result<bool, String>,
-    dry_run: bool,
-) -> RaisedValidator {
+fn result_entry(app: &App, plan: &RaisePlan, result: Merged, dry_run: bool) -> RaisedValidator {
     let warning = plan
         .history_to_merge()
         .and_then(|import| future_warning(app, &import));
@@ -192,7 +185,7 @@ fn result_entry(
             "unchanged",
             "already at or above the requested watermarks".to_owned(),
         ),
-        Err(reason) => ("error", reason),
+        Err(error) => ("error", error.to_string()),
     };
 
     let after = if status == "raised" {

@@ -165,7 +165,7 @@ impl DishonestMember {
         for (node, member) in holders {
             let ask = async || {
                 let answer = self.cluster.ask_holder((*node, member), body.clone()).await;
-                only_answer(codec::decode(&answer.map_err(Error::new)?)?)
+                only_answer(codec::decode(&answer?)?)
             };
             match retry(TIMEOUT, |_| true, ask)
                 .await

@@ -7,7 +7,7 @@
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
 use consigner_base::backoff::Backoff;
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::error::{Context as _, Result};
 use consigner_base::time::until_next_multiple;
 use consigner_keyholder::attestation::DOCUMENT_BYTES_MAX;
 use consigner_keyholder::identity;
@@ -34,9 +34,7 @@ pub(in crate::serve) fn request_handler(
         let keyholder = Arc::clone(&keyholder);
         let audit = audit.clone();
         Box::pin(async move {
-            let secrets = export_keys(&keyholder, document)
-                .await
-                .map_err(|error| error.to_string())?;
+            let secrets = export_keys(&keyholder, document).await?;
             let summary = describe_key_counts(&secrets);
             let reason = format!("{summary} handed over to the enclave of node {caller}");
             audit_transfer(&audit, &reason);
@@ -159,8 +157,7 @@ async fn fetch_keys_from(
         .context("this keyholder is not an enclave")?;
     let response = cluster
         .ask_keyholder(source_member, document.into_vec())
-        .await
-        .map_err(Error::new)?;
+        .await?;
     let secrets = codec::decode(&response)?;
 
     let summary = describe_key_counts(&secrets);
