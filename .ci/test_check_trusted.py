@@ -71,6 +71,29 @@ class Page(unittest.TestCase):
         self.assertEqual(updated, PAGE.replace("301", "1,101"))
 
 
+class Inclusion(unittest.TestCase):
+    PAGE = f"""
+| [One host](#one-host) | 301 |{PAGE}
+## One host
+| `a/src/rule.rs` | Its own row. | 200 |
+| [The rule](#the-rule) | It adds the other two files. | 101 |
+| [Never twice](#never-twice) | It adds nothing more. | 0 |
+"""
+
+    def test_each_file_is_listed_and_counted_once(self):
+        paths = check.paths_of(check.parse(self.PAGE), "one-host")
+        self.assertEqual(paths, ["a/src/rule.rs", "a/src/log/mod.rs", "b/src/ffi.rs"])
+        self.assertEqual(check.faults(self.PAGE, SOURCES), [])
+
+    def test_a_sum_without_the_included_files_fails(self):
+        (fault,) = check.faults(self.PAGE.replace("(#one-host) | 301", "(#one-host) | 200"), SOURCES)
+        self.assertIn("gives 200 lines for 301", fault)
+
+    def test_a_link_to_no_section_fails(self):
+        (fault,) = check.faults(f"{self.PAGE}| [Gone](#gone) | Why. | 0 |", SOURCES)
+        self.assertIn("no files", fault)
+
+
 class Sources(unittest.TestCase):
     def test_comments_blank_lines_and_tests_do_not_count(self):
         text = """
@@ -89,9 +112,7 @@ class Sources(unittest.TestCase):
 
     def test_nested_crates_are_sources_and_files_of_tests_are_not(self):
         with tempfile.TemporaryDirectory() as root:
-            Path(root, "Cargo.toml").write_text('[workspace]
-members = ["a", "a/b"]
-')
+            Path(root, "Cargo.toml").write_text('[workspace]\nmembers = ["a", "a/b"]\n')
             for name in ["src/attests.rs", "src/tests.rs", "src/log/tests/crash.rs", "tests/main.rs", "b/src/lib.rs"]:
                 file = Path(root, "a", name)
                 file.parent.mkdir(parents=True, exist_ok=True)
