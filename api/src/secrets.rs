@@ -1,6 +1,7 @@
 //! Parses bodies that hold secrets, and never quotes them in errors.
 
 use crate::error::ApiError;
+use crate::wire::WRONG_BODY;
 use consigner_base::text::{self, Text};
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
@@ -29,7 +30,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
                 format!("the JSON ends too early, at line {line} column {column}")
             }
         };
-        ApiError::BadRequest(format!("the body is not {shape}: {reason}"))
+        ApiError::BadRequest(format!("{WRONG_BODY} {shape}: {reason}"))
     })
 }
 
@@ -43,7 +44,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Option<Text>, ApiError> {
 
     text::decode(body)
         .map(Some)
-        .map_err(|error| ApiError::BadRequest(format!("the body is not JSON: {error}")))
+        .map_err(|error| ApiError::BadRequest(format!("{WRONG_BODY} JSON: {error}")))
 }
 
 #[cfg(test)]

@@ -2,7 +2,9 @@
 
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, admin};
 use bytes::Bytes;
-use consigner_api::wire::{KeyholderReport, KeyholderStatus, MemberStatus, Unlock, path};
+use consigner_api::wire::{
+    KeyholderReport, KeyholderStatus, MemberStatus, Unlock, WRONG_BODY, path,
+};
 use consigner_base::error::one_line;
 use consigner_rules::Root;
 use futures::future::join_all;
@@ -67,12 +69,7 @@ pub(super) async fn post_parcels(
     let mut tries = 1;
     loop {
         let mut answer = node.post_json(path, body.clone(), LONG_TIMEOUT).await?;
-        let status = answer.response.status;
-
-        let is_earlier_release = status == StatusCode::NOT_FOUND
-            || (status == StatusCode::BAD_REQUEST
-                && answer.message().starts_with("the body is not"));
-        if is_earlier_release {
+        if is_from_earlier_release(answer.response.status, &answer.message()) {
             answer.response.status = StatusCode::MISDIRECTED_REQUEST;
         }
 
@@ -83,6 +80,12 @@ pub(super) async fn post_parcels(
         tries += 1;
         node.reconnect();
     }
+}
+
+/// Whether the node does not know the path, or encrypted keys in a body.
+fn is_from_earlier_release(status: StatusCode, message: &str) -> bool {
+    status == StatusCode::NOT_FOUND
+        || (status == StatusCode::BAD_REQUEST && message.starts_with(WRONG_BODY))
 }
 
 /// One node of [`visit_all`].
@@ -243,4 +246,29 @@ fn one_visit_per_node<T>(
 fn advertised_url(member: &MemberStatus) -> Option<String> {
     let url = member.status.as_ref()?.member.api_url.trim_end_matches('/');
     (!url.is_empty()).then(|| url.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_is_known_by_how_it_refuses_the_body() {
+        // The beginning is that of every released version.
+        let unknown_field = "the body is not {\"keys\": [..]}: missing field `secret`";
+
+        assert!(is_from_earlier_release(
+            StatusCode::BAD_REQUEST,
+            unknown_field
+        ));
+        assert!(is_from_earlier_release(StatusCode::NOT_FOUND, ""));
+        assert!(!is_from_earlier_release(
+            StatusCode::BAD_REQUEST,
+            "too many keys"
+        ));
+        assert!(!is_from_earlier_release(
+            StatusCode::CONFLICT,
+            unknown_field
+        ));
+    }
 }

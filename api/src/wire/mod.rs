@@ -27,6 +27,10 @@ pub use policy::*;
 
 use serde::{Deserialize, Serialize};
 
+/// Begins the message of a 400 for a body that has the wrong shape. Clients recognize by it a node
+/// of an earlier release, which lacks a field that they send, so the text must not change.
+pub const WRONG_BODY: &str = "the body is not";
+
 /// A response that is a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data<T> {
