@@ -61,7 +61,7 @@ pub(super) fn config(
         trust,
         algorithms: provider.signature_verification_algorithms,
     };
-    #[expect(clippy::disallowed_methods, reason = "keys may not import net")]
+    #[expect(clippy::disallowed_methods, reason = "key-services may not import net")]
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .context("TLS")?;
