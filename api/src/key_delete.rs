@@ -7,6 +7,7 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::pubkeys;
+use crate::query;
 use crate::wire::HOLDERS_STOPPED;
 use axum::extract::Request;
 use consigner_rules::command::{KeyDeletion, Rejection};
@@ -47,7 +48,7 @@ type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
     let query = request.uri().query().unwrap_or_default();
-    let are_holders_stopped = query.split('&').any(|part| part == HOLDERS_STOPPED);
+    let are_holders_stopped = query::contains(query, HOLDERS_STOPPED);
     let mut items = pubkeys::read(
         &admin
             .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)

@@ -44,6 +44,7 @@ mod original_target;
 mod overview;
 mod page;
 mod pubkeys;
+mod query;
 mod reload;
 mod router;
 mod secrets;

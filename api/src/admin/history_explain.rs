@@ -1,12 +1,13 @@
 //! `GET /admin/v1/history/explain?pubkey=KEY[&slot=N|&epoch=N]`: explains what happened to a
 //! validator's duties, as JSON or as an HTML page.
 
-use super::history_query::{pairs, parse_decimal};
+use super::history_query::parse_decimal;
 use crate::admission::Admin;
 use crate::admission::key_access::KeyAccess;
 use crate::duty::{self, When};
 use crate::error::ApiError;
 use crate::json::Json;
+use crate::query::pairs;
 use crate::wire::DutyReport;
 use axum::extract::RawQuery;
 use axum::response::Response;
@@ -50,14 +51,14 @@ fn parse_query(query: &str) -> Result<(PublicKey, When), String> {
     let mut when = None;
 
     for (name, value) in pairs(query) {
-        match name {
+        match &*name {
             "pubkey" if pubkey.is_none() => {
                 pubkey = Some(value.parse().map_err(|error| {
                     format!("pubkey: {value:?} is not a BLS public key: {error}")
                 })?);
             }
-            "slot" if when.is_none() => when = Some(When::Slot(parse_decimal(name, value)?)),
-            "epoch" if when.is_none() => when = Some(When::Epoch(parse_decimal(name, value)?)),
+            "slot" if when.is_none() => when = Some(When::Slot(parse_decimal(&name, &value)?)),
+            "epoch" if when.is_none() => when = Some(When::Epoch(parse_decimal(&name, &value)?)),
             _ => {
                 return Err(format!(
                     "unexpected query parameter {name:?}: give one pubkey, and one slot or epoch"

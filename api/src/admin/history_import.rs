@@ -4,7 +4,6 @@
 //! A file with any error is refused as a whole. Merging keeps the maximum of each watermark, so an
 //! interrupted request can safely be sent again.
 
-use super::history_query;
 use crate::admission::{Admin, Audited, BodyLimits, List};
 use crate::app::App;
 use crate::audit::Operation;
@@ -12,6 +11,7 @@ use crate::error::ApiError;
 use crate::history::{future_warning, merge, summarise_merge};
 use crate::json::Json;
 use crate::offload::run_blocking;
+use crate::query;
 use crate::secrets;
 use crate::wire::{Data, ImportedHistory};
 use axum::extract::{RawQuery, Request};
@@ -30,15 +30,14 @@ const BODY: BodyLimits = BodyLimits {
 };
 
 /// The query parameter that allows a history to end far ahead of the clock.
-const ALLOW_FUTURE: (&str, &str) = ("allow-future", "true");
+const ALLOW_FUTURE: &str = "allow-future=true";
 
 pub(crate) async fn post(
     mut admin: Admin,
     RawQuery(query): RawQuery,
     request: Request,
 ) -> Result<Json<Data<ImportedHistory>>, ApiError> {
-    let allow_future =
-        history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
+    let allow_future = query::contains(query.as_deref().unwrap_or_default(), ALLOW_FUTURE);
 
     admin.take_history_permit()?;
     let root = admin.app.signer.genesis_root(ApiError::Conflict)?;

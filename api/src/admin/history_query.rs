@@ -1,23 +1,14 @@
 //! Parsers that the history endpoints share: key lists in a query or a body, and numbers as decimal
 //! text.
 
+use crate::query::pairs;
 use crate::wire::Number;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 
-/// The name-value pairs of a query string, in order.
-pub(super) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
-    query
-        .split('&')
-        .filter(|pair| !pair.is_empty())
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-}
-
 /// Adds the keys in the value of one `pubkeys=` parameter to `keys`.
 pub(super) fn add_keys(keys: &mut Option<BTreeSet<PublicKey>>, value: &str) -> Result<(), String> {
-    // The comma is the only character in a key list that clients percent-encode.
-    let list = value.replace("%2C", ",").replace("%2c", ",");
-    for text in list.split(',').filter(|text| !text.is_empty()) {
+    for text in value.split(',').filter(|text| !text.is_empty()) {
         let key = text
             .parse()
             .map_err(|error| format!("pubkeys: {text:?} is not a BLS public key: {error}"))?;
@@ -39,7 +30,7 @@ pub(super) fn parse_key_filter(query: &str) -> Result<Option<BTreeSet<PublicKey>
                 "query parameter {name:?} is unknown; the only supported parameter is \"pubkeys\""
             ));
         }
-        add_keys(&mut keys, value)?;
+        add_keys(&mut keys, &value)?;
     }
     Ok(keys)
 }

@@ -18,6 +18,7 @@ use crate::audit;
 use crate::error::ApiError;
 use crate::json::JSON;
 use crate::offload::run_blocking;
+use crate::query::pairs;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
@@ -101,11 +102,11 @@ struct PageQuery {
 impl PageQuery {
     fn read(query: &str) -> Result<Self, String> {
         let mut params = Self::default();
-        for (name, value) in history_query::pairs(query) {
-            match name {
-                "after" => params.after = history_query::parse_decimal(name, value)?,
-                "upto" => params.upto = Some(history_query::parse_decimal(name, value)?),
-                "pubkeys" => history_query::add_keys(&mut params.only, value)?,
+        for (name, value) in pairs(query) {
+            match &*name {
+                "after" => params.after = history_query::parse_decimal(&name, &value)?,
+                "upto" => params.upto = Some(history_query::parse_decimal(&name, &value)?),
+                "pubkeys" => history_query::add_keys(&mut params.only, &value)?,
                 _ => {
                     return Err(format!(
                         "query parameter {name:?} is unknown; the supported parameters are \

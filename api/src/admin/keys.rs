@@ -10,6 +10,7 @@ use crate::error::ApiError;
 use crate::import_request::{ImportRequest, Item, KeyResult};
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
+use crate::query;
 use crate::secrets;
 use crate::wire::{Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED};
 use axum::extract::Request;
@@ -28,7 +29,7 @@ pub(crate) async fn import(
 ) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
     let query = request.uri().query().unwrap_or_default();
-    let is_signer_stopped = query.split('&').any(|part| part == SIGNER_STOPPED);
+    let is_signer_stopped = query::contains(query, SIGNER_STOPPED);
     let body = admin
         .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
         .await?;

@@ -1,12 +1,12 @@
 //! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for that
 //! long.
 
-use super::history_query::pairs;
 use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::idle::{self, IDLE_EPOCHS};
 use crate::offload::run_blocking;
+use crate::query::pairs;
 use axum::extract::RawQuery;
 use axum::response::Response;
 
@@ -34,10 +34,10 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
 
 /// Parses the query into a number of epochs. Seconds are rounded up to whole epochs.
 fn parse_epochs(query: &str, epoch_ms: u64) -> Option<u64> {
-    let epochs = match pairs(query).collect::<Vec<_>>()[..] {
+    let epochs = match &pairs(query).collect::<Vec<_>>()[..] {
         [] => IDLE_EPOCHS,
-        [("epochs", count)] => count.parse().ok()?,
-        [("seconds", count)] => count
+        [(name, count)] if name == "epochs" => count.parse().ok()?,
+        [(name, count)] if name == "seconds" => count
             .parse::<u64>()
             .ok()?
             .saturating_mul(1000)

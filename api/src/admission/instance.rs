@@ -6,6 +6,7 @@
 
 use crate::app::App;
 use crate::error::ApiError;
+use crate::query::pairs;
 pub use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::State;
 use consigner_rules::primitives::InstanceId;
@@ -19,7 +20,7 @@ pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-clus
 pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
 
 /// The query parameter with which a health check names the cluster it expects.
-const CLUSTER_PARAMETER: &str = "cluster=";
+const CLUSTER_PARAMETER: &str = "cluster";
 
 /// Adds the cluster and instance headers to an answer.
 pub(super) fn add_cluster_headers(app: &App, headers: &mut HeaderMap) {
@@ -72,11 +73,9 @@ pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), 
             || instance.is_some_and(|instance| requested.parse() == Ok(instance))
     };
 
-    let mut requested = query
-        .unwrap_or_default()
-        .split('&')
-        .filter_map(|pair| pair.strip_prefix(CLUSTER_PARAMETER));
-    if requested.all(names_this_cluster) {
+    let mut requested =
+        pairs(query.unwrap_or_default()).filter(|(name, _)| name == CLUSTER_PARAMETER);
+    if requested.all(|(_, value)| names_this_cluster(&value)) {
         Ok(())
     } else {
         Err(format!(
