@@ -1,9 +1,11 @@
+#[path = "../../../common/net/tests/support/pki.rs"]
+mod pki;
+
 use super::{CallError, ClusterClient, LONG_TIMEOUT};
 use bytes::Bytes;
 use consigner_api::wire::path;
-use consigner_net::ClientTls;
-use consigner_testkit::pki::{Authority, Identity, Subject};
 use http::Method;
+use pki::Pki;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 
@@ -26,16 +28,11 @@ async fn endpoint(answer: &'static str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_call_that_breaks_its_connection_goes_to_no_other_node() {
-    let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new("test ca");
-    let ca = authority.write(dir.path(), "ca");
-    let admin = authority.issue(&Subject::client("admin"));
-    let Identity { cert, key } = admin.write(dir.path(), "admin");
-
+    let pki = Pki::new();
     let dying = endpoint("").await;
     let working =
         endpoint("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").await;
-    let client = ClusterClient::new(vec![dying, working], &ClientTls { cert, key, ca }, 1).unwrap();
+    let client = ClusterClient::new(vec![dying, working], &pki.client_files("admin"), 1).unwrap();
 
     let export = format!("{}?", path::HISTORY_EXPORT);
     for (method, path, bytes, is_large) in [

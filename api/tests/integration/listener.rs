@@ -32,7 +32,7 @@ async fn open(node: &Node) -> String {
     let config = ListenerOptions {
         name: "api".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
-        tls: Some(node.site.pki.server("node1", ALPN_API)),
+        tls: node.site.pki.server(),
         limits: ListenerLimits::default(),
     };
     let listener = HttpListener::bind(config).await.unwrap();
@@ -113,7 +113,7 @@ async fn status_by_curl(node: &Node, url: &str, body: usize) -> String {
         need::missing("curl", "the installed one does not speak HTTP/2");
     }
 
-    let ClientTls { cert, key, ca } = node.site.pki.client("client");
+    let ClientTls { cert, key, ca } = node.site.pki.client_files("client");
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(&vec![b' '; body]).unwrap();
 
@@ -213,7 +213,7 @@ async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> String 
         "/dev/null",
     ]);
     curl.args(["--write-out", "%{http_code}", "--cacert"])
-        .arg(node.site.pki.client("curl").ca)
+        .arg(&node.site.pki.ca_file)
         .arg(url);
     if let Some(token) = token {
         curl.arg("--header")
@@ -236,7 +236,7 @@ async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
         &[interop_secret(0)],
     )
     .await;
-    let files = node.site.pki.server_files("node1");
+    let files = node.site.pki.server_files();
     let config = ListenerOptions {
         name: "keymanager".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),

@@ -5,6 +5,7 @@ pub mod keystores;
 pub mod log;
 pub mod messages;
 pub mod openapi;
+#[path = "../../../common/net/tests/support/pki.rs"]
 pub mod pki;
 pub mod policy;
 
@@ -13,9 +14,10 @@ use axum::routing::MethodRouter;
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ClientPolicy, FollowerRequests, Limits, router};
 use consigner_keys::{DecryptPool, LocalSealer, Sealer, Sealers, SecretKey, seal};
-use consigner_net::tls::{ALPN_PEER, client_config};
+use consigner_net::tls::ALPN_PEER;
 use consigner_net::{
     HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate,
+    ReloadableTls,
 };
 use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, Member, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
@@ -337,7 +339,9 @@ impl Site {
         let config = ListenerOptions {
             name: format!("peer of {name}"),
             addr: "127.0.0.1:0".parse().unwrap(),
-            tls: Some(self.pki.server(&name, ALPN_PEER)),
+            tls: Some(
+                ReloadableTls::load(self.pki.as_server(self.pki.issue(&name)), ALPN_PEER).unwrap(),
+            ),
             limits: ListenerLimits::peer(),
         };
         let listener = HttpListener::bind(config).await.unwrap();
@@ -363,7 +367,7 @@ impl Site {
             network: None,
             member: member.clone(),
             data_dir: self.dir.path().join(&name),
-            peer_tls: client_config(&self.pki.client(&name), ALPN_PEER).unwrap(),
+            peer_tls: self.pki.client_tls(&name),
             timing: timing(),
             snapshot_every: 10_000,
             disk: any_disk(),

@@ -1,13 +1,11 @@
 //! Scripted nodes behind real TLS listeners, a sidecar in front of them, and a plain client.
 
-use super::certificates::CertificateDir;
+use super::pki::Pki;
 use crate::{ConnectOptions, Listen, Sidecar};
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::wire::{CAN_WAIT_HEADER, INSTANCE_HEADER, WAIT_MS_HEADER};
-use consigner_net::{
-    ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls,
-};
+use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, Response};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
 use consigner_testkit::process::raise_open_file_limit;
 use http::header::{CONTENT_TYPE, LOCATION};
@@ -81,15 +79,10 @@ pub struct FakeNode {
 
 impl FakeNode {
     pub async fn start(world: &World, manner: Manner) -> Self {
-        let tls = ServerTls {
-            cert: world.certs.cert("node1"),
-            key: world.certs.key("node1"),
-            client_ca: world.certs.cert("ca"),
-        };
         let listener = HttpListener::bind(ListenerOptions {
             name: "fake".to_owned(),
             addr: "127.0.0.1:0".parse().unwrap(),
-            tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
+            tls: world.pki.server(),
             limits: ListenerLimits {
                 drain_timeout: Duration::ZERO,
                 ..ListenerLimits::default()
@@ -245,7 +238,8 @@ fn response(status: u16, kind: &'static str, body: &'static str) -> http::Respon
 /// Certificates and a client.
 pub struct World {
     pub dir: tempfile::TempDir,
-    pub certs: CertificateDir,
+    pub pki: Pki,
+    tls: ClientTls,
     client: HttpsClient,
 }
 
@@ -253,13 +247,19 @@ impl World {
     pub fn new() -> Self {
         raise_open_file_limit();
         let dir = tempfile::tempdir().unwrap();
-        let certs = CertificateDir::create(dir.path());
-        let client = HttpsClient::new(client_config(&tls(&certs), ALPN_API).unwrap(), 8);
-        Self { dir, certs, client }
+        let pki = Pki::new();
+        let tls = pki.client_files("dev-client");
+        let client = HttpsClient::new(client_config(&tls, ALPN_API).unwrap(), 8);
+        Self {
+            dir,
+            pki,
+            tls,
+            client,
+        }
     }
 
     pub fn tls(&self) -> ClientTls {
-        tls(&self.certs)
+        self.tls.clone()
     }
 
     /// Timeouts that no loaded machine reaches, so that no second attempt changes which node sees a
@@ -373,14 +373,6 @@ impl World {
 
     pub async fn get(&self, sidecar: &Sidecar, path: &str) -> Response {
         self.send(sidecar, Method::GET, path, &[], "").await
-    }
-}
-
-fn tls(certs: &CertificateDir) -> ClientTls {
-    ClientTls {
-        cert: certs.cert("client"),
-        key: certs.key("client"),
-        ca: certs.cert("ca"),
     }
 }
 

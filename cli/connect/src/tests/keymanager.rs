@@ -24,9 +24,10 @@ fn read_token(path: &std::path::Path) -> consigner_base::error::Result<consigner
 async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sidecar {
     let token = world.dir.path().join("token");
     std::fs::write(&token, TOKEN).unwrap();
-    let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
+    let admin = world.pki.issue("dev-admin");
+    let identity = Some((admin.cert, admin.key));
     let credential = CredentialFiles {
-        ca: world.certs.cert("ca"),
+        ca: world.pki.ca_file.clone(),
         identity,
         token: Some(token),
         read_token,
@@ -181,9 +182,10 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let mut options = world.impatient_options(&[&node.url], Duration::from_millis(200));
 
-    let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
+    let admin = world.pki.issue("dev-admin");
+    let identity = Some((admin.cert, admin.key));
     let credential = CredentialFiles {
-        ca: world.certs.cert("ca"),
+        ca: world.pki.ca_file.clone(),
         identity,
         token: None,
         read_token,

@@ -154,7 +154,7 @@ async fn certificates_are_read_again_and_bad_ones_are_not_taken() {
     assert!(sidecar.reload().await.is_err());
     assert!(is_signed(&world.sign(&sidecar).await), "with the old ones");
 
-    std::fs::copy(world.certs.cert("client"), &cert).unwrap();
+    std::fs::copy(world.tls().cert, &cert).unwrap();
     sidecar.reload().await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
 }

@@ -1,10 +1,11 @@
 //! Tests of the sidecar between a plain client and nodes that misbehave on request.
 
-mod certificates;
 mod harness;
 mod instances;
 mod keymanager;
 mod limits;
+#[path = "../../../../common/net/tests/support/pki.rs"]
+mod pki;
 mod routing;
 mod storms;
 mod unix;

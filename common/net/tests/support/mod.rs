@@ -13,6 +13,7 @@ pub mod h2;
 pub mod jwt;
 pub mod logs;
 pub mod pki;
+mod raw_client;
 
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::process::raise_open_file_limit;

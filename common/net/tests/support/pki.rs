@@ -1,17 +1,17 @@
-//! A certificate authority per test, its files in a temporary directory.
+//! A certificate authority per test, its files in a temporary directory. Other crates' tests
+//! include this file, as the test kit cannot depend on `net`.
+
+#![allow(dead_code, reason = "each crate uses a part")]
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consigner_net::tls::{ALPN_API, ALPN_PEER, client_config};
+use consigner_net::tls::{ALPN_API, ALPN_PEER, ClientConfig, client_config};
 use consigner_net::{ClientTls, HttpsClient, PeerChannel, ReloadableTls, ServerTls};
 pub use consigner_testkit::pki::Identity;
 use consigner_testkit::pki::{Authority, Leaf, Subject};
 use rcgen::CertificateParams;
-use rustls::{ClientConfig, SupportedProtocolVersion};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tempfile::TempDir;
 
 pub struct Pki {
@@ -82,7 +82,10 @@ impl Pki {
     }
 
     pub fn server_files(&self) -> ServerTls {
-        let Identity { cert, key } = self.issue_numbered("server", SERVER_SERIAL);
+        self.as_server(self.issue_numbered("server", SERVER_SERIAL))
+    }
+
+    pub fn as_server(&self, Identity { cert, key }: Identity) -> ServerTls {
         ServerTls {
             cert,
             key,
@@ -95,17 +98,14 @@ impl Pki {
         Some(ReloadableTls::load(self.server_files(), ALPN_API).unwrap())
     }
 
-    pub fn client_tls(&self, name: &str) -> Arc<ClientConfig> {
+    pub fn client_files(&self, name: &str) -> ClientTls {
         let Identity { cert, key } = self.issue(name);
-        client_config(
-            &ClientTls {
-                cert,
-                key,
-                ca: self.ca_file.clone(),
-            },
-            ALPN_PEER,
-        )
-        .unwrap()
+        let ca = self.ca_file.clone();
+        ClientTls { cert, key, ca }
+    }
+
+    pub fn client_tls(&self, name: &str) -> Arc<ClientConfig> {
+        client_config(&self.client_files(name), ALPN_PEER).unwrap()
     }
 
     pub fn https(&self, name: &str) -> HttpsClient {
@@ -119,42 +119,6 @@ impl Pki {
             self.client_tls(name),
         )
         .unwrap()
-    }
-
-    /// A configuration that our own code would not build: chosen versions, any or no certificate,
-    /// with the client's default session cache.
-    pub fn raw_client(
-        &self,
-        identity: Option<&Identity>,
-        versions: &[&'static SupportedProtocolVersion],
-    ) -> Arc<ClientConfig> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots
-            .add(CertificateDer::from_pem_file(&self.ca_file).unwrap())
-            .unwrap();
-
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "a client that net did not configure"
-        )]
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(versions)
-            .unwrap()
-            .with_root_certificates(roots);
-
-        Arc::new(match identity {
-            None => builder.with_no_client_auth(),
-            Some(Identity { cert, key }) => {
-                let chain = CertificateDer::pem_file_iter(cert)
-                    .unwrap()
-                    .map(Result::unwrap)
-                    .collect();
-                builder
-                    .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(key).unwrap())
-                    .unwrap()
-            }
-        })
     }
 }
 
