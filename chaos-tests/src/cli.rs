@@ -69,8 +69,11 @@ impl Cli {
     }
 }
 
-async fn ended(mut command: Command) -> std::io::Result<CommandOutput> {
+/// Runs a command to its end.
+pub(crate) async fn ended(command: impl Into<Command>) -> std::io::Result<CommandOutput> {
+    let mut command = command.into();
     command
+        .kill_on_drop(true)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());

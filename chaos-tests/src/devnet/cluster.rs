@@ -6,12 +6,11 @@ use super::machines::{SPARE, machine_dir};
 use super::role::Role;
 use super::{Error, Options};
 use crate::archive::database::Database;
-use crate::fleet::interop_key_files;
 use crate::fleet::process::signal;
+use crate::fleet::write_interop_keys;
 use crate::namespaces::network::{self, CLIENTS};
-use crate::namespaces::process::{run, spawn};
-use crate::perimeter::credentials::lay;
-use consigner_testkit::process::async_command;
+use crate::namespaces::process::{run, run_step, spawn};
+use consigner_testkit::init::{IMPORT, Operator};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -25,8 +24,6 @@ use tokio::sync::watch;
 /// Twice what the manual promises.
 const STOP_MAX: Duration = Duration::from_secs(20);
 
-pub(super) const IMPORT: &str = "keys import --web3signer-config keys";
-
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Leader {
     pub node: u64,
@@ -38,6 +35,7 @@ pub(super) struct Cluster {
     dir: PathBuf,
     /// The operator's binary.
     binary: PathBuf,
+    operator: Operator,
     pub uses_threshold: bool,
     /// The id of each member.
     ids: BTreeMap<u64, u64>,
@@ -57,6 +55,7 @@ impl Cluster {
         Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
+            operator: Operator::new(&options.binary, dir),
             uses_threshold: options.uses_threshold,
             ids: (1..=size).map(|node| (node, node)).collect(),
             last_id: size,
@@ -89,17 +88,19 @@ impl Cluster {
         validators_root: &str,
         settings: &str,
     ) -> io::Result<()> {
-        std::fs::write(self.dir.join("network.yaml"), network_file)?;
-        let hosts = self.addresses().join(",");
-        let chain =
-            format!("--genesis-time {genesis_time} --genesis-validators-root {validators_root}");
-        let mut init = self.consigner(&format!(
-            "init --to cluster --host {hosts} --network network.yaml {chain} --client {} --metrics-from {}", self.clients, network::address(CLIENTS)
-        ));
-        run(init.args(self.uses_threshold.then_some("--threshold"))).await?;
+        let chain = self
+            .operator
+            .write_network(network_file, genesis_time, validators_root)?;
+        let flags = format!(
+            "{chain} --client {} --metrics-from {}",
+            self.clients,
+            network::address(CLIENTS)
+        );
+        let mut init = self.operator.init(&self.addresses(), &flags);
+        init.args(self.uses_threshold.then_some("--threshold"));
+        run_step(init).await?;
 
-        std::fs::write(self.dir.join("cluster/shared.yaml"), settings)?;
-        self.operate("init update").await
+        run_step(self.operator.configure(settings)?).await
     }
 
     /// Starts the nodes, forms the cluster and imports the keys.
@@ -108,9 +109,9 @@ impl Cluster {
         for node in self.nodes() {
             self.start(node)?;
         }
-        self.operate("cluster init --wait 1m").await?;
+        run_step(self.operator.form()).await?;
 
-        lay(&self.dir, &Vec::from_iter(interop_key_files(validators))).map_err(io::Error::other)?;
+        write_interop_keys(&self.operator, validators)?;
         if self.uses_threshold {
             // Only the first import can leave shares of keys that the log does not know.
             self.kill_import(ImportStep::BeforeRecord).await?;
@@ -179,16 +180,14 @@ impl Cluster {
 
     /// A command of the operator's binary. No argument may contain a space.
     pub fn consigner(&self, arguments: &str) -> Command {
-        let mut command = async_command(&self.binary);
-        command.args(arguments.split(' ')).current_dir(&self.dir);
+        let mut command = Command::from(self.operator.command(arguments));
+        command.kill_on_drop(true);
         command
     }
 
     /// Runs a command on the cluster that must succeed.
     pub async fn operate(&self, arguments: &str) -> io::Result<()> {
-        run(self.consigner(arguments).args(["--dir", "cluster"]))
-            .await
-            .map(drop)
+        run_step(self.operator.on_cluster(arguments)).await
     }
 
     /// Runs `cluster status`, whose exit code is part of its answer.
@@ -232,10 +231,9 @@ impl Cluster {
         let machine = machine_dir(&self.dir, node);
         let mut command = network::inside(&machine);
         command.arg(&self.installed[&node]).arg("run");
-        command.arg("--config").arg(
-            self.dir
-                .join(format!("cluster/node{}/consigner.yaml", self.id(node))),
-        );
+        command
+            .arg("--config")
+            .arg(self.operator.node_config(self.id(node)));
         // The machines share a file system, so they cannot all use /var/lib/consigner.
         command.arg("--node-data-dir").arg(machine.join("data"));
         if self.installed[&node] != self.binary {

@@ -1,10 +1,10 @@
 //! The faults of threshold keys. The operator follows docs/runbooks/replace-a-holder.md.
 
-use super::cluster::IMPORT;
 use super::import_relay::ImportStep;
 use super::machines::SPARE;
 use super::site::Site;
 use super::{Error, progress};
+use consigner_testkit::init::IMPORT;
 use std::time::Duration;
 
 impl Site {

@@ -27,7 +27,10 @@ use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder};
 use crate::perimeter::credentials::{CLIENT, CredentialsError};
 use crate::storm::Chain;
+use consigner_keys::development::interop_secret;
 use consigner_net::{ClientTls, TlsError};
+use consigner_testkit::init::Operator;
+use consigner_testkit::pki::Identity;
 use consigner_testkit::ports::{self, PORTS_PER_NODE};
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -43,9 +46,6 @@ pub const DEADLINE: Duration = Duration::from_secs(180);
 
 /// The master key, in the cluster's directory and in each node's folder.
 pub const SEALING_KEY: &str = "sealing.key";
-
-/// The directory of `consigner init`, below the fleet's home.
-const CLUSTER_DIR: &str = "cluster";
 
 const CONFIG_FILE: &str = "consigner.yaml";
 
@@ -147,13 +147,13 @@ impl Fleet {
             .canonicalize()
             .and_then(|parent| TempDir::with_prefix_in("consigner-fleet-", parent))
             .map_err(system("a directory"))?;
-        let dir = home.path().join(CLUSTER_DIR);
+        let steps = Operator::new(binary, home.path());
 
         let genesis_time = network::genesis_time();
         let founders = &hosts[..setup.founders.into()];
-        operator::init(binary, home.path(), &setup, founders, genesis_time).await?;
+        operator::init(&steps, &setup, founders, genesis_time).await?;
 
-        let recorder = recorder(&hosts, &dir, &signer(&dir), Vec::new())?;
+        let recorder = recorder(&hosts, &steps, &signer(&steps), Vec::new())?;
         let fleet = Self {
             nodes: Mutex::default(),
             binary: binary.to_owned(),
@@ -161,7 +161,7 @@ impl Fleet {
             hosts,
             chain: network::chain(genesis_time).ok_or(FleetError::Network)?,
             recorder: Arc::new(recorder),
-            dir,
+            dir: steps.cluster_dir(),
             home,
         };
         fleet.update().await?;
@@ -309,19 +309,19 @@ impl Fleet {
     /// The certificate of the validator client.
     #[must_use]
     pub fn signer(&self) -> ClientTls {
-        signer(&self.dir)
+        signer(&self.steps())
     }
 
     /// The certificate of the administrator.
     #[must_use]
     pub fn operator(&self) -> ClientTls {
-        identity(&self.dir.join("admin"))
+        credentials(&self.steps(), "admin")
     }
 
     /// The certificate of the balancer's health checks.
     #[must_use]
     pub fn health_checker(&self) -> ClientTls {
-        identity(&self.dir.join("haproxy/consigner"))
+        credentials(&self.steps(), "haproxy/consigner")
     }
 
     /// The client of all machines, whether a node runs there or not.
@@ -337,7 +337,7 @@ impl Fleet {
         signer: &ClientTls,
         further: Vec<Address>,
     ) -> Result<RequestRecorder, FleetError> {
-        recorder(&self.hosts, &self.dir, signer, further)
+        recorder(&self.hosts, &self.steps(), signer, further)
     }
 
     /// A command line that uses these nodes as endpoints.
@@ -353,7 +353,7 @@ impl Fleet {
 
 fn recorder(
     hosts: &[Host],
-    dir: &Path,
+    steps: &Operator,
     signer: &ClientTls,
     further: Vec<Address>,
 ) -> Result<RequestRecorder, FleetError> {
@@ -365,33 +365,25 @@ fn recorder(
     Ok(RequestRecorder::to(
         machines.chain(further).collect(),
         signer,
-        &identity(&dir.join("admin")),
+        &credentials(steps, "admin"),
         Arc::new(History::new(Clock::start())),
     )?)
 }
 
-fn signer(dir: &Path) -> ClientTls {
-    identity(&dir.join("clients").join(CLIENT))
+/// The certificate of the validator client.
+pub(crate) fn signer(steps: &Operator) -> ClientTls {
+    credentials(steps, &format!("clients/{CLIENT}"))
 }
 
 /// The files in a caller's folder.
-fn identity(folder: &Path) -> ClientTls {
-    ClientTls {
-        cert: folder.join("cert.pem"),
-        key: folder.join("key.pem"),
-        ca: folder.join("ca.pem"),
-    }
+pub(crate) fn credentials(steps: &Operator, folder: &str) -> ClientTls {
+    let (Identity { cert, key }, ca) = steps.credentials(folder);
+    ClientTls { cert, key, ca }
 }
 
-/// Web3Signer's key files for the first interop validators, each with its path below `keys`.
-pub(crate) fn interop_key_files(count: u64) -> impl Iterator<Item = (String, String)> {
-    (0..count).map(|index| {
-        let secret = consigner_keys::development::interop_secret(index).expose_hex();
-        (
-            format!("keys/{index}.yaml"),
-            format!("type: file-raw\nprivateKey: \"{}\"\n", *secret),
-        )
-    })
+/// Writes the key files of the first interop validators.
+pub(crate) fn write_interop_keys(steps: &Operator, count: u64) -> std::io::Result<()> {
+    steps.write_keys((0..count).map(|index| interop_secret(index).expose_hex()))
 }
 
 /// A random cluster id in the configuration's format.

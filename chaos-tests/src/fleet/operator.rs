@@ -1,54 +1,51 @@
 //! The commands with which an operator writes a fleet's directory and forms its cluster.
 
 use super::node_config::Host;
-use super::{Fleet, FleetError, NodeConfig, Setup, interop_key_files, network, system};
-use crate::cli::{Cli, CommandOutput};
-use crate::perimeter::credentials::{ADMIN, CLIENT, lay};
-use std::path::Path;
+use super::{Fleet, FleetError, NodeConfig, Setup, network, system, write_interop_keys};
+use crate::cli::{Cli, CommandOutput, ended};
+use crate::perimeter::credentials::{ADMIN, CLIENT};
+use consigner_testkit::init::{IMPORT, Operator};
 
-/// Writes the directory `cluster` below `home`, for nodes on these hosts.
+/// Writes the cluster's directory, for nodes on these hosts.
 pub(super) async fn init(
-    binary: &Path,
-    home: &Path,
+    operator: &Operator,
     setup: &Setup,
     hosts: &[Host],
     genesis_time: u64,
 ) -> Result<(), FleetError> {
-    lay(home, &[("network.yaml".to_owned(), network::file())])?;
-    let dir = home.join(super::CLUSTER_DIR);
-    let cli = Cli::new(binary, &dir);
+    let network = operator
+        .write_network(
+            &network::file(),
+            genesis_time,
+            network::GENESIS_VALIDATORS_ROOT,
+        )
+        .map_err(system("the network's file"))?;
+    let mut flags = format!("{network} --client {CLIENT} --admin {ADMIN}");
+    if !setup.mode.has_policy {
+        flags += " --no-policy";
+    }
+    if setup.has_shares {
+        flags += " --threshold";
+    }
 
     // For whole keys, `init` takes only an odd number of hosts.
     let is_one_too_many = !setup.has_shares && hosts.len().is_multiple_of(2);
+    let hosts: Vec<String> = hosts.iter().map(Host::for_init).collect();
     let (first, last) = hosts.split_at(hosts.len() - usize::from(is_one_too_many));
-    let hosts: Vec<String> = first.iter().map(Host::for_init).collect();
-    let mut flags = vec![
-        format!("--to={}", dir.display()),
-        format!("--host={}", hosts.join(",")),
-        format!("--network={}", home.join("network.yaml").display()),
-        format!("--genesis-time={genesis_time}"),
-        format!(
-            "--genesis-validators-root={}",
-            network::GENESIS_VALIDATORS_ROOT
-        ),
-        format!("--client={CLIENT}"),
-        format!("--admin={ADMIN}"),
-    ];
-    flags.extend((!setup.mode.has_policy).then(|| "--no-policy".to_owned()));
-    flags.extend(setup.has_shares.then(|| "--threshold".to_owned()));
-
-    let arguments: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let output = cli.plainly(&[&["init"], &arguments[..]].concat()).await;
-    succeeded(&["init"], output)?;
+    succeeded(&["init"], ended(operator.init(first, &flags)).await)?;
 
     for host in last {
-        let command = ["init", "node"];
-        succeeded(&command, cli.run(&command, &[&host.for_init()]).await)?;
+        let command = operator.on_cluster(&format!("init node {host}"));
+        succeeded(&["init", "node"], ended(command).await)?;
     }
     Ok(())
 }
 
 impl Fleet {
+    pub(super) fn steps(&self) -> Operator {
+        Operator::new(&self.binary, self.home())
+    }
+
     /// Runs a command that must succeed, with `--dir`.
     pub async fn operate(
         &self,
@@ -69,33 +66,27 @@ impl Fleet {
     }
 
     pub(super) async fn update(&self) -> Result<(), FleetError> {
-        lay(
-            &self.dir,
-            &[("shared.yaml".to_owned(), self.setup.shared_yaml())],
-        )?;
-        self.operate(&["init", "update"], &[]).await.map(drop)
+        let update = self.steps().configure(&self.setup.shared_yaml());
+        let update = update.map_err(system("the settings"))?;
+        succeeded(&["init", "update"], ended(update).await).map(drop)
     }
 
     /// Forms the cluster of the running founders, checks their mode, and imports the keys.
     ///
     /// The keys come without a history, so they sign only [after their floor](Self::until_floors_pass).
     pub async fn form(&self) -> Result<(), FleetError> {
-        self.operate(&["cluster", "init"], &["--wait", "3m"])
-            .await?;
+        succeeded(&["cluster", "init"], ended(self.steps().form()).await)?;
         self.until_ready(&self.founders()).await?;
         self.check_mode(&self.founders()).await?;
 
         if self.setup.validators == 0 {
             return Ok(());
         }
-        lay(
-            self.home(),
-            &Vec::from_iter(interop_key_files(self.setup.validators)),
-        )?;
-        let keys = format!("--web3signer-config={}", self.home().join("keys").display());
+        write_interop_keys(&self.steps(), self.setup.validators)
+            .map_err(system("the key files"))?;
         // An election on a starved machine fails an import, which may be repeated.
         let import = || async {
-            let output = self.operate(&["keys", "import"], &[&keys]).await;
+            let output = succeeded(&[IMPORT], ended(self.steps().on_cluster(IMPORT)).await);
             output.map(drop).map_err(|error| error.to_string())
         };
         self.until("the import of the keys", import).await

@@ -37,6 +37,11 @@ pub(crate) async fn run(command: &mut Command) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Like [`run`], for one of the operator's steps.
+pub(crate) async fn run_step(step: std::process::Command) -> io::Result<()> {
+    run(&mut step.into()).await.map(drop)
+}
+
 /// Starts a program whose output is appended to a log.
 pub(crate) fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
     let log = File::options().create(true).append(true).open(log)?;

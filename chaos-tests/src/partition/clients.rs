@@ -3,12 +3,13 @@
 //!
 //! Their chain has an epoch every second, so that a floor costs seconds and not minutes.
 
-use crate::fleet::interop_key_files;
+use crate::fleet::write_interop_keys;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Phase, Reply, RequestRecorder};
 use crate::storm::{Chain, Targets};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SigningType};
+use consigner_testkit::init::Operator;
 use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,16 +44,10 @@ pub(super) fn chain() -> Option<Chain> {
     )
 }
 
-/// The chain in a node's configuration.
-pub(super) fn chain_settings() -> String {
-    format!(
-        "network: ../network.yaml\ngenesis-time: {GENESIS_TIME}\ngenesis-validators-root: \"{GENESIS_ROOT}\""
-    )
-}
-
-/// The network file and the key source.
-pub(super) fn files() -> impl Iterator<Item = (String, String)> {
-    interop_key_files(HONEST + ATTACKED).chain([("network.yaml".to_owned(), NETWORK.to_owned())])
+/// Writes the chain's file and the keys. Returns the flags of `init` that choose the chain.
+pub(super) fn write_files(operator: &Operator) -> std::io::Result<String> {
+    write_interop_keys(operator, HONEST + ATTACKED)?;
+    operator.write_network(NETWORK, GENESIS_TIME, GENESIS_ROOT)
 }
 
 fn epoch() -> Epoch {

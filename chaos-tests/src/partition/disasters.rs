@@ -265,7 +265,7 @@ impl Site {
         let mut restore = self.machine(number).consigner();
         restore
             .args(["cluster", "restore", "--yes", "--config"])
-            .arg(self.machine(number).configure()?);
+            .arg(&self.machine(number).config);
         run(restore.args(sources.split(' ')))
             .await
             .map_err(|error| Error::Command(error.to_string()))

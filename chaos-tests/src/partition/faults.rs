@@ -4,10 +4,9 @@
 use super::machine::{CONNECTIONS_MAX, Machine};
 use super::site::Site;
 use super::{Error, Kind, clients};
-use crate::fleet::FleetError;
+use crate::fleet::{FleetError, credentials, signer};
 use crate::namespaces::network::Link;
 use crate::namespaces::switches::Switch;
-use crate::perimeter::credentials;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
 use rustix::process::Signal;
@@ -194,11 +193,9 @@ impl Site {
 
     async fn idle_flood(&mut self, number: u64) -> Result<(), Error> {
         let url = format!("{}/upcheck", self.victim(number).url());
-        let tls = |name| {
-            client_config(&credentials::tls(&self.dir, name), ALPN_API).map_err(FleetError::from)
-        };
-        let flooder = tls("admin")?;
-        let newcomer = tls("client")?;
+        let tls = |files| client_config(&files, ALPN_API).map_err(FleetError::from);
+        let flooder = tls(credentials(&self.operator, "admin"))?;
+        let newcomer = tls(signer(&self.operator))?;
         let connect = async |tls| {
             let client = HttpsClient::new(tls, 1);
             let answer = client

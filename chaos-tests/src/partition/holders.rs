@@ -60,7 +60,8 @@ impl Site {
     pub fn list_holders(&self, numbers: &[u64]) -> io::Result<()> {
         let entry = |number: &u64| json!({"name": format!("node{number}"), "url": self.machine(*number).url()});
         let list = json!({"holders": Vec::from_iter(numbers.iter().map(entry))});
-        std::fs::write(self.dir.join("certs/holders.json"), list.to_string())
+        let file = self.operator.cluster_dir().join("admin/holders.json");
+        std::fs::write(file, list.to_string())
     }
 
     /// Repeats the command until it succeeds, because a holder may still be starting.

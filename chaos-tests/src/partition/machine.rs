@@ -5,7 +5,6 @@ use crate::fleet::{disk, process};
 use crate::namespaces::network::{self, PEER_PORTS};
 use crate::namespaces::process::{run, spawn};
 use crate::namespaces::switches::{Switch, Switches};
-use crate::perimeter::credentials::{ADMIN, CLIENT};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::process::Signal;
 use std::fs::{self, File};
@@ -34,7 +33,8 @@ pub(super) struct Machine {
     pub has_shares: bool,
     cluster_id: String,
     binary: PathBuf,
-    uses_keyholder: bool,
+    /// The file that `init` has written for this machine.
+    pub config: PathBuf,
     uses_threshold: bool,
     /// The node, or the CRIU that restored it and waits for it.
     child: Option<Child>,
@@ -43,7 +43,12 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub async fn new(number: u64, home: &Path, options: &Options) -> io::Result<Self> {
+    pub async fn new(
+        number: u64,
+        home: &Path,
+        config: PathBuf,
+        options: &Options,
+    ) -> io::Result<Self> {
         let dir = home.join(format!("node{number}"));
         fs::create_dir_all(dir.join("disk"))?;
         run(Command::new("mount")
@@ -64,7 +69,7 @@ impl Machine {
             has_shares: false,
             cluster_id: String::new(),
             binary: options.binary.clone(),
-            uses_keyholder: options.uses_keyholder,
+            config,
             uses_threshold: options.uses_threshold,
             child: None,
             pid: 0,
@@ -122,66 +127,24 @@ impl Machine {
             "CHAOS_SWITCHES=switches",
         ]);
         command.args(self.uses_threshold.then_some("CHAOS_CHILDREN=1"));
+        command.args(self.variables());
         command.arg(&self.binary).current_dir(&self.dir);
         command
     }
 
-    /// Writes the configuration. All timing is the default; snapshots are frequent, so that a run
-    /// meets many.
-    pub fn configure(&self) -> io::Result<PathBuf> {
-        let Self {
-            number,
-            node,
-            cluster_id,
-            ..
-        } = self;
-
-        let ip = network::address(*number);
-        let url = self.url();
-        let peer = self.peer_addr();
-        let token = if self.join_token().exists() {
-            ", join-token-file: disk/join-token"
-        } else {
-            ""
-        };
-        let keyholder = if self.uses_keyholder {
-            ", keyholder: {address: child}"
-        } else {
-            ""
-        };
-        let (keys, admin_ca) = if self.uses_threshold {
-            (
-                format!("threshold: {{admins: [{ADMIN}], exits: [all]}}"),
-                ", admin-ca: ../certs/admins-ca.pem",
-            )
-        } else {
-            ("source: {key-config-path: ../keys}".to_owned(), "")
-        };
-
-        let config = format!(
-            r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
-cluster: {{id: "{cluster_id}"{token}}}
-{chain}
-api:
-  listen: {ip}:9000
-  advertise-url: "{url}"
-  host-allowlist: ["*"]
-  connections-max: {CONNECTIONS_MAX}
-  drain-delay: 1ms
-  tls: {{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem{admin_ca}}}
-  clients: [{CLIENT}]
-  admins: [{ADMIN}]
-peer: {{listen: "{peer}", tls: {{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}}}}
-limits: {{admin: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
-keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, {keys}{keyholder}}}
-raft: {{snapshot-every: 200}}
-"#,
-            chain = super::clients::chain_settings()
-        );
-
-        let file = self.dir.join("config.yaml");
-        fs::write(&file, config)?;
-        Ok(file)
+    /// The settings that faults change, or that put the node on this machine's own disk.
+    fn variables(&self) -> [String; 6] {
+        [
+            format!("CONSIGNER_NODE_ID={}", self.node),
+            format!("CONSIGNER_NODE_DATA_DIR={}", self.data().display()),
+            format!("CONSIGNER_CLUSTER_ID={}", self.cluster_id),
+            format!(
+                "CONSIGNER_CLUSTER_JOIN_TOKEN_FILE={}",
+                self.join_token().display()
+            ),
+            format!("CONSIGNER_PEER_LISTEN={}", self.peer_addr()),
+            format!("CONSIGNER_PEER_ADVERTISE={}", self.peer_addr()),
+        ]
     }
 
     pub fn join_token(&self) -> PathBuf {
@@ -190,9 +153,7 @@ raft: {{snapshot-every: 200}}
 
     pub fn start(&mut self) -> io::Result<()> {
         let child = spawn(
-            self.consigner()
-                .args(["run", "--config"])
-                .arg(self.configure()?),
+            self.consigner().args(["run", "--config"]).arg(&self.config),
             &self.dir.join("log"),
         )?;
         self.pid = child.id().unwrap_or_default();
@@ -238,7 +199,7 @@ raft: {{snapshot-every: 200}}
     }
 
     fn signal(&self, signal: Signal) {
-        let _gone = process::signal(self.pid, &self.dir, signal);
+        let _gone = process::signal(self.pid, &self.config, signal);
     }
 
     /// The node's only child, unless it is just being replaced.

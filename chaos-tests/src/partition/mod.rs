@@ -5,6 +5,7 @@
 //! which nodes must sign from then on, and the oracle checks against it.
 
 mod clients;
+mod directory;
 mod disasters;
 mod faults;
 mod gaps;

@@ -6,8 +6,9 @@ use super::machine::Machine;
 use super::quorum::{MARGIN, Nodes};
 use super::site::{SIDECAR, STUCK, Site};
 use crate::cli::Cli;
+use crate::fleet::{credentials, signer};
 use crate::namespaces::process::spawn;
-use crate::perimeter::credentials::tls;
+use consigner_net::ClientTls;
 use consigner_testkit::process::async_command;
 use serde_json::Value;
 use std::time::Duration;
@@ -31,7 +32,11 @@ impl Site {
             .iter()
             .map(|number| self.machine(*number).url())
             .collect();
-        let cli = Cli::at(&self.binary, &endpoints, &tls(&self.dir, "admin"));
+        let cli = Cli::at(
+            &self.binary,
+            &endpoints,
+            &credentials(&self.operator, "admin"),
+        );
         let words: Vec<&str> = line.split(' ').collect();
 
         let failed = |reason: &str| Error::Command(format!("`{line}` failed: {}", reason.trim()));
@@ -343,19 +348,11 @@ impl Site {
             .collect();
 
         let mut connect = async_command(&self.binary);
-        connect.current_dir(self.dir.join("certs")).args([
-            "connect",
-            "--endpoint",
-            &urls.join(","),
-        ]);
-        connect.args([
-            "--ca",
-            "ca.pem",
-            "--cert",
-            "client.pem",
-            "--key",
-            "client-key.pem",
-        ]);
+        connect.args(["connect", "--endpoint", &urls.join(",")]);
+        let ClientTls { cert, key, ca } = signer(&self.operator);
+        for (flag, file) in [("--ca", ca), ("--cert", cert), ("--key", key)] {
+            connect.arg(flag).arg(file);
+        }
 
         self.sidecar = Some((spawn(&mut connect, &self.dir.join("sidecar.log"))?, members));
         self.until("the sidecar does not serve", async |site| {

@@ -2,18 +2,17 @@
 
 use super::machine::Machine;
 use super::quorum::{Conditions, FLOOR, Nodes};
-use super::{Error, Options, POLL, clients};
-use crate::fleet::{self, Mode, SEALING_KEY};
+use super::{Error, Options, POLL, clients, directory};
+use crate::fleet::{self, Mode};
 use crate::invariants::l1;
-use crate::namespaces::network::{self, Links, Network};
+use crate::namespaces::network::{Links, Network};
 use crate::namespaces::switches::compile_library;
 use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder, Step};
-use crate::perimeter::credentials::{ADMIN, Credentials, lay, pair, tls};
 use crate::rng::Rng;
 use crate::storm::Targets;
-use consigner_testkit::pki::{Authority, Subject};
+use consigner_testkit::init::Operator;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,6 +34,7 @@ pub(super) const STUCK: Duration = Duration::from_secs(60);
 pub(super) struct Site {
     pub dir: PathBuf,
     pub binary: PathBuf,
+    pub operator: Operator,
     /// How many voters the operator wants.
     pub size: u64,
     pub uses_threshold: bool,
@@ -80,7 +80,8 @@ pub(super) struct Site {
 impl Site {
     pub async fn new(options: &Options, dir: &Path) -> Result<Self, Error> {
         let numbers = 1..=options.nodes + SPARES + 1;
-        write_files(dir, numbers.clone(), options.uses_threshold)?;
+        let operator = Operator::new(&options.binary, dir);
+        directory::write(&operator, dir, options, numbers.clone()).await?;
 
         compile_library(dir)
             .await
@@ -88,7 +89,7 @@ impl Site {
 
         let mut machines = Vec::new();
         for number in numbers {
-            machines.push(Machine::new(number, dir, options).await?);
+            machines.push(Machine::new(number, dir, operator.node_config(number), options).await?);
         }
 
         let network = Network::new(
@@ -117,12 +118,17 @@ impl Site {
         });
 
         let history = Arc::new(History::new(Clock::start()));
-        let recorder =
-            RequestRecorder::to(addresses, &tls(dir, "client"), &tls(dir, "admin"), history);
+        let recorder = RequestRecorder::to(
+            addresses,
+            &fleet::signer(&operator),
+            &fleet::credentials(&operator, "admin"),
+            history,
+        );
 
         Ok(Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
+            operator,
             size: options.nodes,
             uses_threshold: options.uses_threshold,
             killed_keyholders: Nodes::new(),
@@ -423,38 +429,4 @@ impl Site {
         self.until(&format!("not all of the nodes {nodes:?} sign"), all_sign)
             .await
     }
-}
-
-fn write_files(
-    dir: &Path,
-    numbers: impl Iterator<Item = u64>,
-    uses_threshold: bool,
-) -> Result<(), fleet::FleetError> {
-    let credentials = Credentials::new("partition");
-    let mut files = credentials.files();
-
-    if uses_threshold {
-        // Holders take orders only with such a certificate, which replaces the usual one.
-        let admins = Authority::new("admins");
-        let admin = Subject::client(ADMIN).uri("urn:consigner:threshold");
-        files.push(("certs/admins-ca.pem".to_owned(), admins.pem().to_owned()));
-        files.extend(pair("certs/admin", admins.issue(&admin)));
-    }
-
-    for number in numbers {
-        let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));
-        files.extend(pair(
-            &format!("node{number}/api"),
-            credentials.servers.issue(&subject),
-        ));
-        files.extend(pair(
-            &format!("node{number}/peer"),
-            credentials.peers.issue(&subject),
-        ));
-    }
-
-    files.extend(clients::files());
-    files.push((SEALING_KEY.to_owned(), fleet::random_hex::<32>()?));
-    files.push(("backup.pass".to_owned(), fleet::random_hex::<16>()?));
-    Ok(lay(dir, &files)?)
 }

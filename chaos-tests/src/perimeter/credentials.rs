@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_net::ClientTls;
-use consigner_testkit::pki::{Authority, Leaf, Subject};
+use consigner_testkit::pki::{Authority, Leaf};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -42,33 +42,6 @@ impl Credentials {
             clients: Authority::new(&format!("clients {generation}")),
             peers: Authority::new(&format!("peers {generation}")),
         }
-    }
-
-    /// The CAs, and the certificates of [`CLIENT`] and [`ADMIN`], by their paths below a
-    /// directory.
-    pub fn files(&self) -> Vec<(String, String)> {
-        let mut files = vec![
-            ("certs/ca.pem".to_owned(), self.servers.pem().to_owned()),
-            (
-                "certs/clients-ca.pem".to_owned(),
-                self.clients.pem().to_owned(),
-            ),
-            ("certs/peers-ca.pem".to_owned(), self.peers.pem().to_owned()),
-        ];
-        for (stem, name) in [("certs/client", CLIENT), ("certs/admin", ADMIN)] {
-            files.extend(pair(stem, self.clients.issue(&Subject::client(name))));
-        }
-        files
-    }
-}
-
-/// The `client` or the `admin` of [`Credentials::files`] below this directory.
-pub(crate) fn tls(dir: &Path, stem: &str) -> ClientTls {
-    let file = |name: String| dir.join("certs").join(name);
-    ClientTls {
-        cert: file(format!("{stem}.pem")),
-        key: file(format!("{stem}-key.pem")),
-        ca: file("ca.pem".into()),
     }
 }
 

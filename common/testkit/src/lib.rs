@@ -13,6 +13,7 @@
 pub mod capacity;
 pub mod cluster;
 pub mod files;
+pub mod init;
 pub mod manual;
 pub mod need;
 pub mod pgbouncer;

@@ -1,6 +1,6 @@
 //! A working directory for `consigner init`, and nodes that run from its folders.
 
-use crate::common::{consigner, mainnet, patiently};
+use crate::common::{binary, mainnet, patiently};
 use consigner_base::pem;
 use consigner_client::ClusterClient;
 use consigner_client::keys::{self, ImportTerms};
@@ -10,7 +10,9 @@ use consigner_net::ClientTls;
 use consigner_net::tls::CertificateInfo;
 use consigner_rules::PublicKey;
 use consigner_testkit::capacity::wait_for_room;
+use consigner_testkit::init::Operator;
 use consigner_testkit::need;
+use consigner_testkit::pki::Identity;
 use consigner_testkit::ports::{reserve_nodes, reserve_port};
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::{eventually, until};
@@ -34,6 +36,7 @@ pub const VARIABLES: [(&str, &str); 6] = [
 ];
 
 pub struct Site {
+    pub operator: Operator,
     processes: BTreeMap<String, Process>,
     dir: tempfile::TempDir,
     base_port: u16,
@@ -41,9 +44,11 @@ pub struct Site {
 
 impl Site {
     pub fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
         Self {
+            operator: Operator::new(binary().as_ref(), dir.path()),
             processes: BTreeMap::new(),
-            dir: tempfile::tempdir().unwrap(),
+            dir,
             base_port: reserve_nodes(5),
         }
     }
@@ -71,13 +76,20 @@ impl Site {
     }
 
     pub fn command(&self, line: &str) -> Command {
-        let mut command = consigner();
+        self.isolated(self.operator.command(line))
+    }
+
+    fn isolated(&self, mut command: Command) -> Command {
         command
-            .args(line.split_whitespace())
-            .current_dir(&self.dir)
             .envs(VARIABLES)
             .env("XDG_CONFIG_HOME", self.dir.path());
         command
+    }
+
+    /// Runs one of the operator's steps, which must succeed.
+    #[track_caller]
+    pub fn succeeds(&self, step: Command) {
+        ended(0, &mut self.isolated(step));
     }
 
     /// Runs the program, expects this exit code, and returns stdout and stderr.
@@ -119,10 +131,10 @@ impl Site {
 
     /// Writes the directory of three nodes on mainnet, with these further flags.
     pub fn init_three(&self, flags: &str) {
-        let hosts = [1, 2, 3].map(|place| self.host(place)).join(",");
-        self.ends(
-            0,
-            &format!("init --to cluster --network mainnet --host {hosts} {flags}"),
+        let hosts = [1, 2, 3].map(|place| self.host(place));
+        self.succeeds(
+            self.operator
+                .init(&hosts, &format!("--network mainnet {flags}")),
         );
     }
 
@@ -132,7 +144,7 @@ impl Site {
         ["node1", "node2", "node3"]
             .into_iter()
             .for_each(|node| self.start(node));
-        self.ends(0, "cluster init --dir cluster --wait 2min");
+        self.succeeds(self.operator.form());
         self.ends(0, "cluster status --dir cluster --wait 2min");
     }
 
@@ -168,8 +180,7 @@ impl Site {
 
     /// A caller with the certificate of this folder, and no open connection.
     pub fn client(&self, folder: &str, host: &str) -> ClusterClient {
-        let [ca, cert, key] =
-            ["ca", "cert", "key"].map(|file| self.path(&format!("cluster/{folder}/{file}.pem")));
+        let (Identity { cert, key }, ca) = self.operator.credentials(folder);
         ClusterClient::new(
             vec![format!("https://{host}")],
             &ClientTls { cert, key, ca },
@@ -216,12 +227,8 @@ impl Site {
 
     /// Writes a key file for each of these keys into the folder `keys`.
     pub fn write_keys(&self, secrets: &[SecretKey]) {
-        std::fs::create_dir(self.path("keys")).unwrap();
-        for (number, secret) in secrets.iter().enumerate() {
-            let hex = secret.expose_hex();
-            let text = format!("type: file-raw\nprivateKey: \"{}\"\n", hex.as_str());
-            self.write(&format!("keys/{number}.yaml"), &text);
-        }
+        let secrets = secrets.iter().map(SecretKey::expose_hex);
+        self.operator.write_keys(secrets).unwrap();
     }
 
     pub fn certificate(&self, file: &str) -> CertificateInfo {

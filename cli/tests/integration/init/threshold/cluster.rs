@@ -60,15 +60,17 @@ impl Cluster {
         let site = Site::new();
         let secrets = [3000, 3001, 3002].map(consigner_keys::development::interop_secret);
         site.write_keys(&secrets);
-        site.write("network.yaml", NETWORK);
 
         let genesis_time = now_secs() - 3600;
-        let addresses = Vec::from_iter((1..=hosts).map(|place| site.host(place))).join(",");
-        let line = format!(
-            "init --to cluster --host {addresses} --network network.yaml --genesis-time {genesis_time} \
-             --genesis-validators-root {GENESIS_VALIDATORS_ROOT} {flags}"
+        let addresses = Vec::from_iter((1..=hosts).map(|place| site.host(place)));
+        let network = site
+            .operator
+            .write_network(NETWORK, genesis_time, GENESIS_VALIDATORS_ROOT)
+            .unwrap();
+        site.succeeds(
+            site.operator
+                .init(&addresses, &format!("{network} {flags}")),
         );
-        site.ends(0, &line);
 
         let network = Network::from_yaml(NETWORK, "brisk")
             .unwrap()
@@ -103,7 +105,7 @@ impl Cluster {
     pub fn form(&mut self) {
         wait_for_room();
         self.start();
-        self.site.ends(0, "cluster init --dir cluster --wait 2min");
+        self.site.succeeds(self.site.operator.form());
         self.until_ready();
     }
 
