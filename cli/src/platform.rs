@@ -14,6 +14,6 @@ pub(crate) fn require_linux(command: &str) -> CommandResult<()> {
 
     Err(usage(format!(
         "`consigner {command}` needs Linux, because nodes rely on it to protect their keys and signing history; use a \
-         Linux host, virtual machine or container (see deploy/README.md)"
+         Linux host, virtual machine or container (see docs/reference/packages.md)"
     )))
 }

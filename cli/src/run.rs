@@ -108,12 +108,12 @@ Exit codes: 0 clean shutdown, 1 failed but worth retrying (a file, mount or addr
 2 the configuration is invalid and must be fixed.";
 
 const WEB3SIGNER: &str = "With CONSIGNER_STAND_IN=true and without --config, Web3Signer's command line is enough: one node forms itself in
-/var/lib/consigner, and serves Web3Signer's port without authentication (docs/getting-started/stand-in.md).
+/var/lib/consigner, and serves Web3Signer's port without authentication (docs/getting-started/try.md).
 
 For any other node, Web3Signer's command line is accepted too, with or without the word `run`:
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration does not set. Options that are
-not listed here are accepted with a note or refused with the reason (docs/getting-started/migration.md):";
+not listed here are accepted with a note or refused with the reason (docs/reference/web3signer.md):";
 
 /// Loads a configuration, overridden by the environment, for commands that start no node. Its
 /// problems are usage errors.

@@ -1,4 +1,4 @@
--- The roles and the database of docs/concepts/archive.md. Postgres runs this once, on an empty volume.
+-- The roles and the database of docs/runbooks/postgres.md. Postgres runs this once, on an empty volume.
 \set owner `cat /etc/archive/archive_owner.password`
 \set writer `cat /etc/archive/archive_writer.password`
 \set reader `cat /etc/archive/archive_reader.password`

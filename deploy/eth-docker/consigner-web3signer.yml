@@ -1,4 +1,4 @@
-# Consigner in Web3Signer's place, for eth-docker. See docs/getting-started/stand-in.md.
+# Consigner in Web3Signer's place, for eth-docker. See docs/getting-started/try.md.
 # Copy this file into eth-docker's folder, and set these in .env:
 #   CUSTOM_FILES=consigner-web3signer.yml
 #   WEB3SIGNER=true

@@ -1,4 +1,4 @@
-//! The decisions that keep a validator from signing twice. docs/concepts/safety.md gives the
+//! The decisions that keep a validator from signing twice. docs/internals/safety.md gives the
 //! argument and the reading order.
 //!
 //! The crate has no I/O, clocks, locks or async code: times and messages are arguments.

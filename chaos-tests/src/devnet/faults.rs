@@ -120,7 +120,7 @@ impl Site {
         }
     }
 
-    /// Step 3 of docs/runbooks/upgrade.md.
+    /// Step 3 of docs/runbooks/settings-and-upgrades.md.
     async fn upgrade(&mut self) -> Result<(), Error> {
         for node in self.cluster.nodes() {
             self.cluster.end(&[node], Signal::TERM).await?;

@@ -1,4 +1,4 @@
-//! The faults of threshold keys. The operator follows docs/runbooks/replace-a-holder.md.
+//! The faults of threshold keys. The operator follows docs/runbooks/members.md.
 
 use super::import_relay::ImportStep;
 use super::machines::SPARE;

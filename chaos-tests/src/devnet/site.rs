@@ -237,7 +237,7 @@ impl Site {
         Ok(self.calendar.epoch() + 1)
     }
 
-    /// Follows docs/runbooks/correct-a-floor.md if `cluster status` asks for it. Returns whether it
+    /// Follows docs/concepts/floors.md#correct-a-floor if `cluster status` asks for it. Returns whether it
     /// did.
     pub async fn correct_floor_if_asked(&self) -> bool {
         let Ok(status) = self.cluster.status(&[]).await else {

@@ -115,7 +115,7 @@ async fn two_prysm_clients_cost_each_other_no_duty() {
     if client == Client::Lodestar {
         need::missing(
             "prysm",
-            "put the releases of Prysm and geth on PATH; see docs/reference/devnet.md",
+            "put the releases of Prysm and geth on PATH; see docs/internals/devnet.md",
         );
     }
     let dir = tempfile::tempdir().unwrap();
@@ -123,7 +123,7 @@ async fn two_prysm_clients_cost_each_other_no_duty() {
 
     let report = play(devnet(dir.path()).args(arguments.split(' '))).await;
 
-    // With the minimal preset, a subcommittee often has no aggregator; see docs/reference/devnet.md.
+    // With the minimal preset, a subcommittee often has no aggregator; see docs/internals/devnet.md.
     if client == Client::Prysm {
         let sync_messages = &report["faults"]["split"]["sync_messages"];
         assert!(sync_messages["due"].as_u64() > Some(0), "{report}");

@@ -24,7 +24,7 @@ const LISTENERS: [&str; 3] = ["api", "peer", "peer-outgoing"];
 /// Connections to each node that a client holds open when it is revoked.
 const HELD: usize = 4;
 
-/// The documented limit (docs/concepts/access.md). It is only printed; the test asserts
+/// The documented limit (docs/reference/access.md). It is only printed; the test asserts
 /// [`DEADLINE`], as this machine may stall.
 const PROMISED: Duration = Duration::from_secs(2);
 

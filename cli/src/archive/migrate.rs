@@ -37,7 +37,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive migrate --url .. --adopt 00112233445566778899aabbccddeeff
 
 Connect as the owner of the database, not as the nodes' role. The roles must exist:
-docs/concepts/archive.md has the SQL.
+docs/runbooks/postgres.md has the SQL.
 A migration is atomic and cannot be reversed; running it again changes nothing. Stop the old
 cluster permanently before you adopt a new one: two clusters that sign with the same keys get
 them slashed.

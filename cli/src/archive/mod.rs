@@ -39,7 +39,7 @@ const EXAMPLES: &str = "Examples:
   consigner archive show --config /etc/consigner/consigner.yaml --pubkey 0x93247f.. --epoch 211704
   consigner archive export --data-dir /var/lib/consigner --to everything.json
 
-See docs/concepts/archive.md for setting up and troubleshooting an archive.
+See docs/runbooks/postgres.md for setting up and troubleshooting an archive.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (what is missing is named).";
 
 #[derive(Debug, Subcommand)]

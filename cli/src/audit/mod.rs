@@ -23,7 +23,7 @@ const EXAMPLES: &str = "Examples:
   consigner audit verify --data-dir /var/lib/consigner
   consigner audit verify --dir ./consigner-dev
 
-See docs/concepts/access.md for what is recorded, and what verifying proves.
+See docs/reference/access.md#audit-log for what is recorded, and what verifying proves.
 Exit codes: 0 done, the hash chain is intact; 1 it is broken (the location is reported) or cannot be read; 2 usage.";
 
 #[derive(Debug, Subcommand)]

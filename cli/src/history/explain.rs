@@ -37,7 +37,7 @@ const EXAMPLES: &str = "Examples:
   consigner history explain --dir cluster --pubkey 0x93247f.. --slot 13100007
   consigner history explain --profile mainnet --pubkey 0x93247f.. --epoch 409375 --json
 
-It reads the archive and the audit log of every member. See docs/runbooks/missed-duty.md.
+It reads the archive and the audit log of every member. See docs/runbooks/troubleshooting.md#a-missed-duty.
 Exit codes: 0 answered, regardless of the duty's outcome; 1 no answer; 2 usage.";
 
 pub(super) async fn main(args: &ExplainArgs) -> CommandResult {

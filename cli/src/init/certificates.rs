@@ -88,7 +88,7 @@ impl Issuers {
                     "warning: the {0}' CA is a new one, and nobody trusts it yet. A running \
                      cluster will not sign from the moment you deploy the first new folder until \
                      you have deployed the last one. To avoid that, restore this directory from \
-                     your copy and follow docs/runbooks/replace-a-ca.md",
+                     your copy and follow docs/runbooks/certificates.md#replace-a-ca",
                     ca.name()
                 ));
             }

@@ -129,7 +129,7 @@ fn check_is_managed(plan: &Plan) -> CommandResult<()> {
     if !matches!(plan.sealer, Sealer::Local) || shared::sets_any(plan, &OVERRIDING_SETTINGS)? {
         return Err(usage(format!(
             "the master key of this cluster is not a key file that `consigner init` manages: \
-             change keys.sealer in {}, as docs/concepts/keys.md describes",
+             change keys.sealer in {}, as docs/reference/key-services.md describes",
             shared::SETTINGS_FILE
         )));
     }

@@ -182,7 +182,7 @@ fn reissue(
         output::stderr_line(
             "warning: the certificates of the old keys stay valid until they expire or are \
              revoked. If a key has leaked, follow \
-             docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
+             docs/runbooks/certificates.md#a-key-has-leaked",
         );
     }
 

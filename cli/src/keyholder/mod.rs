@@ -19,7 +19,7 @@ const EXAMPLES: &str = "Examples:
   consigner keyholder run --listen keyholder.sock --watermarks watermarks
   consigner keyholder unlock --profile mainnet --key-file sealing.key --pcr0 \"$PCR0\"
 
-A node uses a keyholder if keys.keyholder.address is set; see docs/concepts/keyholder.md.";
+A node uses a keyholder if keys.keyholder.address is set; see docs/internals/keyholder.md.";
 
 #[derive(Debug, Subcommand)]
 enum KeyholderCommand {

@@ -206,7 +206,7 @@ async fn rewrap_shares(
     if views.iter().any(|(_, view)| view.in_use != sealer) {
         bail!(
             "shares move only to the sealer in use; first set keys.sealer.use to {sealer} on every node. \
-             If the old master key is lost, first read \"If a master key is lost\" in docs/concepts/keys.md"
+             If the old master key is lost, first read \"If a master key is lost\" in docs/runbooks/keys.md"
         );
     }
 
@@ -456,7 +456,7 @@ fn target_sealer(requested: Option<&str>, views: &[MemberView]) -> Result<String
                 "node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted}. Restart \
                  the node only if the current master key still works. If that key is lost, a \
                  restart loses the decrypted keys in the node's memory: see \"If a master key is \
-                 lost\" in docs/concepts/keys.md"
+                 lost\" in docs/runbooks/keys.md"
             );
         }
     }

@@ -118,7 +118,7 @@ async fn request_for_edits(
     } = client.get(path::POLICY).await?;
 
     let document = policy.ok_or_else(|| {
-        failed("the cluster has no policy to change: apply a document first (docs/concepts/access.md#policy)")
+        failed("the cluster has no policy to change: apply a document first (docs/reference/access.md#policy)")
     })?;
     let mut policy = Policy::parse(&document).map_err(|error| {
         failed(format!("the cluster's policy cannot be read: {error}. Use the version of consigner that the nodes run"))

@@ -28,7 +28,7 @@ const EXAMPLES: &str = "Examples:
   consigner policy check --dir cluster --as cn:vc-1 --pubkey 0x93247f.. --operation ATTESTATION
   consigner policy token create --dir cluster --name ci --role operator --expires 30d
 
-docs/concepts/access.md describes the document. Exit codes: 0 done or allowed, 1 failed or denied, 2 usage.";
+docs/reference/access.md#policy describes the document. Exit codes: 0 done or allowed, 1 failed or denied, 2 usage.";
 
 #[derive(Debug, Subcommand)]
 enum PolicyCommand {

@@ -21,7 +21,7 @@ pub(super) async fn import_refusal(
         "no key is imported while Web3Signer may have keys with a history: {sign}. Move them with \
          `consigner keys take-over --web3signer-db {database}`. Then empty Web3Signer's key \
          folder, and restart this container. If Web3Signer is retired for good, you can instead \
-         stop its database (docs/getting-started/stand-in.md)"
+         stop its database (docs/reference/web3signer.md)"
     ))
 }
 

@@ -1,4 +1,4 @@
-//! The drill of docs/runbooks/restore-drill.md, command by command, and what `cluster restore`
+//! The drill of docs/reference/recovery.md, command by command, and what `cluster restore`
 //! refuses.
 
 use crate::common;

@@ -44,11 +44,11 @@ backup:
 # Flags of `consigner cluster restore`, which then fills the empty volume before the node starts. Use a new release with
 # a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Once the cluster has resumed,
 # remove this and those volumes together: the pod cannot restart with it, and more pods could not share them.
-# docs/runbooks/restore-on-kubernetes.md has an example.
+# docs/runbooks/restore.md#restore-on-kubernetes has an example.
 #   restore: [--backup=/backup/file, --passphrase-file=/passphrase/text, --survivor=/old-volume/data, --yes]
 restore: []
 
-# What wraps the keys (docs/concepts/keys.md). Fill in one. The sealers' other settings go under `config`.
+# What wraps the keys (docs/reference/key-services.md). Fill in one. The sealers' other settings go under `config`.
 sealer:
   # With several, while the master key changes: local, aws-kms or vault-transit.
   use: ""
@@ -70,7 +70,7 @@ sealer:
     # A Secret with Vault's CA in ca.crt; without it, the image's CAs apply.
     caSecret: ""
 
-# true keeps the keys in a sandboxed child process of each node (docs/concepts/keyholder.md). That needs seccomp, so choose
+# true keeps the keys in a sandboxed child process of each node (docs/internals/keyholder.md). That needs seccomp, so choose
 # false on a runtime that lets no process add a filter. With null, a new release has one, and an upgrade changes nothing.
 keyholder: null
 
@@ -168,7 +168,7 @@ monitoring:
     annotations: {}
 
 image:
-  # No image is published. Build one (deploy/README.md), push it to your registry and name it here. The default works
+  # No image is published. Build one (docs/reference/packages.md), push it to your registry and name it here. The default works
   # only if the image is already loaded on every Kubernetes node.
   repository: consigner
   # The chart's appVersion if empty.

@@ -40,7 +40,7 @@ pub struct Limits {
 pub enum Forbidden {
     #[error(
         "the validator may not exit: list it in keys.threshold.exits on each host \
-         (docs/runbooks/voluntary-exit.md)"
+         (docs/runbooks/keys.md#exit-a-validator)"
     )]
     Exit,
     #[error(

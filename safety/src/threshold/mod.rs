@@ -1,7 +1,7 @@
 //! Threshold keys: each *holder* has one share of a validator's key, and signs by its own records.
 //!
 //! Nothing here trusts the log, because any member can propose any command. The letters (a) to (l)
-//! are the rules of docs/concepts/threshold.md.
+//! are the rules of docs/internals/threshold.md.
 
 pub mod census;
 pub mod command;

@@ -1,4 +1,4 @@
-//! Explores every order of a few entries, epochs and faults. docs/concepts/safety.md lists the
+//! Explores every order of a few entries, epochs and faults. docs/internals/safety.md lists the
 //! bounds and what is left out.
 
 #![allow(
@@ -38,7 +38,7 @@ enum Fault {
     ChainJustifies,
 }
 
-/// The assumptions of the model, which are the limits in docs/concepts/invariants.md.
+/// The assumptions of the model, which are the limits in docs/internals/invariants.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Limit {
     RollbackIsLongerThanAGap,

@@ -150,7 +150,7 @@ pub(crate) fn parse_request(body: &[u8]) -> Result<Query, ApiError> {
     let bad_request = |error: String| ApiError::BadRequest(error);
     let operation = Operation::parse(&params.operation).ok_or_else(|| {
         bad_request(format!(
-            "operation: {:?} is unknown; see docs/concepts/access.md",
+            "operation: {:?} is unknown; see docs/reference/access.md#policy",
             params.operation
         ))
     })?;

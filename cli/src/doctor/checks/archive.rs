@@ -98,7 +98,7 @@ fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
         return CheckResult::pass("");
     };
 
-    let fix = "`consigner archive status`; docs/concepts/archive.md explains each error class";
+    let fix = "`consigner archive status`; docs/runbooks/postgres.md#when-the-database-fails explains each error class";
     match (&exporter.trouble, exporter.state) {
         (Some(trouble), _) => CheckResult::warn(
             format!("{node}: [{}] {}", trouble.class, trouble.reason),

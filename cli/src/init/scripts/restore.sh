@@ -255,5 +255,5 @@ check_cluster
 
 say "* Compare \`consigner keys list\` with your own list. Keys that came after the backup may be missing."
 say "* Restart every sidecar that is not named above."
-say "* Take a new backup. If the archive is in Postgres, let it adopt the new cluster (docs/concepts/archive.md)."
+say "* Take a new backup. If the archive is in Postgres, let it adopt the new cluster (docs/runbooks/postgres.md)."
 say "* Delete the old cluster's directory. Once the validators attest, erase /var/lib/consigner-old on each host."

@@ -202,7 +202,7 @@ pub(super) fn explain(error: &CallError) -> String {
     } else if error.is_forbidden() || error.is_unknown_path() {
         format!(
             "{reason}. Call the API port with a certificate that may sign exits \
-             (docs/runbooks/voluntary-exit.md#who-may-sign-an-exit)"
+             (docs/runbooks/keys.md#who-may-sign-an-exit)"
         )
     } else {
         reason.clone()

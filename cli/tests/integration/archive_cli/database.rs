@@ -1,4 +1,4 @@
-//! Runs docs/concepts/archive.md step by step, then checks its commands. All steps share one
+//! Runs docs/runbooks/postgres.md step by step, then checks its commands. All steps share one
 //! cluster and one Postgres.
 
 use super::{archive, archive_json, interchange, sign_steps, targets};

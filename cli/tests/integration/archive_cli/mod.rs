@@ -1,4 +1,4 @@
-//! `consigner archive` from end to end: docs/concepts/archive.md as it is printed, against a real
+//! `consigner archive` from end to end: docs/runbooks/postgres.md as it is printed, against a real
 //! Postgres; and a node's own segments.
 
 #[cfg(feature = "postgres")]

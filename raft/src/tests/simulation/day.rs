@@ -25,7 +25,7 @@ const SLOT: Duration = ms(400);
 const SILENCE_MAX: Duration = ms(3_500);
 
 /// How long a rollback takes if no peer could notice it: the limit `RollbackIsLongerThanAGap` of
-/// docs/concepts/invariants.md.
+/// docs/internals/invariants.md.
 const UNNOTICED_ROLLBACK: Duration = ms(GAP_MS + CLOCKS_APART_MAX_MS);
 
 /// How long the nodes that rollbacks have left may take to sign: a wait for absent voters, and a

@@ -1,4 +1,4 @@
-//! The signing types: one row for each, and a file that reads its body. `CONTRIBUTING.md` tells how
+//! The signing types: one row for each, and a file that reads its body. `docs/internals/recipes.md` tells how
 //! to add one.
 
 mod aggregate;

@@ -1,5 +1,5 @@
 -- Questions to the archive, for psql: psql -v validator=8000...ffff -v epoch=250000 -v lineage=0011... "postgres://READER@..."
--- Each part begins with its name. docs/concepts/archive.md shows them; storage/postgres/tests/archive/views.rs runs every one.
+-- Each part begins with its name. docs/reference/archive.md names them; storage/postgres/tests/archive/views.rs runs every one.
 
 -- query: signed-in-epoch
 -- What did this validator sign in this epoch, through which node, for which client? (32 slots per epoch.)
