@@ -62,7 +62,6 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "net",
             "keys",
             "keyholder",
-            "storage",
             "postgres",
             "raft",
             "api",
