@@ -14,6 +14,13 @@ A duration is a whole number with the unit `ms`, `s`, `min` (or `m`), `h` or `d`
 ";
 
 fn row(key: &Key) -> String {
+    // The chart looks its keys up in this page, so these keep their rows.
+    if let Some((_, name)) = key.path.split_once(".tls.")
+        && key.help.ends_with("Inherited from api.tls.")
+    {
+        return format!("| `{}` | inherited | See `api.tls.{name}`. |\n", key.path);
+    }
+
     let default = match key.default {
         None if key.required => "required".to_owned(),
         None => "not set".to_owned(),
