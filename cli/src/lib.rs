@@ -101,7 +101,7 @@ pub enum Command {
     /// Run a sidecar that accepts a validator client's plain HTTP on loopback, and forwards it to
     /// the nodes over mutual TLS.
     Connect(connect::ConnectArgs),
-    /// Benchmark a development cluster with a load like that of mainnet slots.
+    /// Measure a cluster on this machine under a load like that of mainnet slots.
     Bench(bench::BenchArgs),
     /// Check a configuration or a running cluster against the security guidelines.
     Doctor(doctor::command::DoctorArgs),

@@ -1122,7 +1122,7 @@ components:
         justified_epoch:
           type: [integer, "null"]
           description: "The highest epoch that any beacon node of these keys has justified: the source of their floor, if they get one."
-        allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of a vote that the cluster has signed.}
+        allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of an attestation that the cluster has signed.}
         check:
           type: array
           items: {$ref: "#/components/schemas/PublicKey"}
@@ -1658,7 +1658,7 @@ components:
           description: "The first epoch to sign for, or `now`. Without it, only the source of the floors changes."
         allow_future: {type: boolean, description: "The clock is right, although most validators have records ahead of it."}
         justified_epoch: {type: [integer, "null"], description: The highest epoch that any beacon node in use has justified.}
-        allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of a vote that the cluster has signed.}
+        allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of an attestation that the cluster has signed.}
 
     ResumeFloor:
       description: The low watermarks that Resume gives every validator.
@@ -1782,7 +1782,7 @@ components:
       required: [waiting_keys, why, cure]
       properties:
         waiting_keys: {type: integer, description: How many keys wait for an epoch.}
-        until: {type: [string, "null"], description: "When votes resume, if they do so by themselves."}
+        until: {type: [string, "null"], description: "When attestations resume, if they do so by themselves."}
         why: {type: string, description: Why the floor refuses duties.}
         cure: {type: string, description: What to do.}
 

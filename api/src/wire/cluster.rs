@@ -277,7 +277,7 @@ pub struct Resume {
     /// The highest epoch that any beacon node in use has justified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub justified_epoch: Option<u64>,
-    /// Accept a `justified_epoch` below the source of a vote that the cluster has signed.
+    /// Accept a `justified_epoch` below the source of an attestation that the cluster has signed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_lower_source: bool,
 }

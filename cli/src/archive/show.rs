@@ -32,7 +32,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 The newest row is printed last. NODE is the node that received the request. Altered rows cause an
 error; `verify` lists them.
 While the node is running, --data-dir reads only its segments: the newest rows stay in the node's
-store until there are enough of them.
+store until there are enough of them, so a young cluster shows none.
 Exit codes: 0 done (even if nothing matches), 1 failed, 2 usage, 3 some rows could not be read
 (they are named).";
 

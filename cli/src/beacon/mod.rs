@@ -31,7 +31,7 @@ pub(crate) struct JustifiedArgs {
     /// floor while the chain is stalled
     #[arg(long, value_name = "EPOCH")]
     pub(crate) justified_epoch: Option<u64>,
-    /// Accept a justified epoch below the source of a vote that the cluster has signed; only for a
+    /// Accept a justified epoch below the source of an attestation that the cluster has signed; only for a
     /// chain that has left the fork on which that source was justified
     #[arg(long)]
     pub(crate) allow_lower_source: bool,

@@ -58,7 +58,7 @@ enum ClusterCommand {
     Backup(Box<backup::BackupArgs>),
     /// Build a new one-node cluster from backups and the remains of a lost cluster
     Restore(restore::RestoreArgs),
-    /// Let a restored cluster sign again, starting at a given epoch
+    /// Let a cluster sign again after a restore or a long outage, or correct a floor
     Resume(resume::ResumeArgs),
 }
 

@@ -1,8 +1,9 @@
 //! The manual against the program: generated references, and the commands in its examples.
 
 use crate::Cli;
+use crate::access::AccessArgs;
 use crate::doctor::catalog::CHECKS;
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, Args as _, Command, CommandFactory as _};
 use consigner_testkit::files::read_tree;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -53,23 +54,39 @@ fn flag_row(arg: &Arg) -> String {
     )
 }
 
+fn flag_table(rows: &[String]) -> String {
+    format!(
+        "\n| flag | default | meaning |\n|---|---|---|\n{}",
+        rows.concat()
+    )
+}
+
+/// The flags of every command that calls a cluster. They stand once, at the head of the page.
+fn common_rows() -> Vec<String> {
+    let command = AccessArgs::augment_args(Command::new("common"));
+    command.get_arguments().map(flag_row).collect()
+}
+
 fn describe(command: &Command, path: &str, page: &mut String) {
     writeln!(page, "\n## {path}\n\n{}", command.get_about().unwrap()).unwrap();
     // The flags that `run` has for each setting stand under headings; the reference of settings
     // describes them.
     let is_setting = |arg: &Arg| path == "consigner run" && arg.get_help_heading().is_some();
-    let rows: String = command
+    let mut rows: Vec<String> = command
         .get_arguments()
         .filter(|arg| !arg.is_hide_set() && !is_setting(arg))
         .map(flag_row)
         .collect();
-    if !rows.is_empty() {
-        write!(
-            page,
-            "\n| flag | default | meaning |\n|---|---|---|\n{rows}"
-        )
-        .unwrap();
+
+    let common = common_rows();
+    if common.iter().all(|row| rows.contains(row)) {
+        rows.retain(|row| !common.contains(row));
+        page.push_str("\nIt takes the [common flags](#common-flags).\n");
     }
+    if !rows.is_empty() {
+        page.push_str(&flag_table(&rows));
+    }
+
     for below in command
         .get_subcommands()
         .filter(|below| !below.is_hide_set())
@@ -81,6 +98,8 @@ fn describe(command: &Command, path: &str, page: &mut String) {
 #[test]
 fn the_reference_of_commands_is_current() {
     let mut page = "# Commands\n\nGenerated from the program. `--help` adds examples.\n".to_owned();
+    page.push_str("\n## Common flags\n\nThe commands that call a cluster share these flags.\n");
+    page.push_str(&flag_table(&common_rows()));
     describe(&Cli::command(), "consigner", &mut page);
     assert_current("commands.md", &page);
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct FloorStatus {
     /// How many keys wait for an epoch. 0 if votes are refused only for their source.
     pub waiting_keys: u64,
-    /// When votes resume, if they do so by themselves.
+    /// When attestations resume, if they do so by themselves.
     pub until: Option<String>,
     /// Why the floor refuses duties.
     pub why: String,
