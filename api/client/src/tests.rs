@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consigner_api::wire::path;
 use http::Method;
 use pki::Pki;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 /// Starts a server that answers every request with this text, or hangs up if the text is empty.
@@ -15,7 +15,7 @@ async fn endpoint(answer: &'static str) -> String {
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            stream.readable().await.unwrap();
+            stream.read_u8().await.unwrap();
             if !answer.is_empty() {
                 stream.write_all(answer.as_bytes()).await.unwrap();
                 // Closing with unread bytes would reset the connection.
