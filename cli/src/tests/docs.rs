@@ -144,7 +144,7 @@ fn the_commands_in_the_examples_are_understood() {
         {
             let words = line
                 .split_whitespace()
-                .take_while(|word| !matches!(*word, "#" | "|" | ">"))
+                .take_while(|word| !matches!(*word, "#" | "|" | ">" | "&&"))
                 .map(Into::into)
                 .collect();
             Cli::read(words).unwrap_or_else(|error| panic!("{}: {line}: {error}", page.display()));
