@@ -63,7 +63,7 @@ fn flag_table(rows: &[String]) -> String {
 
 /// The flags of every command that calls a cluster. They stand once, at the head of the page.
 fn common_rows() -> Vec<String> {
-    let command = AccessArgs::augment_args(Command::new("common"));
+    let command = AccessArgs::augment_args(Command::default());
     command.get_arguments().map(flag_row).collect()
 }
 
