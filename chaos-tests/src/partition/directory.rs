@@ -27,11 +27,13 @@ pub(super) async fn write(
     let mut init = operator.init(founders, &flags);
     init.args(options.uses_threshold.then_some("--threshold"));
     run_step(init).await?;
-
-    for host in spares {
-        run_step(operator.on_cluster(&format!("init node {host}"))).await?;
-    }
     run_step(operator.configure(&settings(home, options).to_string())?).await?;
+
+    // A directory takes at most seven hosts, but the folder of a node that is removed stays.
+    for (id, host) in (options.nodes + 1..).zip(spares) {
+        run_step(operator.on_cluster(&format!("init node {host}"))).await?;
+        run_step(operator.on_cluster(&format!("init update --remove {id}"))).await?;
+    }
 
     let passphrase = random_hex::<16>().map_err(io::Error::other)?;
     lay(home, &[("backup.pass".to_owned(), passphrase)]).map_err(io::Error::other)
