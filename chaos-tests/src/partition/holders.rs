@@ -58,7 +58,7 @@ impl Site {
     }
 
     pub fn list_holders(&self, numbers: &[u64]) -> io::Result<()> {
-        let entry = |number: &u64| json!({"name": format!("node{number}"), "url": self.machine(*number).url()});
+        let entry = |number: &u64| json!({"name": format!("node{number}-api"), "url": self.machine(*number).url()});
         let list = json!({"holders": Vec::from_iter(numbers.iter().map(entry))});
         let file = self.operator.cluster_dir().join("admin/holders.json");
         std::fs::write(file, list.to_string())
