@@ -159,15 +159,15 @@ fn the_archive_as_its_document_sets_it_up() {
 
     // The nodes must keep no copy, or the test could not show what is read from the database and
     // lost with it.
-    let settings = json!({"archive": {"postgres": {
+    let section = json!({"postgres": {
         "url": format!("postgres://archive_writer@{}/consigner", place.address()),
         "ca": place.path("db-ca.pem"),
         "cert": place.path("archive_writer.pem"),
         "key": place.path("archive_writer-key.pem"),
         "password-file": place.path("archive_writer.password"),
         "keep-confirmed-hours": 0,
-    }}});
-    std::fs::write(place.path("archive.yaml"), settings.to_string()).unwrap();
+    }});
+    std::fs::write(place.path("archive.yaml"), format!("archive: {section}\n")).unwrap();
 
     let (port, dev_dir, overlay) = (
         reserve_nodes(3).to_string(),
