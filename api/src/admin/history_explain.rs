@@ -51,14 +51,14 @@ fn parse_query(query: &str) -> Result<(PublicKey, When), String> {
     let mut when = None;
 
     for (name, value) in pairs(query) {
-        match &*name {
+        match name {
             "pubkey" if pubkey.is_none() => {
                 pubkey = Some(value.parse().map_err(|error| {
                     format!("pubkey: {value:?} is not a BLS public key: {error}")
                 })?);
             }
-            "slot" if when.is_none() => when = Some(When::Slot(parse_decimal(&name, &value)?)),
-            "epoch" if when.is_none() => when = Some(When::Epoch(parse_decimal(&name, &value)?)),
+            "slot" if when.is_none() => when = Some(When::Slot(parse_decimal(name, value)?)),
+            "epoch" if when.is_none() => when = Some(When::Epoch(parse_decimal(name, value)?)),
             _ => {
                 return Err(format!(
                     "unexpected query parameter {name:?}: give one pubkey, and one slot or epoch"

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 
 /// Adds the keys in the value of one `pubkeys=` parameter to `keys`.
 pub(super) fn add_keys(keys: &mut Option<BTreeSet<PublicKey>>, value: &str) -> Result<(), String> {
-    for text in value.split(',').filter(|text| !text.is_empty()) {
+    // The comma is the only character in a key list that clients percent-encode.
+    let list = value.replace("%2C", ",").replace("%2c", ",");
+    for text in list.split(',').filter(|text| !text.is_empty()) {
         let key = text
             .parse()
             .map_err(|error| format!("pubkeys: {text:?} is not a BLS public key: {error}"))?;
@@ -30,7 +32,7 @@ pub(super) fn parse_key_filter(query: &str) -> Result<Option<BTreeSet<PublicKey>
                 "query parameter {name:?} is unknown; the only supported parameter is \"pubkeys\""
             ));
         }
-        add_keys(&mut keys, &value)?;
+        add_keys(&mut keys, value)?;
     }
     Ok(keys)
 }

@@ -103,10 +103,10 @@ impl PageQuery {
     fn read(query: &str) -> Result<Self, String> {
         let mut params = Self::default();
         for (name, value) in pairs(query) {
-            match &*name {
-                "after" => params.after = history_query::parse_decimal(&name, &value)?,
-                "upto" => params.upto = Some(history_query::parse_decimal(&name, &value)?),
-                "pubkeys" => history_query::add_keys(&mut params.only, &value)?,
+            match name {
+                "after" => params.after = history_query::parse_decimal(name, value)?,
+                "upto" => params.upto = Some(history_query::parse_decimal(name, value)?),
+                "pubkeys" => history_query::add_keys(&mut params.only, value)?,
                 _ => {
                     return Err(format!(
                         "query parameter {name:?} is unknown; the supported parameters are \

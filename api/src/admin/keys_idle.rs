@@ -34,10 +34,10 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
 
 /// Parses the query into a number of epochs. Seconds are rounded up to whole epochs.
 fn parse_epochs(query: &str, epoch_ms: u64) -> Option<u64> {
-    let epochs = match &pairs(query).collect::<Vec<_>>()[..] {
+    let epochs = match pairs(query).collect::<Vec<_>>()[..] {
         [] => IDLE_EPOCHS,
-        [(name, count)] if name == "epochs" => count.parse().ok()?,
-        [(name, count)] if name == "seconds" => count
+        [("epochs", count)] => count.parse().ok()?,
+        [("seconds", count)] => count
             .parse::<u64>()
             .ok()?
             .saturating_mul(1000)
@@ -56,6 +56,7 @@ mod tests {
         for (query, expected) in [
             ("", 3),
             ("epochs=7", 7),
+            ("epochs=+7", 7),
             ("seconds=1", 1),
             ("seconds=384", 1),
             ("seconds=385", 2),

@@ -6,7 +6,7 @@
 
 use crate::app::App;
 use crate::error::ApiError;
-use crate::query::pairs;
+use crate::query::values;
 pub use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::State;
 use consigner_rules::primitives::InstanceId;
@@ -73,9 +73,7 @@ pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), 
             || instance.is_some_and(|instance| requested.parse() == Ok(instance))
     };
 
-    let mut requested =
-        pairs(query.unwrap_or_default()).filter(|(name, _)| name == CLUSTER_PARAMETER);
-    if requested.all(|(_, value)| names_this_cluster(&value)) {
+    if values(query.unwrap_or_default(), CLUSTER_PARAMETER).all(names_this_cluster) {
         Ok(())
     } else {
         Err(format!(
