@@ -431,12 +431,18 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
     assert_eq!(finding(&report, "host.volume")["status"], "SKIP");
 
     consigner_dev::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::STOP);
-    let seen = eventually("a node that hangs is seen", || {
+    // If that node led, the others are not ready either until they have elected one of them.
+    let seen = eventually("only the node that hangs is missed", || {
         let (code, report) = doctor(&through);
-        (findings(&report, "cluster.ready").first()?["status"] == "FAIL").then_some((code, report))
+        let reason = findings(&report, "cluster.ready").first()?["reason"].as_str()?;
+        let is_only_one = reason.starts_with("node 1 does not answer")
+            && !reason.contains("node 2")
+            && !reason.contains("node 3");
+        is_only_one.then_some((code, report))
     });
     consigner_dev::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::CONT);
     assert_eq!(seen.0, 1);
+    assert_eq!(finding(&seen.1, "cluster.ready")["status"], "FAIL");
     assert_eq!(
         finding(&seen.1, "cluster.size")["status"],
         "WARN",
