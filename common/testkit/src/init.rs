@@ -1,18 +1,17 @@
 //! The steps by which an operator makes a cluster with `consigner init`. Each returns its command,
 //! because tests differ in how they run one and in what a failure means.
 
-use crate::pki::Identity;
+use crate::pki::{Identity, write_secret};
 use crate::process::command;
 use std::fmt::Display;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::ops::Deref;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The directory that `init` writes, in the operator's working directory.
-pub const CLUSTER_DIR: &str = "cluster";
+const CLUSTER_DIR: &str = "cluster";
 
 /// Imports the keys of [`Operator::write_keys`].
 pub const IMPORT: &str = "keys import --web3signer-config keys";
@@ -92,13 +91,8 @@ impl Operator {
         fs::create_dir_all(&dir)?;
 
         for (number, secret) in secrets.into_iter().enumerate() {
-            let mut file = File::options()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(dir.join(format!("{number}.yaml")))?;
-            writeln!(file, "type: file-raw\nprivateKey: \"{}\"", *secret)?;
+            let text = format!("type: file-raw\nprivateKey: \"{}\"\n", *secret);
+            write_secret(&dir.join(format!("{number}.yaml")), &text);
         }
         Ok(())
     }
