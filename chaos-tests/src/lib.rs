@@ -31,3 +31,4 @@ pub mod secrecy;
 pub mod services;
 pub mod storm;
 pub mod turn;
+mod usage;

@@ -4,15 +4,21 @@
 //! Its calls block on other processes; async callers use [`Database::aside`].
 
 use super::rows::{REFUSED, Row, SIGNED, rows};
+use crate::oracle::Exchange;
 use consigner_testkit::need::find_program;
 use consigner_testkit::pgbouncer::PgBouncer;
 use consigner_testkit::postgres::{OWNER, Postgres, READER, ServerCertificate, WRITER};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// The database of a run.
 const NAME: &str = "consigner";
+
+const EXPORT_MAX: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_secs(1);
 
 /// How the nodes connect to the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
@@ -71,6 +77,12 @@ impl Database {
     /// YAML for every node: archive often, so that a run has many batches.
     #[must_use]
     pub fn overlay(&self) -> String {
+        self.settings() + "    flush-interval: 250ms\n    deadline: 10s\n"
+    }
+
+    /// YAML for every node that only names the database.
+    #[must_use]
+    pub fn settings(&self) -> String {
         let url = match &self.pooler {
             Some(pooler) => pooler.url(NAME),
             None => format!(
@@ -90,8 +102,7 @@ impl Database {
 
         format!(
             "archive:\n  postgres:\n    url: {url}\n    ca: {ca}\n    cert: {cert}\n    key: {key}\n    \
-             password-file: {password}\n    channel-binding: {binding}\n    flush-interval: 250ms\n    \
-             deadline: 10s\n",
+             password-file: {password}\n    channel-binding: {binding}\n",
             ca = ca.display(),
             cert = cert.display(),
             key = key.display(),
@@ -163,10 +174,39 @@ impl Database {
             .unwrap_or_else(|| Err("the query for the archive's rows was aborted".to_owned()))
     }
 
+    /// Like [`Self::rows`], once the decisions that these exchanges were told have arrived. After a
+    /// minute it returns what is there, so that a judge can name the rest.
+    pub async fn rows_after(&self, exchanges: &[Exchange]) -> Result<(Vec<Row>, Vec<Row>), String> {
+        let decided = exchanges.iter().filter(|exchange| {
+            matches!(exchange.status(), Some(200 | 412)) && exchange.message.content.is_slashable()
+        });
+        let messages = decided.map(|exchange| &exchange.message);
+        let claims = BTreeSet::from_iter(messages.map(|it| (it.validator, it.content, it.root)));
+
+        let deadline = Instant::now() + EXPORT_MAX;
+        loop {
+            let (signed, refused) = self.rows().await?;
+            let archived = signed.iter().chain(&refused).map(|row| row.claim);
+            if claims.is_subset(&archived.collect()) || Instant::now() > deadline {
+                return Ok((signed, refused));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
     /// The number of batches so far.
     pub async fn batches(&self) -> Result<u64, String> {
-        let read =
-            |postgres: &Postgres| postgres.try_sql(NAME, "SELECT count(*) FROM consigner.batches");
+        self.number("SELECT count(*) FROM consigner.batches").await
+    }
+
+    /// The size of its tables and indexes.
+    pub async fn bytes(&self) -> Result<u64, String> {
+        self.number("SELECT pg_database_size(current_database())")
+            .await
+    }
+
+    async fn number(&self, query: &'static str) -> Result<u64, String> {
+        let read = move |postgres: &Postgres| postgres.try_sql(NAME, query);
         let text = self
             .aside(read)
             .await

@@ -10,7 +10,8 @@
 //! | L2 | signatures were made during every database outage |
 
 use super::rows::{Claim, Row};
-use crate::invariants::{Violation, s1};
+use crate::invariants::{Violation, genuine, s1};
+use crate::oracle::release::releases;
 use crate::oracle::{Content, Evidence, Exchange, Marks, Release};
 use consigner_rules::{PublicKey, Signature};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,10 @@ pub const L2: &str = "L2";
 
 /// Violations of one kind that a report lists; the total is reported too.
 const NAMED_MAX: usize = 10;
+
+/// One in this many unslashable signatures is verified. Verifying all signatures of a soak run
+/// would take minutes.
+const VERIFIED_ONE_IN: usize = 10;
 
 /// An outage of the database.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
@@ -78,8 +83,7 @@ pub fn judge(evidence: &ArchiveEvidence) -> Vec<Violation> {
 }
 
 /// Runs the checks that need only the requests and the rows.
-#[must_use]
-pub fn rows_match_requests(evidence: &ArchiveEvidence) -> Vec<Violation> {
+fn rows_match_requests(evidence: &ArchiveEvidence) -> Vec<Violation> {
     let fates = fates(&evidence.exchanges);
     [
         signatures(evidence, &fates),
@@ -87,6 +91,51 @@ pub fn rows_match_requests(evidence: &ArchiveEvidence) -> Vec<Violation> {
         s1(evidence),
     ]
     .concat()
+}
+
+/// Checks the answers that a client got through a sidecar or a balancer, and the rows against them.
+#[must_use]
+pub fn judge_behind_proxy(
+    exchanges: &[Exchange],
+    signed: &[Row],
+    refused: &[Row],
+) -> Vec<Violation> {
+    let is_verified = |(index, exchange): &(usize, &Exchange)| {
+        exchange.message.content.is_slashable() || index % VERIFIED_ONE_IN == 0
+    };
+    let exchanges: Vec<Exchange> = exchanges
+        .iter()
+        .enumerate()
+        .filter(is_verified)
+        .map(|(_, exchange)| exchange.clone())
+        .collect();
+    let mut evidence = Evidence {
+        releases: releases(&exchanges),
+        exchanges,
+        ..Evidence::default()
+    };
+    let mut violations = genuine::check(&evidence);
+
+    evidence
+        .exchanges
+        .retain(|exchange| exchange.message.content.is_slashable());
+    evidence
+        .releases
+        .retain(|release| release.content.is_slashable());
+    violations.extend(s1::check(&evidence));
+
+    // Such a client sees neither the operator's exits, nor which node it has asked.
+    let without_node = |rows: &[Row]| {
+        let slashable = rows.iter().filter(|row| row.claim.1.is_slashable());
+        slashable.map(|row| Row { node: 0, ..*row }).collect()
+    };
+    violations.extend(rows_match_requests(&ArchiveEvidence {
+        exchanges: evidence.exchanges,
+        signed: without_node(signed),
+        refused: without_node(refused),
+        ..ArchiveEvidence::default()
+    }));
+    violations
 }
 
 /// The number of signature rows whose reply no client received.

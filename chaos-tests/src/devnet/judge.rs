@@ -9,11 +9,10 @@ use super::calendar::Calendar;
 use super::contest::{Contest, StandbyTally};
 use super::faults::{Fault, Period};
 use super::prometheus::Alert;
-use crate::archive::judge::{ArchiveEvidence, rows_match_requests};
+use crate::archive::judge::judge_behind_proxy;
 use crate::archive::rows::Row;
-use crate::invariants::{Violation, genuine, s1};
-use crate::oracle::release::releases;
-use crate::oracle::{Content, Evidence, Exchange, Message};
+use crate::invariants::Violation;
+use crate::oracle::{Content, Exchange, Message};
 use consigner_rules::Epoch;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,10 +32,6 @@ const INCLUDED_PERCENT_MIN: usize = 80;
 /// Lodestar skips a slot of the sync committee whenever it is late with the one before. So this
 /// shows only that the chain accepts the messages.
 const SYNC_INCLUDED_PERCENT_MIN: usize = 10;
-
-/// One in this many unslashable signatures is verified. Verifying all signatures of a soak run
-/// would take minutes.
-const VERIFIED_ONE_IN: usize = 10;
 
 /// Everything that a run has seen.
 pub(super) struct Observations {
@@ -234,37 +229,11 @@ impl Observations {
         violations.extend(self.long_pauses());
         violations.extend(self.false_alarms());
 
-        let is_verified = |(index, exchange): &(usize, &Exchange)| {
-            exchange.message.content.is_slashable() || index % VERIFIED_ONE_IN == 0
-        };
-        let exchanges: Vec<Exchange> = self
-            .exchanges
-            .iter()
-            .enumerate()
-            .filter(is_verified)
-            .map(|(_, exchange)| exchange.clone())
-            .collect();
-        let mut evidence = Evidence {
-            releases: releases(&exchanges),
-            exchanges,
-            ..Evidence::default()
-        };
-        violations.extend(genuine::check(&evidence));
-
-        evidence
-            .exchanges
-            .retain(|exchange| exchange.message.content.is_slashable());
-        evidence
-            .releases
-            .retain(|release| release.content.is_slashable());
-        violations.extend(s1::check(&evidence));
-
-        violations.extend(rows_match_requests(&ArchiveEvidence {
-            exchanges: evidence.exchanges,
-            signed: as_the_tap_sees(&self.archived),
-            refused: as_the_tap_sees(&self.refusals),
-            ..ArchiveEvidence::default()
-        }));
+        violations.extend(judge_behind_proxy(
+            &self.exchanges,
+            &self.archived,
+            &self.refusals,
+        ));
         violations
     }
 
@@ -366,14 +335,6 @@ impl Observations {
     fn epoch_sent(&self, exchange: &Exchange) -> Epoch {
         self.calendar.epoch_at(exchange.sent_at)
     }
-}
-
-/// The tap sees neither the operator's exit, nor which node the sidecar asks.
-fn as_the_tap_sees(rows: &[Row]) -> Vec<Row> {
-    rows.iter()
-        .filter(|row| row.claim.1.is_slashable())
-        .map(|row| Row { node: 0, ..*row })
-        .collect()
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! Samples the memory, descriptors and disk that the nodes use, once a slot.
 
 use super::calendar::Calendar;
+use crate::usage::{Usage, allocated_bytes};
 use consigner_rules::Slot;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use tokio::sync::watch;
@@ -57,29 +56,12 @@ impl Sampler {
 
 /// `None` if the process has ended.
 fn sample(slot: Slot, node: u64, pid: u32, data_dir: &Path) -> Option<Sample> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let resident = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let memory_kib = resident.split_whitespace().next()?.parse().ok()?;
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count() as u64;
-
+    let usage = Usage::of(pid)?;
     Some(Sample {
         slot,
         node,
-        memory_kib,
-        descriptors,
+        memory_kib: usage.memory_kib,
+        descriptors: usage.descriptors,
         disk_kib: allocated_bytes(data_dir) / 1024,
     })
-}
-
-/// A file that the node removes meanwhile counts as empty.
-fn allocated_bytes(path: &Path) -> u64 {
-    match fs::read_dir(path) {
-        Ok(entries) => entries
-            .flatten()
-            .map(|entry| allocated_bytes(&entry.path()))
-            .sum(),
-        Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
-    }
 }

@@ -284,26 +284,8 @@ impl Site {
         &self,
         exchanges: &[Exchange],
     ) -> Result<(Vec<Row>, Vec<Row>), Error> {
-        let decisions = exchanges.iter().filter(|exchange| {
-            matches!(exchange.status(), Some(200 | 412)) && exchange.message.content.is_slashable()
-        });
-        let roots: BTreeSet<_> = decisions.map(|exchange| exchange.message.root).collect();
-
-        let has_caught_up = async || {
-            let Ok((signed, refused)) = self.database.rows().await else {
-                return false;
-            };
-            roots.is_subset(
-                &signed
-                    .iter()
-                    .chain(&refused)
-                    .map(|row| row.claim.2)
-                    .collect(),
-            )
-        };
-        // The judge names the rows that never come, and the query below reports an error.
-        let _timed_out = self.wait_for("the archive", has_caught_up).await;
-        self.database.rows().await.map_err(Error::Failed)
+        let rows = self.database.rows_after(exchanges).await;
+        rows.map_err(Error::Failed)
     }
 
     pub async fn is_finalized(&self, epoch: Epoch) -> bool {
