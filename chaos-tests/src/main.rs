@@ -77,6 +77,9 @@ enum Measure {
 struct Duties {
     #[command(flatten)]
     options: duties::Options,
+    /// Reproduces the faults of an earlier soak [default: random]
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
     /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
@@ -253,6 +256,7 @@ const EXAMPLES: &str = "Examples:
   consigner-chaos partition --faults ring,delay+bridge+kill
   consigner-chaos partition --threshold --faults kill-keyholder,wipe
   consigner-chaos duties --events frozen,slow-disk --keys whole
+  consigner-chaos duties --soak 60 --keys shares
   consigner-chaos devnet --minutes 60
   consigner-chaos devnet --client prysm --standby --faults kill-leader,split,kill-preferred
   consigner-chaos archive --decisions 100000 --seed 7
@@ -325,9 +329,11 @@ async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::e
             .await
         }
         Some(Measure::Duties(subcommand)) => {
+            let seed = subcommand.seed.or(args.seed);
             let binary = subcommand.binary.or(args.binary);
             count_duties(
                 Duties {
+                    seed,
                     binary,
                     ..subcommand
                 },
@@ -496,7 +502,11 @@ async fn count_duties(args: Duties, json: bool) -> Result<ExitCode, Box<dyn std:
         return Ok(repeat_in_namespaces().await?);
     };
 
-    let report = duties::run(&args.options, &binary, &dir, |line| eprintln!("{line}")).await?;
+    let seed = seed_or_random(args.seed)?;
+    let report = duties::run(&args.options, seed, &binary, &dir, |line| {
+        eprintln!("{line}")
+    })
+    .await?;
     Ok(print(&text(&report, json), report.is_good()))
 }
 

@@ -2,7 +2,7 @@
 //! second try.
 
 use super::Error;
-use crate::oracle::{Content, Message};
+use crate::oracle::{Content, History, Message, Phase, Reply};
 use crate::storm::{Chain, vote_for};
 use consigner_base::error::one_line;
 use consigner_net::HttpsClient;
@@ -11,6 +11,7 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, Method};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The time that Nimbus, the least patient client, gives a request.
@@ -45,6 +46,8 @@ pub(super) struct Client {
     pub chain: Chain,
     /// The validators that have duties in each slot. No other client has them.
     pub committee: Vec<PublicKey>,
+    /// Where its requests and their answers are recorded, if they are.
+    pub history: Option<Arc<History>>,
 }
 
 /// The messages of one duty, which are signed one after the other.
@@ -118,14 +121,27 @@ impl Client {
             (ACCEPT, HeaderValue::from_static("text/plain")),
         ];
 
+        let record = self.history.as_ref().and_then(|history| {
+            let exchange = history.sending(0, Phase::Storm, &Arc::new(message.clone()), false)?;
+            Some((history, exchange))
+        });
+
         let began = Instant::now();
         let request =
             self.http
                 .request(Method::POST, &url, &headers, message.body.clone(), timeout);
         let answer = request
             .await
-            .map_err(|error| one_line(&error).replace(&url, &self.url))?;
+            .map_err(|error| one_line(&error).replace(&url, &self.url));
+        if let Some((history, exchange)) = record {
+            let reply = answer.as_ref().map(Reply::from);
+            history.replied(
+                exchange,
+                reply.unwrap_or_else(|why| Reply::Lost(why.clone())),
+            );
+        }
 
+        let answer = answer?;
         let text = String::from_utf8_lossy(&answer.body);
         if answer.status != 200 || text.parse::<Signature>().is_err() {
             return Err(format!("{}: {text}", answer.status));

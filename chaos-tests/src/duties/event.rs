@@ -47,13 +47,15 @@ pub enum Victim {
 impl Event {
     /// One for each row of this event.
     pub(super) fn victims(self, chosen: &[Victim]) -> Vec<Option<Victim>> {
-        let strikes_one = self.takes_node_down()
-            || matches!(self, Self::Stopped | Self::SlowLinks | Self::SlowDisk);
-        if strikes_one {
+        if self.strikes_one_node() {
             chosen.iter().copied().map(Some).collect()
         } else {
             vec![None]
         }
+    }
+
+    pub(super) const fn strikes_one_node(self) -> bool {
+        self.takes_node_down() || matches!(self, Self::Stopped | Self::SlowLinks | Self::SlowDisk)
     }
 
     /// Whether a node stops serving without warning the balancer.

@@ -7,13 +7,15 @@
 //! ```
 //!
 //! The three clients meet each fault together. Waits depend on the machine, so they are only
-//! reported; a lost duty fails the run.
+//! reported; a lost duty fails the run. A soak has only the first client, which meets one fault
+//! after another in real slots.
 
 mod client;
 mod event;
 mod play;
 mod report;
 mod site;
+mod soak;
 
 pub use client::Route;
 pub use event::{Event, Victim};
@@ -22,6 +24,7 @@ pub use report::Report;
 use crate::fleet::FleetError;
 use crate::namespaces;
 use crate::oracle::message::MessageError;
+use clap::builder::ArgPredicate;
 use consigner_testkit::process::raise_open_file_limit;
 use site::Site;
 use std::path::{Path, PathBuf};
@@ -36,6 +39,15 @@ pub enum Keys {
     Shares,
 }
 
+impl Keys {
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Whole => "whole",
+            Self::Shares => "3 of 4",
+        }
+    }
+}
+
 /// What to measure. An empty list means all of its kind.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
@@ -47,12 +59,14 @@ pub struct Options {
     victims: Vec<Victim>,
     /// How the clients reach the cluster [default: all]
     #[arg(long, value_enum, value_name = "ROUTE,..", value_delimiter = ',')]
+    #[arg(default_value_if("soak", ArgPredicate::IsPresent, "sidecar"))]
     routes: Vec<Route>,
     /// The kinds of key [default: both in turn]
     #[arg(long, value_enum, value_name = "KIND,..", value_delimiter = ',')]
     keys: Vec<Keys>,
     /// Number of validators. In a slot, each client has the votes of one in 32
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(32..=20_000))]
+    #[arg(default_value_if("soak", ArgPredicate::IsPresent, "10000"))]
     validators: u64,
     /// Number of registrations in a storm
     #[arg(long, value_name = "N", default_value_t = 6_000, value_parser = clap::value_parser!(u64).range(1..=20_000))]
@@ -63,6 +77,11 @@ pub struct Options {
     /// The nodes' raft.lease, in milliseconds [default: the program's]
     #[arg(long, value_name = "MS")]
     lease: Option<u32>,
+    /// For this many minutes, run real slots through the sidecar with a random fault in each minute
+    /// and an archive in Postgres. The default is then 10000 validators
+    #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u8).range(1..=soak::MINUTES_MAX))]
+    #[arg(conflicts_with_all = ["routes", "registrations", "rounds"])]
+    soak: Option<u8>,
 }
 
 /// Why a run could not take place.
@@ -93,9 +112,10 @@ fn haproxy() -> Result<PathBuf, Error> {
 }
 
 /// Plays a run inside the namespaces that [`namespaces::enter`] made. `progress` gets a line for each
-/// row of the report.
+/// row of the report, or for each minute of a soak. `seed` chooses the faults of a soak.
 pub async fn run(
     options: &Options,
+    seed: u64,
     binary: &Path,
     dir: &Path,
     progress: impl Fn(String),
@@ -104,20 +124,23 @@ pub async fn run(
     raise_open_file_limit();
     let machines = site::Machines::new(dir).await?;
 
+    let soak = options
+        .soak
+        .map(|minutes| soak::Plan::new(options, minutes, seed))
+        .transpose()?;
+
     let mut report = Report::default();
     for keys in or_all(&options.keys) {
         let mut site = Site::start(options, binary, &machines, *keys).await?;
-        for event in or_all(&options.events) {
-            for victim in event.victims(or_all(&options.victims)) {
-                let row = play::row(&site, options, *event, victim).await?;
-                progress(row.to_string());
-                report.rows.push(row);
-            }
-        }
+        let played = match &soak {
+            Some(plan) => soak::run(&site, plan, &mut report, &progress).await,
+            None => play::rows(&site, options, &mut report, &progress).await,
+        };
 
-        if !report.is_good() {
+        if played.is_err() || !report.is_good() {
             progress(format!("logs: {}", site.fleet.keep_files().display()));
         }
+        played?;
         site.stop().await?;
     }
     Ok(report)

@@ -1,10 +1,10 @@
-//! Plays the rounds of one event. Its sleeps are the schedule of the duties and of the fault.
+//! Plays the rounds of each event. Its sleeps are the schedule of the duties and of the fault.
 
 use super::client::{Client, Outcome, Route};
 use super::event::{Event, Victim};
-use super::report::{Cell, Row, Storm};
+use super::report::{Cell, Report, Row, Storm};
 use super::site::{SLOTS_PER_EPOCH, Site};
-use super::{Error, Options};
+use super::{Error, Options, or_all};
 use crate::oracle::{Content, Message};
 use consigner_rules::SigningType;
 use futures::future::try_join_all;
@@ -17,7 +17,7 @@ const fn ms(millis: u64) -> Duration {
 }
 
 /// Clients ask at each third of a slot. Here they have all of a slot's duties each time.
-const THIRD_OF_A_SLOT: Duration = ms(4_000);
+pub(super) const THIRD_OF_A_SLOT: Duration = ms(4_000);
 
 /// How long the balancer needs to find a node that has come back.
 const BALANCER_CHECK: Duration = ms(700);
@@ -35,7 +35,24 @@ const RESTART_SLOT_PAUSE: Duration = ms(1_000);
 /// The pause between two further proposals during a storm.
 const PROPOSAL_PAUSE: Duration = ms(500);
 
-pub(super) async fn row(
+pub(super) async fn rows(
+    site: &Site<'_>,
+    options: &Options,
+    report: &mut Report,
+    progress: impl Fn(String),
+) -> Result<(), Error> {
+    site.fleet.until_floors_pass(1).await?;
+    for event in or_all(&options.events) {
+        for victim in event.victims(or_all(&options.victims)) {
+            let row = row(site, options, *event, victim).await?;
+            progress(row.to_string());
+            report.rows.push(row);
+        }
+    }
+    Ok(())
+}
+
+async fn row(
     site: &Site<'_>,
     options: &Options,
     event: Event,
@@ -106,14 +123,7 @@ async fn fault(
     fault_at: Duration,
     cells: &mut [Cell],
 ) -> Result<(), Error> {
-    let nodes = site.fleet.founders();
-    let leader = site.fleet.leader(&nodes).await?;
-    let id = match victim {
-        // The one that a sidecar asks second.
-        Some(Victim::Follower) => leader % nodes.len() as u64 + 1,
-        Some(Victim::Leader) | None => leader,
-    };
-
+    let id = site.node_of(victim).await?;
     let strike = async {
         sleep_until(began + fault_at).await;
         site.strike(event, id)

@@ -3,6 +3,7 @@
 use super::Keys;
 use super::client::{Outcome, Route};
 use super::event::{Event, Victim};
+use super::soak::Summary;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -11,6 +12,9 @@ use std::time::Duration;
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
     pub(super) rows: Vec<Row>,
+    /// What a soak has seen besides, for each kind of key.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) soaks: Vec<Summary>,
 }
 
 /// All rounds of one event.
@@ -26,8 +30,8 @@ pub(super) struct Row {
 #[derive(Debug, Serialize)]
 pub(super) struct Cell {
     pub route: Route,
-    duties: usize,
-    lost: usize,
+    pub duties: usize,
+    pub lost: usize,
     /// The first loss that the manual does not allow for.
     broken_promise: Option<String>,
     /// Of the duties that were signed.
@@ -93,10 +97,11 @@ impl Cell {
 }
 
 impl Report {
-    /// Whether no client has lost more than the manual says.
+    /// Whether no client has lost more than the manual says, and no soak has found a violation.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.cells().all(|(_, cell)| cell.broken_promise.is_none())
+            && self.soaks.iter().all(|soak| soak.violations.is_empty())
     }
 
     fn cells(&self) -> impl Iterator<Item = (&Row, &Cell)> {
@@ -117,16 +122,12 @@ impl Row {
     }
 
     fn column(&self, cell: &Cell) -> String {
-        let keys = match self.keys {
-            Keys::Whole => "whole",
-            Keys::Shares => "3 of 4",
-        };
         let route = match cell.route {
             Route::Sidecar => "sidecar",
             Route::Both => "both",
             Route::Haproxy => "HAProxy",
         };
-        format!("{route}, {keys}")
+        format!("{route}, {}", self.keys.label())
     }
 }
 
@@ -183,7 +184,9 @@ impl fmt::Display for Report {
                 write!(out, "\nFAILED: {place} {loss}")?;
             }
         }
-        Ok(())
+        self.soaks
+            .iter()
+            .try_for_each(|soak| write!(out, "\n{soak}"))
     }
 }
 
@@ -210,7 +213,10 @@ mod tests {
                 victim: Some(Victim::Leader),
                 cells: vec![cell],
             };
-            let report = Report { rows: vec![row] };
+            let report = Report {
+                rows: vec![row],
+                ..Report::default()
+            };
             let text = report.to_string();
             assert_eq!(report.is_good(), is_good, "{text}");
             assert!(text.contains("| leader: frozen | 0.25"), "{text}");

@@ -1,8 +1,10 @@
 //! The hosts, the cluster, and what stands between it and the clients; and the faults of the hosts.
 
 use super::client::{Client, Route};
-use super::event::Event;
+use super::event::{Event, Victim};
 use super::{Error, Keys, Options, haproxy, or_all};
+use crate::archive::ConnectionMode;
+use crate::archive::database::Database;
 use crate::fleet::{DEADLINE, Fleet, FleetError, Host, Setup, process};
 use crate::namespaces::network::{self, CLIENTS, Link, Links, Network};
 use crate::namespaces::process::{installed_haproxy, run, spawn};
@@ -28,7 +30,7 @@ const BALANCER: &str = "https://localhost:9000";
 /// Just within the 300 ms that the manual allows for a write or a round trip.
 const SLOW_MS: u32 = 280;
 
-/// Those of mainnet. The fleet's chain has short epochs, so that no run waits for a floor.
+/// Those of mainnet. Outside of a soak the chain has short epochs, so that no run waits for a floor.
 pub(super) const SLOTS_PER_EPOCH: usize = 32;
 
 /// The network namespaces and disks of the nodes, numbered from 1.
@@ -88,6 +90,8 @@ pub(super) struct Site<'m> {
     pub clients: Vec<Client>,
     /// For each client with a sidecar, one with a second sidecar that no storm passes.
     pub bystanders: Vec<Client>,
+    /// Only a soak has one.
+    pub database: Option<Database>,
     machines: &'m Machines,
     balancer: Child,
     sidecars: Vec<Child>,
@@ -100,14 +104,20 @@ impl<'m> Site<'m> {
         machines: &'m Machines,
         keys: Keys,
     ) -> Result<Self, Error> {
-        let setup = match keys {
+        let mut setup = match keys {
             Keys::Whole => Setup::new(3, options.validators),
             Keys::Shares => Setup::new(4, options.validators).with_shares(),
         };
         // This is the nodes' default wait, which a fleet would lengthen.
         let lease = String::from_iter(options.lease.map(|ms| format!(", lease: {ms}ms")));
-        let setup = setup.with_settings(&format!("raft: {{leader-wait: 2s{lease}}}\n"));
+        let mut settings = format!("raft: {{leader-wait: 2s{lease}}}\n");
+        let mut database = None;
+        if options.soak.is_some() {
+            setup = setup.with_real_slots();
+            settings += &database.insert(start_database(binary).await?).settings();
+        }
 
+        let setup = setup.with_settings(&settings);
         let fleet = Fleet::on_hosts(binary, setup, machines.hosts.clone()).await?;
         for id in fleet.founders() {
             fleet.start(&fleet.node_config(id))?;
@@ -129,6 +139,7 @@ impl<'m> Site<'m> {
                 .collect(),
             clients: Vec::new(),
             bystanders: Vec::new(),
+            database,
             machines,
             sidecars: Vec::new(),
         };
@@ -140,8 +151,6 @@ impl<'m> Site<'m> {
                 site.bystanders.push(bystander);
             }
         }
-
-        site.fleet.until_floors_pass(1).await?;
         Ok(site)
     }
 
@@ -165,6 +174,7 @@ impl<'m> Site<'m> {
             http: self.new_pool()?,
             chain: self.fleet.chain().clone(),
             committee: committee.copied().collect(),
+            history: None,
         })
     }
 
@@ -194,6 +204,10 @@ impl<'m> Site<'m> {
         Ok(format!("http://{listen}"))
     }
 
+    pub fn sidecar_pids(&self) -> impl Iterator<Item = u32> {
+        self.sidecars.iter().filter_map(Child::id)
+    }
+
     /// Closes all pooled connections. Otherwise none would lead to a node that has been down, and its
     /// next fault would go unnoticed.
     pub fn close_connections(&self) -> Result<(), Error> {
@@ -212,6 +226,17 @@ impl<'m> Site<'m> {
         let pid =
             pid.ok_or_else(|| Error::Failed("a sidecar or a keyholder has ended".to_owned()))?;
         Ok(process::signal(pid, self.fleet.home(), signal).map_err(io::Error::other)?)
+    }
+
+    /// The node that has this role now.
+    pub async fn node_of(&self, victim: Option<Victim>) -> Result<u64, Error> {
+        let nodes = self.fleet.founders();
+        let leader = self.fleet.leader(&nodes).await?;
+        Ok(match victim {
+            // The one that a sidecar asks second.
+            Some(Victim::Follower) => leader % nodes.len() as u64 + 1,
+            Some(Victim::Leader) | None => leader,
+        })
     }
 
     /// Begins the fault of an event, if it has one that lasts.
@@ -272,4 +297,19 @@ impl<'m> Site<'m> {
             .await
             .map(drop)
     }
+}
+
+/// Starts an empty archive on the clients' host.
+async fn start_database(binary: &Path) -> Result<Database, Error> {
+    let mut database = Database::start(ConnectionMode::Direct)?.ok_or_else(|| {
+        Error::Skipped("Postgres is not installed; install postgresql".to_owned())
+    })?;
+    database.serve_on(&network::address(CLIENTS));
+
+    let mut migrate = async_command(binary);
+    run(migrate
+        .args(["archive", "migrate"])
+        .args(database.migrating()))
+    .await?;
+    Ok(database)
 }

@@ -157,9 +157,9 @@ impl Fleet {
         let fleet = Self {
             nodes: Mutex::default(),
             binary: binary.to_owned(),
+            chain: network::chain(setup.timing, genesis_time).ok_or(FleetError::Network)?,
             setup,
             hosts,
-            chain: network::chain(genesis_time).ok_or(FleetError::Network)?,
             recorder: Arc::new(recorder),
             dir: steps.cluster_dir(),
             home,

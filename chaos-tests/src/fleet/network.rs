@@ -1,15 +1,31 @@
 //! The chain that a fleet signs for.
 //!
-//! Its clock is the real one, so the ceiling and the floors work as they do on mainnet. But an
-//! epoch takes 20 ms: a few keys can then carry a load without running ahead of the clock, and a
-//! floor lasts only for its 12 s.
+//! Its clock is the real one, so the ceiling and the floors work as they do on mainnet.
 
 use crate::storm::Chain;
 use consigner_base::time::now_ms;
 use consigner_rules::{Network, Root};
 
-const SLOT_DURATION_MS: u64 = 10;
-const SLOTS_PER_EPOCH: u64 = 2;
+/// The length of a chain's slots and epochs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    slot_ms: u64,
+    slots_per_epoch: u64,
+}
+
+impl Timing {
+    /// An epoch takes 20 ms. A few keys can then carry a load without running ahead of the clock,
+    /// and a floor lasts only for its 12 s.
+    pub const FAST: Self = Self {
+        slot_ms: 10,
+        slots_per_epoch: 2,
+    };
+
+    pub const MAINNET: Self = Self {
+        slot_ms: 12_000,
+        slots_per_epoch: 32,
+    };
+}
 
 /// How long the chain has been running when a fleet is made.
 const AGE_SECONDS: u64 = 3_600;
@@ -26,8 +42,12 @@ pub(super) fn genesis_time() -> u64 {
 }
 
 /// The network's configuration file.
-pub(super) fn file() -> String {
-    let epoch = |seconds| (AGE_SECONDS + seconds) * 1000 / (SLOT_DURATION_MS * SLOTS_PER_EPOCH);
+pub(super) fn file(timing: Timing) -> String {
+    let Timing {
+        slot_ms,
+        slots_per_epoch,
+    } = timing;
+    let epoch = |seconds| (AGE_SECONDS + seconds) * 1000 / (slot_ms * slots_per_epoch);
     let forks = [
         ("ALTAIR", 0),
         ("BELLATRIX", 0),
@@ -41,15 +61,15 @@ pub(super) fn file() -> String {
     });
 
     format!(
-        "CONFIG_NAME: chaos\nSLOT_DURATION_MS: {SLOT_DURATION_MS}\n\
-         SLOTS_PER_EPOCH: {SLOTS_PER_EPOCH}\nGENESIS_FORK_VERSION: 0x000000f1\n{}",
+        "CONFIG_NAME: chaos\nSLOT_DURATION_MS: {slot_ms}\n\
+         SLOTS_PER_EPOCH: {slots_per_epoch}\nGENESIS_FORK_VERSION: 0x000000f1\n{}",
         String::from_iter(forks)
     )
 }
 
 /// The chain of [`file()`] that began at this time.
-pub(super) fn chain(genesis_time: u64) -> Option<Chain> {
-    let network = Network::from_yaml(&file(), "chaos").ok()?;
+pub(super) fn chain(timing: Timing, genesis_time: u64) -> Option<Chain> {
+    let network = Network::from_yaml(&file(timing), "chaos").ok()?;
     Chain::new(
         network
             .with_genesis_validators_root(GENESIS_VALIDATORS_ROOT)

@@ -3,6 +3,7 @@
 use super::{DEADLINE, Fleet, FleetError, Mode};
 use crate::invariants::Violation;
 use crate::oracle::observation::marks;
+use consigner_rules::Epoch;
 use std::time::{Duration, Instant};
 
 /// The polling interval.
@@ -34,8 +35,8 @@ impl Fleet {
         .await
     }
 
-    /// Waits until the clock has passed every watermark that this node exports, floors included.
-    pub async fn until_floors_pass(&self, id: u64) -> Result<(), FleetError> {
+    /// The epoch of the highest watermark that this node exports, floors included.
+    pub async fn last_marked_epoch(&self, id: u64) -> Result<Epoch, FleetError> {
         let export = || async { marks(&self.get(id, "/admin/v1/history/export").await?) };
         let marks = self.until("an export", export).await?;
 
@@ -44,8 +45,12 @@ impl Fleet {
             let block = marks.block.map(|(slot, _)| slot / slots_per_epoch);
             [block, marks.target.map(|(target, _)| target)]
         });
-        let last = epochs.flatten().max().unwrap_or_default();
+        Ok(epochs.flatten().max().unwrap_or_default())
+    }
 
+    /// Waits until the clock has passed that epoch.
+    pub async fn until_floors_pass(&self, id: u64) -> Result<(), FleetError> {
+        let last = self.last_marked_epoch(id).await?;
         self.until("the end of the floors", || async {
             let epoch = self.chain.epoch();
             (epoch > last)

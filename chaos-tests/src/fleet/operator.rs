@@ -15,7 +15,7 @@ pub(super) async fn init(
 ) -> Result<(), FleetError> {
     let network = operator
         .write_network(
-            &network::file(),
+            &network::file(setup.timing),
             genesis_time,
             network::GENESIS_VALIDATORS_ROOT,
         )

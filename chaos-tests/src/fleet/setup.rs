@@ -2,6 +2,7 @@
 //! from that mode takes a reason.
 
 use super::mode::Mode;
+use super::network::Timing;
 use consigner_testkit::settings::with_test_defaults;
 
 /// Makes followers redirect the clients that are known to follow. `init` has them forward all.
@@ -23,6 +24,7 @@ pub struct Setup {
     /// The interop validators that are imported, numbered from 0.
     pub(super) validators: u64,
     pub(super) has_shares: bool,
+    pub(super) timing: Timing,
     pub(super) environment: Vec<(String, String)>,
     pub(super) mode: Mode,
     /// Why the mode is not that of `init`.
@@ -39,6 +41,7 @@ impl Setup {
             spares: 0,
             validators,
             has_shares: false,
+            timing: Timing::FAST,
             environment: Vec::new(),
             mode: Mode::OF_INIT,
             reasons: Vec::new(),
@@ -58,6 +61,13 @@ impl Setup {
     #[must_use]
     pub const fn with_shares(mut self) -> Self {
         self.has_shares = true;
+        self
+    }
+
+    /// Gives the chain mainnet's slots and epochs, so that a floor lasts for minutes.
+    #[must_use]
+    pub const fn with_real_slots(mut self) -> Self {
+        self.timing = Timing::MAINNET;
         self
     }
 

@@ -117,7 +117,7 @@ impl RequestRecorder {
         for hop in 0..HOPS_MAX {
             let exchange = self.history.sending(target.node, phase, message, hop > 0)?;
             let reply = match self.post(&target.url, message, agent).await {
-                Ok(response) => answer(response),
+                Ok(response) => Reply::from(&response),
                 Err(error) => Reply::Lost(one_line(&error)),
             };
             self.history.replied(exchange, reply.clone());
@@ -249,15 +249,17 @@ impl std::fmt::Debug for RequestRecorder {
     }
 }
 
-fn answer(response: Response) -> Reply {
-    let location = response
-        .headers
-        .get(LOCATION)
-        .and_then(|value| value.to_str().ok())
-        .map(str::to_owned);
-    Reply::Answer {
-        status: response.status.as_u16(),
-        location,
-        body: response.body,
+impl From<&Response> for Reply {
+    fn from(response: &Response) -> Self {
+        let location = response
+            .headers
+            .get(LOCATION)
+            .and_then(|value| value.to_str().ok())
+            .map(str::to_owned);
+        Self::Answer {
+            status: response.status.as_u16(),
+            location,
+            body: response.body.clone(),
+        }
     }
 }

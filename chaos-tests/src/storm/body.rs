@@ -7,6 +7,7 @@ use bytes::Bytes;
 use consigner_base::time::now_ms;
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, Signature, SigningType};
+use std::time::Duration;
 
 /// Every non-slashable signing type of mainnet's scheduled forks.
 pub const UNSLASHABLE: [SigningType; 10] = [
@@ -59,6 +60,13 @@ impl Chain {
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch_at(now_ms())
+    }
+
+    /// The time until this epoch begins; zero if it has begun.
+    #[must_use]
+    pub fn time_until(&self, epoch: Epoch) -> Duration {
+        let start_ms = self.network.epoch_start_ms(epoch).unwrap_or_default();
+        Duration::from_millis(start_ms.saturating_sub(now_ms()))
     }
 
     /// The epoch of a validator's next duty: the current one, unless it has had that already.
