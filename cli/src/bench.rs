@@ -28,6 +28,7 @@ pub struct BenchArgs {
     #[arg(long, value_name = "N", default_value_t = 8)]
     #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("compare_keyholder", "true", COMPARED_SLOTS))]
+    #[arg(default_value_if("compare_sidecar", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("threshold", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("against", ArgPredicate::IsPresent, COMPARED_SLOTS))]
     #[arg(default_value_if("real_slots", ArgPredicate::IsPresent, COMPARED_SLOTS))]
@@ -55,6 +56,10 @@ pub struct BenchArgs {
     /// started as a temporary cluster
     #[arg(long)]
     compare_keyholder: bool,
+    /// Compare asking through `consigner connect`, as a validator client does, with asking the
+    /// leader directly
+    #[arg(long)]
+    compare_sidecar: bool,
     /// Compare threshold keys (3 of 4) with whole keys (3 nodes with keyholders), on two temporary
     /// clusters
     #[arg(long, conflicts_with_all = ["dir", "compare_keyholder", "against"])]
@@ -78,6 +83,7 @@ const EXAMPLES: &str = "Examples:
   consigner bench   (three nodes as `consigner init` writes them, with keyholders and policy)
   consigner bench --compare-postgres --against ./consigner-old   (starts all it needs; prints a Markdown table)
   consigner bench --compare-keyholder --kills 0   (what a keyholder costs)
+  consigner bench --compare-sidecar --kills 0   (what the sidecar costs)
   consigner bench --threshold   (what threshold keys cost)
   consigner bench --compare-postgres --real-slots 5   (what a whole slot costs, idle time included)
   consigner dev --dir /tmp/c --validators 10000   (in another terminal, until it prints `ready`)
@@ -114,6 +120,7 @@ async fn measure(args: BenchArgs) -> CommandResult {
 
     if args.compare_postgres
         || args.compare_keyholder
+        || args.compare_sidecar
         || args.threshold
         || args.against.is_some()
         || args.real_slots.is_some()
@@ -122,6 +129,7 @@ async fn measure(args: BenchArgs) -> CommandResult {
         let others = Others {
             postgres: args.compare_postgres,
             twin: twin.or(args.threshold.then_some(Twin::Threshold)),
+            sidecar: args.compare_sidecar,
             against: args.against,
             real_slots: args.real_slots,
         };

@@ -112,10 +112,11 @@ fn without_a_running_cluster_one_from_init_is_measured() {
 #[ignore = "slow"]
 fn another_program_runs_with_every_setting_that_its_init_writes() {
     let dir = tempfile::tempdir().unwrap();
-    let keep_configs =
-        r#"case $3 in */node1/*) cp "$3" used; cp "${3%/*}/consigner.yaml" written; esac"#;
+    let keep_configs = r#"touch "ran-$1"
+        case $3 in */node1/*) cp "$3" used; cp "${3%/*}/consigner.yaml" written; esac"#;
+    let flags = ["--real-slots", "1", "--compare-sidecar"];
 
-    for column in columns_against(dir.path(), keep_configs, &["--real-slots", "1"]) {
+    for column in columns_against(dir.path(), keep_configs, &flags) {
         assert_measured_as_users_run_it(&column);
         assert!(
             column["real_slot"]["idle_ratio"].as_f64() > Some(0.0),
@@ -130,6 +131,7 @@ fn another_program_runs_with_every_setting_that_its_init_writes() {
     let mut expected = config("written");
     expected["limits"]["identity"]["per-second"] = json!("1000000");
     assert_eq!(config("used"), expected);
+    assert!(dir.path().join("ran-connect").exists(), "its own sidecar");
 }
 
 #[test]
@@ -417,15 +419,24 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let mut dev = start_dev(dir.path(), &[&cluster[..], &["--keyholder"]].concat());
     dev.until_ready();
 
-    let (code, table, progress) = output(&bench);
+    let (code, table, progress) = output(&[&bench[..], &["--compare-sidecar"]].concat());
     assert_eq!(code, 0, "{table}{progress}");
     for expected in [
         "| one head | one head, no keyholder |",
         "| of it in keyholders, µs |",
         "With a keyholder (batches",
+        "| one head, sidecar | one head, no keyholder, sidecar |",
+        "| measured with | keyholder, no policy, load at the leader |",
+        "Through a sidecar (one head): ",
     ] {
         assert!(table.contains(expected), "{table}");
     }
+
+    let processes = processes_in(dir.path().to_str().unwrap());
+    assert!(
+        !processes.iter().any(|line| line.contains("\0connect\0")),
+        "{processes:?}"
+    );
 }
 
 #[test]
@@ -479,7 +490,8 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
 #[ignore = "slow"]
 fn threshold_keys_are_compared_with_whole_keys_in_keyholders() {
     let dir = tempfile::tempdir().unwrap();
-    let flags = "--threshold --validators 32 --slots 2 --connections 2 --kills 1 --json";
+    let flags =
+        "--threshold --compare-sidecar --validators 32 --slots 2 --connections 2 --kills 1 --json";
     let result = bench(dir.path(), &Vec::from_iter(flags.split(' ')))
         .output()
         .unwrap();
@@ -513,4 +525,40 @@ fn threshold_keys_are_compared_with_whole_keys_in_keyholders() {
         let ratio = threshold["loads"][number]["burst_ratio"].as_f64().unwrap();
         assert!((ratio - shared / whole).abs() < 1e-6, "{report}");
     }
+
+    for (number, name) in ["one_head", "one_head_threshold"].into_iter().enumerate() {
+        let ratios = &report["comparison"]["sidecar"][number];
+        assert_eq!(ratios["name"], name);
+        assert_compared_with_sidecar(&columns[number], &columns[7 + number], ratios);
+    }
+    assert_nothing_is_left(&scratch(&String::from_utf8(result.stderr).unwrap()));
+}
+
+fn assert_compared_with_sidecar(direct: &Value, through: &Value, ratios: &Value) {
+    let name = direct["name"].as_str().unwrap();
+    assert_eq!(through["name"], format!("{name}_sidecar"));
+    assert_eq!(through["conditions"]["sidecar"], true);
+    assert_eq!(
+        through["attestation"]["count"],
+        direct["attestation"]["count"]
+    );
+
+    let figure = |column: &Value, field| column[field].as_f64().unwrap();
+    let in_sidecar = figure(through, "sidecar_cpu_us_per_attestation");
+    let in_keyholders = figure(through, "keyholder_cpu_us_per_attestation");
+    assert!(in_sidecar > 0.0, "{through}");
+    assert!(
+        in_sidecar + in_keyholders < figure(through, "cpu_us_per_attestation"),
+        "{through}"
+    );
+    assert!(
+        direct.get("sidecar_cpu_us_per_attestation").is_none(),
+        "{direct}"
+    );
+
+    let ratio = figure(through, "median_slot_burst_us") / figure(direct, "median_slot_burst_us");
+    assert!(
+        (figure(ratios, "burst_ratio") - ratio).abs() < 1e-6,
+        "{ratios}"
+    );
 }

@@ -135,14 +135,19 @@ impl Load {
                 .http
                 .request(Method::GET, &url, &[], Bytes::new(), SIGN_DEADLINE);
             if probe.await.is_ok_and(|answer| answer.status.is_success()) {
-                return Ok(Self {
-                    http: self.http.clone(),
-                    endpoints: [endpoint.clone()].into(),
-                    per_node: self.in_flight(),
-                });
+                return Ok(self.all_at(endpoint));
             }
         }
         bail!("no node leads: run the benchmark on a less busy machine");
+    }
+
+    /// The same number of requests in flight, all at this URL.
+    pub fn all_at(&self, endpoint: &str) -> Self {
+        Self {
+            http: self.http.clone(),
+            endpoints: [endpoint.to_owned()].into(),
+            per_node: self.in_flight(),
+        }
     }
 
     /// Concurrent requests on all nodes together.

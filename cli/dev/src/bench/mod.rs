@@ -15,6 +15,7 @@ mod lone_vote;
 mod report;
 mod scrape;
 mod scratch;
+mod sidecar;
 mod slot;
 mod temporary;
 #[cfg(test)]
@@ -27,7 +28,7 @@ use crate::faults;
 use consigner_base::error::Result;
 use report::Kills;
 use scratch::Scratch;
-use slot::{Cluster, Measurements, Shape};
+use slot::{Cluster, Measurements, Route, Shape};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use temporary::Temporary;
@@ -97,13 +98,13 @@ async fn measure(
     let shape = Shape {
         distinct_roots: options.distinct_roots,
         batch: options.batch,
-        at_leader: is_temporary,
+        route: Route::direct(is_temporary),
     };
     let deployment = cluster.deployment()?;
     let leader = faults::leader(&deployment.admin()?).await?;
 
     let before = scrape::all(&deployment).await;
-    cluster.warm_up(options.slots, shape.at_leader).await?;
+    cluster.warm_up(options.slots, is_temporary).await?;
     cluster.take_flush_times().await?;
 
     let mut measured = Measurements::default();

@@ -36,9 +36,9 @@ pub struct Report {
     pub duties: BTreeMap<&'static str, Duty>,
     /// CPU microseconds per signature, by node, with those of its keyholder.
     pub node_cpu_us_per_signature: BTreeMap<u64, f64>,
-    /// The sum over all nodes.
+    /// The sum over all nodes, and over the sidecar if the load went through one.
     pub cpu_us_per_signature: f64,
-    /// CPU microseconds per attestation, summed over all nodes: the bursts and the work that they
+    /// CPU microseconds per attestation, summed likewise: the bursts and the work that they
     /// leave behind.
     pub cpu_us_per_attestation: f64,
     /// The part of `cpu_us_per_signature` that keyholders used; absent without any.
@@ -47,6 +47,9 @@ pub struct Report {
     /// Their part of `cpu_us_per_attestation`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keyholder_cpu_us_per_attestation: Option<f64>,
+    /// The sidecar's part of `cpu_us_per_attestation`; absent if the load went through none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sidecar_cpu_us_per_attestation: Option<f64>,
     /// Median CPU time of one plain BLS signature, measured between the slots.
     pub plain_bls_us: f64,
     /// `cpu_us_per_attestation / plain_bls_us`.
@@ -86,10 +89,10 @@ impl fmt::Display for Conditions {
             "no keyholder"
         };
         let policy = if self.policy { "policy" } else { "no policy" };
-        let load = if self.at_leader {
-            "the leader"
-        } else {
-            "all nodes"
+        let load = match (self.sidecar, self.at_leader) {
+            (true, _) => "a sidecar",
+            (false, true) => "the leader",
+            (false, false) => "all nodes",
         };
         write!(formatter, "{keyholder}, {policy}, load at {load}")
     }
@@ -190,6 +193,7 @@ pub(super) fn build_report(
         .iter()
         .map(|(id, used)| (*id, divide_or_zero(used.as_secs_f64() * 1e6, signatures)))
         .collect();
+    let all_cpu: Duration = measured.cpu.values().chain(&measured.sidecar_cpu).sum();
     let cpu_us_per_attestation = divide_or_zero(
         measured.attestation_cpu.as_secs_f64() * 1e6,
         count("attestation"),
@@ -208,7 +212,7 @@ pub(super) fn build_report(
             signatures,
             measured.tallies.values().map(|tally| tally.elapsed).sum(),
         ),
-        cpu_us_per_signature: node_cpu_us_per_signature.values().sum(),
+        cpu_us_per_signature: divide_or_zero(all_cpu.as_secs_f64() * 1e6, signatures),
         node_cpu_us_per_signature,
         cpu_us_per_attestation,
         keyholder_cpu_us_per_signature: measured
@@ -216,6 +220,9 @@ pub(super) fn build_report(
             .map(|used| divide_or_zero(used.as_secs_f64() * 1e6, signatures)),
         keyholder_cpu_us_per_attestation: measured
             .keyholder_attestation_cpu
+            .map(|used| divide_or_zero(used.as_secs_f64() * 1e6, count("attestation"))),
+        sidecar_cpu_us_per_attestation: measured
+            .sidecar_attestation_cpu
             .map(|used| divide_or_zero(used.as_secs_f64() * 1e6, count("attestation"))),
         plain_bls_us,
         attestation_ratio: if plain_bls_us > 0.0 {

@@ -2,6 +2,7 @@
 
 use super::cpu::{Meter, cpu_times_once_idle, lap_all, total_cpu_time};
 use super::load::{Burst, Load, Tally};
+use super::sidecar::Sidecar;
 use crate::deployment::Deployment;
 use crate::dev::{Layout, Plan};
 use crate::faults;
@@ -50,8 +51,26 @@ pub struct Shape {
     /// The number of keys per batch request when many sign the same message. `None` disables
     /// batching.
     pub batch: Option<usize>,
-    /// Whether all requests go to the leader, as through a balancer or a sidecar, or to all nodes.
-    pub at_leader: bool,
+    pub route: Route,
+}
+
+/// Where the requests of a slot go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    AllNodes,
+    Leader,
+    /// To the cluster's sidecar, which passes them on to the leader.
+    Sidecar,
+}
+
+impl Route {
+    pub const fn direct(at_leader: bool) -> Self {
+        if at_leader {
+            Self::Leader
+        } else {
+            Self::AllNodes
+        }
+    }
 }
 
 /// What a cluster was found to run with, and where its load went.
@@ -60,6 +79,8 @@ pub struct Conditions {
     pub keyholder: bool,
     pub policy: bool,
     pub at_leader: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sidecar: bool,
 }
 
 /// The raw measurements.
@@ -75,6 +96,10 @@ pub struct Measurements {
     pub keyholder_cpu: Option<Duration>,
     /// The part of `attestation_cpu` that keyholders used.
     pub keyholder_attestation_cpu: Option<Duration>,
+    /// The sidecar's CPU time over all slots, if the load went through one. Not a part of `cpu`.
+    pub sidecar_cpu: Option<Duration>,
+    /// The part of `attestation_cpu` that the sidecar used.
+    pub sidecar_attestation_cpu: Option<Duration>,
     /// The p99 of each slot's attestations.
     pub slot_p99_us: Vec<f64>,
     /// The time from each slot's first request for an attestation to the last answer.
@@ -100,6 +125,13 @@ impl Measurements {
             *self.cpu.entry(*id).or_default() += *used / parts;
             self.attestation_cpu += *used / parts;
         }
+    }
+
+    /// Adds what a slot's attestations and its other duties cost the sidecar.
+    fn add_sidecar_cpu(&mut self, attestations: Duration, others: Duration) {
+        self.attestation_cpu += attestations;
+        *self.sidecar_attestation_cpu.get_or_insert_default() += attestations;
+        *self.sidecar_cpu.get_or_insert_default() += attestations + others;
     }
 
     fn add(&mut self, duty: &'static str, tally: &Tally) {
@@ -136,6 +168,7 @@ pub struct Cluster {
     node_ids: Vec<u64>,
     /// The CPU meters: first those of the nodes, then those of their keyholders.
     meters: Vec<Meter>,
+    sidecar: Option<Sidecar>,
 }
 
 impl Cluster {
@@ -202,7 +235,13 @@ impl Cluster {
                 .iter()
                 .map(|(_, pid)| Meter::start(*pid, false))
                 .collect::<Result<_>>()?,
+            sidecar: None,
         })
+    }
+
+    /// Opens [`Route::Sidecar`].
+    pub fn set_sidecar(&mut self, sidecar: Sidecar) {
+        self.sidecar = Some(sidecar);
     }
 
     /// The validators that take part.
@@ -223,7 +262,8 @@ impl Cluster {
         Conditions {
             keyholder: self.has_keyholders(),
             policy: self.has_policy,
-            at_leader: shape.at_leader,
+            at_leader: !matches!(shape.route, Route::AllNodes),
+            sidecar: matches!(shape.route, Route::Sidecar),
         }
     }
 
@@ -273,10 +313,13 @@ impl Cluster {
 
     /// Runs the next slot.
     pub async fn run_slot(&mut self, shape: Shape, measured: &mut Measurements) -> Result<()> {
-        if shape.at_leader {
-            self.aim_at_leader().await?;
-        } else {
-            self.load = self.all_nodes.clone();
+        match shape.route {
+            Route::AllNodes => self.load = self.all_nodes.clone(),
+            Route::Leader => self.aim_at_leader().await?,
+            Route::Sidecar => {
+                let sidecar = self.sidecar.as_ref().context("no sidecar was started")?;
+                self.load = self.all_nodes.all_at(&sidecar.url);
+            }
         }
 
         let slot_number = self.slots_run;
@@ -284,6 +327,7 @@ impl Cluster {
         let slot = self.slot(slot_number);
         // Reset the meters, so that heartbeats between slots are not counted.
         lap_all(&mut self.meters)?;
+        self.lap_sidecar()?;
 
         let proposer = [self.keys[usize::try_from(slot_number).unwrap_or(0) % self.keys.len()]];
         let randao = self
@@ -297,6 +341,7 @@ impl Cluster {
             measured.add("block", &block.tally);
         }
         self.record_cpu_once_idle(measured).await?;
+        let sidecar_before = self.lap_sidecar()?;
 
         let attesters = self.keys_on_duty(slot_number, SLOTS_PER_ROUND);
         let attestation = |position| self.chain.attestation(&self.vote(slot, position));
@@ -309,6 +354,7 @@ impl Cluster {
         let cpu = self.record_cpu_once_idle(measured).await?;
         measured.add_attestations(&attestations.tally, &cpu);
         self.add_keyholder_cpu(&cpu, &mut measured.keyholder_attestation_cpu);
+        let sidecar_attestations = self.lap_sidecar()?;
 
         let committee = self.keys_on_duty(slot_number, SYNC_SHARE);
         let sync_messages = self
@@ -321,6 +367,9 @@ impl Cluster {
             .await;
 
         self.record_cpu_once_idle(measured).await?;
+        if shape.route == Route::Sidecar {
+            measured.add_sidecar_cpu(sidecar_attestations, sidecar_before + self.lap_sidecar()?);
+        }
         Ok(())
     }
 
@@ -412,6 +461,13 @@ impl Cluster {
             .for_each(|(id, used)| *measured.cpu.entry(*id).or_default() += *used);
         self.add_keyholder_cpu(&used, &mut measured.keyholder_cpu);
         Ok(used)
+    }
+
+    /// The sidecar's CPU time since the previous call; zero without a sidecar.
+    fn lap_sidecar(&mut self) -> Result<Duration> {
+        self.sidecar
+            .as_mut()
+            .map_or(Ok(Duration::ZERO), |sidecar| sidecar.meter.lap())
     }
 
     /// Adds the keyholders' part of what the meters have counted.

@@ -105,7 +105,7 @@ impl Temporary {
         layout: &Layout,
         port: u16,
     ) -> Result<Cluster> {
-        let mut dev = self.command("dev");
+        let mut dev = command(&self.program, "dev");
         dev.args(["--nodes", &self.nodes.to_string()]);
         dev.args(["--validators", &self.validators.to_string()]);
         dev.args(["--base-port", &port.to_string()]);
@@ -157,7 +157,7 @@ impl Temporary {
         let nodes = Supervisor::start(self.program.clone(), layout.clone(), deployment, say)?;
         scratch.adopt(nodes);
 
-        let mut form = self.command("cluster");
+        let mut form = command(&self.program, "cluster");
         form.args(["init", "--wait", "60s", "--profile"]);
         form.arg(layout.dir.join("admin/profile.yaml"));
         scratch.run_tool(form).await?;
@@ -185,7 +185,7 @@ impl Temporary {
 
     fn init_command(&self, layout: &Layout, plan: &Plan, genesis_time: u64) -> Command {
         let hosts = Vec::from_iter((1..=plan.nodes).map(|id| plan.api_addr(id)));
-        let mut init = self.command("init");
+        let mut init = command(&self.program, "init");
         init.arg("--to").arg(&layout.dir);
         init.args(["--host", &hosts.join(","), "--network", &plan.network]);
         init.args(["--genesis-time", &genesis_time.to_string()]);
@@ -232,17 +232,18 @@ impl Temporary {
         }
         Ok(())
     }
+}
 
-    fn command(&self, subcommand: &str) -> Command {
-        let mut command = Command::new(self.program.path());
-        command.arg(subcommand);
+/// A command of `program` that sees none of the user's settings.
+pub fn command(program: &Program, subcommand: &str) -> Command {
+    let mut command = Command::new(program.path());
+    command.arg(subcommand);
 
-        // Variables such as CONSIGNER_ENDPOINT are meant for the user's own cluster.
-        for (name, _) in std::env::vars_os() {
-            if name.as_encoded_bytes().starts_with(b"CONSIGNER_") {
-                command.env_remove(name);
-            }
+    // Variables such as CONSIGNER_ENDPOINT are meant for the user's own cluster.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"CONSIGNER_") {
+            command.env_remove(name);
         }
-        command
     }
+    command
 }

@@ -1,5 +1,5 @@
 //! Runs the same slots against several targets and compares them in one table: a cluster, a cluster
-//! with keyholders or threshold keys, a cluster of another build, and Postgres.
+//! with keyholders or threshold keys, a cluster of another build, their sidecars, and Postgres.
 //!
 //! The sides take turns slot by slot, so that noise on the machine hits all alike.
 
@@ -14,16 +14,17 @@ pub use table::Comparison;
 
 use super::report::{self, Kills, LoneVote, Report};
 use super::scratch::Scratch;
-use super::slot::{Cluster, Conditions, Measurements, Shape};
+use super::sidecar::Sidecar;
+use super::slot::{Cluster, Conditions, Measurements, Route, Shape};
 use super::temporary::{Keys, Origin, Temporary, is_version_0_1};
 use super::{BenchOptions, cpu, lone_vote, running_deployment};
 use crate::dev::{Program, THRESHOLD_NODES};
 use consigner_base::bail;
-use consigner_base::error::Result;
+use consigner_base::error::{Context as _, Result};
 use consigner_node::serve::preflight::is_in_memory;
 use real_time::SlotCost;
 use std::path::PathBuf;
-use table::{Column, PostgresSetup, Sides};
+use table::{Column, PostgresSetup, SIDECAR_SUFFIX, Sides};
 
 /// The name of the other program's column and directory.
 const AGAINST: &str = "against";
@@ -76,6 +77,8 @@ pub struct Others {
     /// The slashing check of a usual signer on Postgres, alone and with a synchronous standby.
     pub postgres: bool,
     pub twin: Option<Twin>,
+    /// Whether each cluster also gets its first load through a sidecar.
+    pub sidecar: bool,
     /// Another `consigner` program.
     pub against: Option<PathBuf>,
     /// The number of slots to also run in real time, both idle and with duties.
@@ -168,7 +171,8 @@ async fn compare(
     } else {
         running_deployment(options.dir()).await
     };
-    let at_leader = running.is_none();
+    // A sidecar asks the leader, so the load that it is compared with must go there too.
+    let at_leader = running.is_none() || others.sidecar;
 
     #[cfg(feature = "postgres")]
     let installation = others
@@ -271,7 +275,7 @@ async fn compare(
     // Last, because scripts know the other columns by their places.
     if at_leader {
         let spread = Shape {
-            at_leader: false,
+            route: Route::AllNodes,
             ..shape
         };
         let title = format!("{}, spread", loads[0].title);
@@ -280,6 +284,12 @@ async fn compare(
             title,
             Target::Cluster(OUR_CLUSTER, spread),
         ));
+    }
+
+    if others.sidecar {
+        let through_sidecars =
+            start_sidecars(&mut clusters, &sides, shape, others, scratch).await?;
+        sides.extend(through_sidecars);
     }
 
     let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
@@ -419,7 +429,7 @@ fn request_patterns(options: &BenchOptions, at_leader: bool) -> Vec<RequestPatte
         shape: Shape {
             distinct_roots,
             batch,
-            at_leader,
+            route: Route::direct(at_leader),
         },
     };
 
@@ -439,6 +449,41 @@ fn request_patterns(options: &BenchOptions, at_leader: bool) -> Vec<RequestPatte
         Some(size),
     ));
     loads
+}
+
+/// Gives each cluster a sidecar of its own program. Returns the sides that send `shape`, the load of
+/// each cluster's first side, through them.
+async fn start_sidecars(
+    clusters: &mut [Cluster],
+    sides: &[Side],
+    shape: Shape,
+    others: &Others,
+    scratch: &mut Scratch,
+) -> Result<Vec<Side>> {
+    let shape = Shape {
+        route: Route::Sidecar,
+        ..shape
+    };
+
+    let mut through_sidecars = Vec::new();
+    for (number, cluster) in clusters.iter_mut().enumerate() {
+        let direct = sides
+            .iter()
+            .find(|side| side.target.cluster() == Some(number))
+            .context("a cluster has no column")?;
+        let program = match &others.against {
+            Some(program) if direct.name == AGAINST => Program::Other(program.clone()),
+            _ => Program::Own,
+        };
+
+        cluster.set_sidecar(Sidecar::start(&program, &cluster.deployment()?, scratch).await?);
+        through_sidecars.push(Side::new(
+            format!("{}{SIDECAR_SUFFIX}", direct.name),
+            format!("{}, sidecar", direct.title),
+            Target::Cluster(number, shape),
+        ));
+    }
+    Ok(through_sidecars)
 }
 
 /// Runs `slots` slots on each side in turn, and returns the baseline timings taken between them.

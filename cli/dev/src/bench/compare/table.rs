@@ -12,6 +12,9 @@ use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
 
+/// A column that goes through a sidecar has the name of the one that does not, followed by this.
+pub(super) const SIDECAR_SUFFIX: &str = "_sidecar";
+
 /// The result of a comparison.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Comparison {
@@ -39,6 +42,9 @@ pub(super) struct Sides {
     keyholder: Vec<KeyholderCost>,
     #[serde(skip_serializing_if = "Option::is_none")]
     threshold: Option<ThresholdCost>,
+    /// For each cluster, its figures through a sidecar, divided by those at its leader.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sidecar: Vec<LoadRatios>,
     #[serde(skip_serializing_if = "Option::is_none")]
     postgres: Option<PostgresSetup>,
 }
@@ -62,6 +68,9 @@ pub(super) struct Column {
     /// The part of `cpu_us_per_attestation` that keyholders used.
     #[serde(skip_serializing_if = "Option::is_none")]
     keyholder_cpu_us_per_attestation: Option<f64>,
+    /// The part of `cpu_us_per_attestation` that the sidecar used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sidecar_cpu_us_per_attestation: Option<f64>,
     /// The average over all duties; absent for Postgres.
     #[serde(skip_serializing_if = "Option::is_none")]
     cpu_us_per_signature: Option<f64>,
@@ -114,14 +123,15 @@ struct KeyholderCost {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct ThresholdCost {
     nodes: u64,
-    loads: Vec<ThresholdLoad>,
+    /// The figures with threshold keys, divided by those with whole keys.
+    loads: Vec<LoadRatios>,
     #[serde(skip_serializing_if = "Option::is_none")]
     kills: Option<Kills>,
 }
 
-/// One load's figures with threshold keys, divided by those with whole keys.
+/// The figures of a variant of a load, divided by those of the column that is named here.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-struct ThresholdLoad {
+struct LoadRatios {
     name: String,
     title: String,
     burst_ratio: f64,
@@ -140,7 +150,7 @@ pub(super) struct PostgresSetup {
 /// A row's label, and the function that formats its cell. A row without any cell is left out.
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
-const ROWS: [Row; 15] = [
+const ROWS: [Row; 16] = [
     ("measured with", |column| {
         Some(column.conditions?.to_string())
     }),
@@ -152,6 +162,9 @@ const ROWS: [Row; 15] = [
     }),
     ("of it in keyholders, µs", |column| {
         Some(format!("{:.0}", column.keyholder_cpu_us_per_attestation?))
+    }),
+    ("of it in the sidecar, µs", |column| {
+        Some(format!("{:.0}", column.sidecar_cpu_us_per_attestation?))
     }),
     ("CPU per signature of any duty, µs", |column| {
         Some(format!("{:.0}", column.cpu_us_per_signature?))
@@ -198,6 +211,7 @@ impl Column {
             median_slot_burst_us: median(&measured.slot_burst_us),
             cpu_us_per_attestation: report.cpu_us_per_attestation,
             keyholder_cpu_us_per_attestation: report.keyholder_cpu_us_per_attestation,
+            sidecar_cpu_us_per_attestation: report.sidecar_cpu_us_per_attestation,
             cpu_us_per_signature: (!measured.cpu.is_empty()).then_some(report.cpu_us_per_signature),
             keyholder_cpu_us_per_signature: report.keyholder_cpu_us_per_signature,
             attestation_ratio: report.attestation_ratio,
@@ -261,26 +275,29 @@ impl KeyholderCost {
     }
 }
 
-impl ThresholdLoad {
-    fn of([whole, shared]: &[Column; 2]) -> Option<Self> {
+impl LoadRatios {
+    fn of(base: &Column, variant: &Column) -> Option<Self> {
         Some(Self {
-            name: whole.name.clone(),
-            title: whole.title.clone(),
-            burst_ratio: shared.median_slot_burst_us / whole.median_slot_burst_us,
-            ratios: shared.ratios_to(whole)?,
+            name: base.name.clone(),
+            title: base.title.clone(),
+            burst_ratio: variant.median_slot_burst_us / base.median_slot_burst_us,
+            ratios: variant.ratios_to(base)?,
         })
+    }
+
+    fn note(&self, variant: &str) -> String {
+        format!(
+            "{variant} ({}): {:.2} times the CPU per attestation, and a slot's attestations take \
+             {:.2} times as long.",
+            self.title, self.ratios.cpu_ratio, self.burst_ratio
+        )
     }
 }
 
 impl ThresholdCost {
     fn notes(&self) -> impl Iterator<Item = String> {
-        let loads = self.loads.iter().map(|load| {
-            format!(
-                "With threshold keys on {} nodes ({}): {:.2} times the CPU per attestation, and a \
-                 slot's attestations take {:.2} times as long.",
-                self.nodes, load.title, load.ratios.cpu_ratio, load.burst_ratio
-            )
-        });
+        let variant = format!("With threshold keys on {} nodes", self.nodes);
+        let loads = self.loads.iter().map(move |load| load.note(&variant));
         let kills = self.kills.iter().map(|kills| {
             format!(
                 "With threshold keys, from killing the leader to the next signature: {}.",
@@ -303,6 +320,11 @@ impl Sides {
             .iter()
             .find(|column| column.name == "against")
             .and_then(|other| columns[0].ratios_to(other));
+        let through_sidecar = |column: &Column| {
+            let name = column.name.strip_suffix(SIDECAR_SUFFIX)?;
+            LoadRatios::of(columns.iter().find(|direct| direct.name == name)?, column)
+        };
+        let sidecar = columns.iter().filter_map(through_sidecar).collect();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
 
         Self {
@@ -314,6 +336,7 @@ impl Sides {
             against,
             keyholder: Vec::new(),
             threshold: None,
+            sidecar,
             postgres,
         }
     }
@@ -330,7 +353,9 @@ impl Sides {
     ) -> Self {
         self.threshold = Some(ThresholdCost {
             nodes: THRESHOLD_NODES,
-            loads: self.compare_pairs(paired_columns, ThresholdLoad::of),
+            loads: self.compare_pairs(paired_columns, |[whole, shared]| {
+                LoadRatios::of(whole, shared)
+            }),
             kills,
         });
         self
@@ -402,6 +427,7 @@ impl Comparison {
             against,
             keyholder,
             threshold,
+            sidecar,
             postgres,
             in_memory,
             steal_percent,
@@ -460,6 +486,7 @@ impl Comparison {
             ));
         }
         notes.extend(threshold.iter().flat_map(ThresholdCost::notes));
+        notes.extend(sidecar.iter().map(|load| load.note("Through a sidecar")));
 
         if *in_memory {
             notes.push(
