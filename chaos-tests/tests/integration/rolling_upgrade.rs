@@ -1,19 +1,32 @@
 //! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is
 //! rolled back. No duty fails, no node applies rules that another member does not know, and no
-//! signatures conflict. Clusters of the last release are upgraded in the same way.
+//! signatures conflict. Clusters of the last release are upgraded in the same way, while clients send
+//! rival requests, and the commands and sidecars of both versions work with the nodes of both.
 
-use crate::common::harness::{ATTACKED, Harness, NODES, PERFORMING, goes_on, key, longest, nodes};
+mod commands;
+mod rivals;
+mod sidecars;
+
+use crate::common::harness::{
+    ATTACKED, Harness, LONG_LEASE, NODES, PERFORMING, goes_on, key, longest, nodes,
+};
 use crate::common::outcast;
+use commands::Transcript;
 use consigner_chaos::binary;
 use consigner_chaos::fleet::Setup;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
+use consigner_chaos::invariants::{genuine, s1};
+use consigner_chaos::oracle::Evidence;
+use consigner_chaos::scenario::probe;
 use consigner_chaos::storm::Duties;
 use consigner_rules::RULES_VERSION;
 use consigner_testkit::need;
 use consigner_testkit::wait::Deadline;
 use consigner_testkit::wait::until;
+use rivals::Rivals;
 use serde_json::Value;
+use sidecars::Sidecars;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -105,19 +118,120 @@ async fn the_last_release_and_this_version_combine_their_shares_whichever_leads(
     upgrades_from_the_last_release(nodes(4).with_shares(), 3).await;
 }
 
-async fn upgrades_from_the_last_release(setup: Setup, shares_needed: u64) {
-    let previous = std::env::var_os("CONSIGNER_PREVIOUS_BIN").map(PathBuf::from);
-    let previous = need::require(
-        "previous-release",
-        previous,
-        "set CONSIGNER_PREVIOUS_BIN, as .ci/scheduled does",
-    );
+#[tokio::test]
+#[ignore = "needs a build of the last release"]
+async fn the_last_release_and_this_version_take_each_others_commands() {
+    commands_answer_alike(nodes(3)).await;
+}
 
-    // The last release writes the directory and forms the cluster.
-    let mut harness = Harness::idle_with(&previous, setup).await.watched();
+#[tokio::test]
+#[ignore = "needs a build of the last release"]
+async fn the_last_release_and_this_version_take_each_others_commands_with_shares() {
+    commands_answer_alike(nodes(4).with_shares()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a build of the last release"]
+async fn the_last_release_and_this_version_sign_through_each_others_sidecars() {
+    let mut harness = of_the_last_release(nodes(3)).await;
+    let this = binary::under_test().unwrap();
+    let sidecars = Sidecars::start(&harness.fleet, &[&last_release(), &this]).await;
+    harness.recorder = sidecars.recorder();
+    harness.fleet.upgrade(&this);
+
+    // Each leader comes back as this version, so the first kill meets only old nodes and the last
+    // only new ones.
+    for leader in [1, 2, 3, 1] {
+        make_leader(&harness, leader).await;
+        let mut signed = Vec::new();
+        for sidecar in sidecars.ids() {
+            let vote = harness.next_vote();
+            assert_eq!(harness.verdict(sidecar, vote, 1).await, 200);
+            signed.push(vote);
+        }
+
+        harness.kill(leader).await;
+        for sidecar in sidecars.ids() {
+            let case = format!("sidecar {sidecar} after the end of node {leader}");
+            for vote in &signed {
+                assert_eq!(harness.verdict(sidecar, *vote, 2).await, 412, "{case}");
+            }
+            let block = harness.next_block();
+            assert_eq!(harness.verdict(sidecar, block, 1).await, 200, "{case}");
+        }
+
+        harness.start(leader);
+        harness.until_ready(&NODES).await;
+        harness.until_floors_pass(leader).await;
+        sidecars.list_all_keys().await;
+    }
+
+    let history = harness.recorder.history();
+    let evidence = Evidence::new(sidecars.ids(), history, vec![], vec![], vec![]);
+    assert_eq!(genuine::check(&evidence), []);
+    assert_eq!(s1::check(&evidence), []);
+}
+
+fn last_release() -> PathBuf {
+    need::require(
+        "previous-release",
+        std::env::var_os("CONSIGNER_PREVIOUS_BIN").map(PathBuf::from),
+        "set CONSIGNER_PREVIOUS_BIN, as .ci/scheduled does",
+    )
+}
+
+/// A cluster whose directory the last release has written, and whose nodes run that release.
+async fn of_the_last_release(setup: Setup) -> Harness {
+    let harness = Harness::idle_with(&last_release(), setup).await;
     harness.form(|config| config).await;
     harness.until_floors_pass(1).await;
+    harness
+}
+
+/// Before, during and after an upgrade, the commands of either version answer as those of the last
+/// release did on its own nodes.
+async fn commands_answer_alike(setup: Setup) {
+    let mut harness = of_the_last_release(setup.with_settings(LONG_LEASE)).await;
+    let (last, this) = (last_release(), binary::under_test().unwrap());
+    let members = harness.fleet.founders();
+
+    let released = Transcript::take(&harness, &last, 0)
+        .await
+        .with_doctor(false);
+    harness.fleet.upgrade(&this);
+
+    // How many nodes are new, whose commands run, and who leads: in the mixed cluster, a node of the
+    // other version.
+    let all = members.len();
+    let rounds = [
+        (0, &this, 1),
+        (2, &last, 1),
+        (2, &this, 3),
+        (all, &last, 1),
+        (all, &this, 1),
+    ];
+
+    let mut upgraded = 0;
+    for (round, (new, program, leader)) in (1..).zip(rounds) {
+        for &id in &members[upgraded..new] {
+            harness.stop(id).await;
+            harness.start(id);
+            harness.until_ready(&members).await;
+        }
+        upgraded = new;
+        make_leader(&harness, leader).await;
+
+        println!("{} with {new} new nodes", program.display());
+        let transcript = Transcript::take(&harness, program, round).await;
+        let transcript = transcript.with_doctor(0 < new && new < all);
+        assert_eq!(transcript.breaks_of(&released), [""; 0]);
+    }
+}
+
+async fn upgrades_from_the_last_release(setup: Setup, shares_needed: u64) {
+    let mut harness = of_the_last_release(setup).await.watched();
     let load = harness.duties();
+    let rivals = Rivals::start(&harness);
 
     let mut signed = vec![harness.next_vote(), harness.next_block()];
     for duty in &signed {
@@ -132,6 +246,8 @@ async fn upgrades_from_the_last_release(setup: Setup, shares_needed: u64) {
         // The first and the last to be upgraded, so each version leads each mixture.
         for leader in [1, members.len() as u64] {
             make_leader(&harness, leader).await;
+            rivals.until_judged_by_all(&harness).await;
+
             let vote = harness.next_vote();
             signed.push(vote);
 
@@ -154,6 +270,7 @@ async fn upgrades_from_the_last_release(setup: Setup, shares_needed: u64) {
 
     let threshold = harness.metric(1, "consigner_holder_threshold").await;
     assert_eq!(threshold, shares_needed);
+    rivals.stop().await;
     judged(harness, load).await;
 }
 
@@ -228,7 +345,8 @@ async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
     nodes.iter().filter_map(of).collect()
 }
 
-/// Every duty was performed, none waited longer than one election, and no signatures conflict.
+/// Every duty was performed, none waited longer than one election, and no signatures conflict. In the
+/// end, every node repeats each validator's newest messages and refuses their rivals.
 async fn judged(harness: Harness, load: Duties) {
     let duties = load.stop().await;
     let longest = longest(&duties);
@@ -240,6 +358,12 @@ async fn judged(harness: Harness, load: Duties) {
 
     let nodes = harness.fleet.founders();
     harness.until_level(&nodes).await;
+    let newest = harness.watch().newest_export().await.unwrap();
+    probe::run(&harness.recorder, &nodes, &harness.chain, &newest)
+        .await
+        .unwrap();
+    harness.until_level(&nodes).await;
+
     let to = harness.now() + Duration::from_secs(1);
     let evidence = harness.evidence(nodes.clone()).await;
     let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
@@ -249,13 +373,12 @@ async fn judged(harness: Harness, load: Duties) {
             .all(|key| evidence.genuine().any(|release| release.validator == *key))
     );
 
-    // Marked as raised: there was no final probe, so S4 has nothing to check.
     let era = Era {
         members: nodes.clone(),
         nodes,
         from: Duration::ZERO,
         to,
-        is_raised: true,
+        is_raised: false,
     };
     assert_eq!(judge_life(&evidence, &[era]), []);
 }
