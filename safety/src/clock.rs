@@ -111,8 +111,9 @@ mod tests {
             Some(775_000)
         );
         assert_eq!(
-            SlotClock::new(7, 12_000, 32).map(SlotClock::slots_per_epoch),
-            Some(32)
+            SlotClock::new(7, 12_000, 32)
+                .map(|clock| (clock.slot_duration_ms(), clock.slots_per_epoch())),
+            Some((12_000, 32))
         );
         assert_eq!(
             [SlotClock::new(7, 0, 32), SlotClock::new(7, 12_000, 0)],

@@ -134,6 +134,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_leap_in_term_shows_that_a_peer_is_on_a_later_branch() {
+        for (peer_log_term, expected) in [(1, false), (20, false), (27, false), (28, true)] {
+            assert_eq!(
+                is_on_later_branch(20, peer_log_term),
+                expected,
+                "{peer_log_term}"
+            );
+        }
+    }
+
+    #[test]
     fn a_node_that_was_away_for_many_outages_is_not_taken_for_a_fork() {
         assert!(log(1..=40).continues(&log(1..=3)));
         assert!(!log(1..=40).continues(&log([0; 30])));

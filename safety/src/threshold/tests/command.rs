@@ -354,14 +354,27 @@ fn the_log_adds_no_root_to_an_export() {
 
 #[test]
 fn an_export_of_new_holders_reaches_the_present() {
+    let only_block = HistoryImport {
+        attestation: None,
+        ..end_of(1).as_import(KEY)
+    };
+    let only_vote = HistoryImport {
+        block: None,
+        ..end_of(1).as_import(KEY)
+    };
+
     for (witnesses, expected) in [(0, Some(FLOOR)), (1, Some(FLOOR)), (2, None)] {
         let mut reports = dealt(4);
         for number in witnesses..4 {
             reports[usize::from(number)] = Some(new_report(holder(number)));
         }
-        for (history, is_logged) in [(nothing(), true), (end_of(1).as_import(KEY), false)] {
+        for (history, is_logged) in [
+            (&nothing(), true),
+            (&only_block, false),
+            (&only_vote, false),
+        ] {
             assert_eq!(
-                history_without_witnesses(&reports, &history, is_logged),
+                history_without_witnesses(&reports, history, is_logged),
                 expected.map(|it| it.as_import(KEY))
             );
         }

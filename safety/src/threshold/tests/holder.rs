@@ -5,6 +5,7 @@ use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::slashing::Violation;
 use crate::threshold::holder::{MISDATED_MS, OrderRefusal, SETS_MAX};
 use crate::timeline::GAP_MS;
+use std::time::Duration;
 
 const NO_WAIVERS: Waivers = Waivers {
     deleted_at_ms: None,
@@ -229,4 +230,28 @@ fn a_redated_import_keeps_its_share_and_yields_to_the_next_order() {
         record.stop(&holder(0), &deletion(NOW_MS), NO_WAIVERS),
         Ok(())
     );
+}
+
+#[test]
+fn a_new_share_signs_no_late_message_of_its_own_key_even_if_no_watermark_rises() {
+    let signs = |recent: &mut RecentSteps, key, watermarks: &mut History, slot| {
+        let duty = AgreedDuty::Block { slot };
+        let verdict = recent.judge(key, watermarks, duty, Root([1; 32]), Duration::ZERO);
+        verdict.is_ok()
+    };
+    let other_key = PublicKey([2; 48]);
+    let [mut watermarks, mut other_watermarks] = [History::default(); 2];
+    let recent = &mut RecentSteps::default();
+    assert!(signs(recent, KEY, &mut watermarks, 10));
+    assert!(signs(recent, other_key, &mut other_watermarks, 10));
+
+    let (me, order) = (holder(0), import(NOW_MS, 0..4));
+    let mut record = Record::default();
+    record.stop(&me, &order, Waivers::default()).unwrap();
+    record
+        .accept(&me, &order, &mut watermarks, recent, &nothing(), None)
+        .unwrap();
+
+    assert!(!signs(recent, KEY, &mut watermarks, 9));
+    assert!(signs(recent, other_key, &mut other_watermarks, 9));
 }
