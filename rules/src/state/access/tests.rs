@@ -7,6 +7,7 @@
     reason = "tests"
 )]
 
+use crate::codec;
 use crate::command::{Command, Rejection, SignIntent};
 use crate::policy::{BadToken, POLICY_BYTES_MAX, Policy, Role, TOKENS_MAX};
 use crate::slashing::{Ruling, Violation};
@@ -179,26 +180,33 @@ fn a_policy_makes_older_admissions_stale_and_changes_no_verdict() {
 
 #[test]
 fn a_policy_that_fits_no_record_is_rejected() {
+    let with_name_of = |length| {
+        let role = Role {
+            keys: None,
+            operations: Default::default(),
+            fee_recipients: None,
+        };
+        Policy {
+            roles: [("a".repeat(length), role)].into(),
+            ..Policy::default()
+        }
+    };
+    let excess = codec::encode(&with_name_of(POLICY_BYTES_MAX)).len() - POLICY_BYTES_MAX;
+    let longest = POLICY_BYTES_MAX - excess;
     let mut state = ready();
-    let role = || Role {
-        keys: None,
-        operations: Default::default(),
-        fee_recipients: None,
-    };
-    let roles = (0..4_000)
-        .map(|number| (format!("{number:060}"), role()))
-        .collect();
-    let large = Policy {
-        roles,
-        ..Policy::default()
-    };
 
-    let Outcome::Rejected(Rejection::PolicyTooLarge { bytes }) = one(&mut state, set(&large, 1))
-    else {
-        panic!("not rejected")
-    };
-    assert!(bytes > POLICY_BYTES_MAX as u64);
+    assert_eq!(
+        one(&mut state, set(&with_name_of(longest + 1), 1)),
+        Outcome::Rejected(Rejection::PolicyTooLarge {
+            bytes: POLICY_BYTES_MAX as u64 + 1
+        })
+    );
     assert!(state.policy().is_none());
+
+    assert_eq!(
+        one(&mut state, set(&with_name_of(longest), 1)),
+        Outcome::PolicyRenewed(2)
+    );
 }
 
 #[test]

@@ -157,6 +157,33 @@ fn a_restored_cluster_is_another_one_that_knows_what_was_signed() {
 }
 
 #[test]
+fn a_restored_cluster_keeps_the_policy_drops_the_floors_of_keys_and_pauses_by_default() {
+    let policy = Policy::parse("version: 1\nroles: {a: {operations: [\"admin.*\"]}}").unwrap();
+    let mut old = old_cluster();
+    let commands = vec![
+        Command::RaiseRules { version: 5 },
+        Command::SetPolicy {
+            policy: Box::new(policy.clone()),
+            replaces: 1,
+        },
+        import_with_floor(sealed(OTHER, 1), FLOOR),
+    ];
+    apply(&mut old, commands);
+    assert!(old.validator(&OTHER).unwrap().floor.is_some());
+    assert!(!old.timeline().pauses_by_default());
+
+    let new = old.into_restored(RestoreInput {
+        identity: identity(8),
+        data_keys: vec![data_key(1)],
+        keys: vec![sealed(OTHER, 5)],
+    });
+
+    assert_eq!(new.policy(), Some(&Arc::new(policy)));
+    assert_eq!(new.validator(&OTHER).unwrap().floor, None);
+    assert!(new.timeline().pauses_by_default());
+}
+
+#[test]
 fn a_key_that_is_not_sealed_anew_is_not_held() {
     let new = old_cluster().into_restored(RestoreInput {
         identity: identity(8),

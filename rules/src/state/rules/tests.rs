@@ -183,6 +183,7 @@ fn the_first_instance_stays() {
         (vec![Outcome::Initialised], 0)
     );
     assert_eq!(state.instance(), Some(InstanceId([1; 16])));
+    assert_eq!(reloaded(&state).instance(), state.instance());
     assert_eq!(state.digest(), state.recomputed_digest());
 }
 

@@ -26,10 +26,6 @@ fn moved_to(data_key: u8, nonce: u8) -> SealedKey {
     }
 }
 
-fn reloaded(state: &State) -> State {
-    State::from_records(state.records().map(|record| (record.key, record.value))).unwrap()
-}
-
 #[test]
 fn a_deleted_key_signs_nothing_and_keeps_its_history_for_ever() {
     let mut state = ready();
@@ -407,4 +403,58 @@ fn a_data_key_goes_only_when_nothing_lies_under_it() {
     assert!(state.data_key(&[1; 16]).is_none());
     assert_eq!(reloaded(&state).digest(), state.digest());
     assert_eq!(one(&mut state, Command::RemoveDataKey([2; 16])), in_use);
+}
+
+#[test]
+fn a_data_key_is_in_use_until_its_last_key_is_deleted_also_after_a_restart() {
+    let mut state = ready();
+    one(&mut state, import_key(OTHER, None));
+    let remove = Command::RemoveDataKey([1; 16]);
+
+    for mut state in [reloaded(&state), state] {
+        for (keys, key) in [(2, KEY), (1, OTHER)] {
+            assert_eq!(
+                one(&mut state, remove.clone()),
+                Outcome::Rejected(Rejection::DataKeyInUse { keys })
+            );
+            one(&mut state, delete_key(key));
+        }
+
+        assert_eq!(
+            one(&mut state, remove.clone()),
+            Outcome::DataKeyRemoved { was_held: true }
+        );
+    }
+}
+
+#[test]
+fn a_key_is_held_whole_or_as_shares_or_not_at_all() {
+    let [shared, also_shared, unknown] = [3, 4, 5].map(|byte| PublicKey([byte; 48]));
+    let mut state = ready();
+    let commands = vec![
+        Command::RaiseRules { version: 7 },
+        import_with_floor(SealedKey::shared(shared), Floor::default()),
+        import_with_floor(SealedKey::shared(also_shared), Floor::default()),
+        import_with_floor(SealedKey::shared(OTHER), Floor::default()),
+        delete_key(OTHER),
+    ];
+    apply(&mut state, commands);
+
+    for state in [reloaded(&state), state] {
+        for (key, whole_and_shared) in [
+            (KEY, (true, false)),
+            (shared, (false, true)),
+            (OTHER, (false, false)),
+            (unknown, (false, false)),
+        ] {
+            assert_eq!(
+                (state.holds_whole(&key), state.holds_shared(&key)),
+                whole_and_shared,
+                "{key}"
+            );
+        }
+
+        assert!(state.whole_keys().map(|key| key.public_key).eq([KEY]));
+        assert_eq!((state.key_count(), state.shared_key_count()), (3, 2));
+    }
 }

@@ -55,6 +55,15 @@ pub(super) fn import_key(public_key: PublicKey, history: Option<HistoryImport>) 
     }
 }
 
+pub(super) const fn import_with_floor(sealed: SealedKey, floor: Floor) -> Command {
+    Command::ImportKeyWithFloor {
+        sealed,
+        history: None,
+        deletions_seen: u64::MAX,
+        floor,
+    }
+}
+
 /// A deletion that has seen all earlier ones.
 pub(super) fn delete_key(public_key: PublicKey) -> Command {
     Command::DeleteKey {
@@ -147,6 +156,10 @@ pub(super) fn rule(state: &mut State, intent: SignIntent) -> Ruling {
         panic!("not judged")
     };
     verdict.ruling
+}
+
+pub(super) fn reloaded(state: &State) -> State {
+    State::from_records(state.records().map(|record| (record.key, record.value))).unwrap()
 }
 
 pub(super) fn ready() -> State {

@@ -5,12 +5,18 @@
 use crate::command::{Command, CommandBatch, KeyDeletion, SignIntent};
 use crate::interchange::Floors;
 use crate::network::SlotClock;
-use crate::slashing::{AgreedDuty, Ruling, Violation};
+use crate::slashing::{AgreedDuty, FloorCause, ImportedAttestation, Ruling, Violation};
 use crate::state::tests::*;
 use crate::state::*;
 use crate::timeline::{Correction, TimeNote, TimeRules};
 
 const EPOCH_MS: u64 = 384_000;
+
+const END_OF_EPOCH_100: Floor = Floor {
+    slot: 3_231,
+    source: 99,
+    target: 100,
+};
 
 struct Log {
     state: State,
@@ -84,7 +90,7 @@ impl Log {
         ruling(self.apply(target_epoch, Command::Sign(intent))).unwrap()
     }
 
-    fn correct(&mut self, epoch: u64, justified: Option<u64>) {
+    fn correct(&mut self, epoch: u64, justified: Option<u64>) -> Outcome {
         let limit = Floor {
             slot: 0,
             source: 0,
@@ -97,7 +103,7 @@ impl Log {
                 limit,
                 justified,
             }),
-        );
+        )
     }
 
     fn exported(&self, key: PublicKey) -> (u64, u64) {
@@ -116,6 +122,54 @@ impl Log {
 fn only_a_newly_formed_cluster_pauses_by_default() {
     assert!(Log::new(ready()).state.timeline().pauses_by_default());
     assert!(!Log::new(raised()).state.timeline().pauses_by_default());
+}
+
+#[test]
+fn no_entry_leaves_a_time_under_rules_that_have_no_timeline() {
+    let mut log = Log {
+        state: ready(),
+        floors: Floors::default(),
+    };
+
+    log.apply(100, Command::RaiseRules { version: 4 });
+    assert_eq!(log.vote(KEY, 99, 100), Ruling::Safe);
+    assert_eq!(log.state.timeline(), &Timeline::default());
+
+    log.apply(101, Command::RaiseRules { version: 5 });
+    assert_eq!(log.state.timeline().newest_ms(), Some(101 * EPOCH_MS));
+}
+
+#[test]
+fn once_there_is_a_timeline_raising_the_rules_is_an_entry_like_any_other() {
+    let timeline_after = |command| {
+        let mut log = Log::new(ready());
+        log.apply(100, command);
+        log.state.timeline
+    };
+
+    for version in 5..=RULES_VERSION {
+        assert_eq!(
+            timeline_after(Command::RaiseRules { version }),
+            timeline_after(Command::RenewPolicy),
+            "{version}"
+        );
+    }
+}
+
+#[test]
+fn the_floor_of_an_import_has_the_cause_that_its_rules_gave_it() {
+    for (version, cause) in [
+        (5, FloorCause::Import),
+        (6, FloorCause::NewKey),
+        (RULES_VERSION, FloorCause::NewKey),
+    ] {
+        let mut log = Log::new(ready());
+        log.apply(100, Command::RaiseRules { version });
+        log.apply(100, import_with_floor(sealed(OTHER, 1), END_OF_EPOCH_100));
+
+        let floor = log.state.validator(&OTHER).unwrap().floor.unwrap();
+        assert_eq!(floor.cause, cause, "{version}");
+    }
 }
 
 #[test]
@@ -164,11 +218,11 @@ fn the_floor_of_one_key_is_in_force_until_its_epoch_ends_also_after_a_restart() 
     let restarted = State::from_records(records).unwrap();
     for state in [&log.state, &restarted] {
         let clock = state.timeline().rules().unwrap().clock;
-        let waiting_keys = [101, 102].map(|epoch| {
+        let waiting_keys = [100, 101, 102].map(|epoch| {
             let floor = state.floor_in_force(clock, epoch * EPOCH_MS);
             floor.map(|floor| floor.waiting_keys)
         });
-        assert_eq!(waiting_keys, [Some(1), None]);
+        assert_eq!(waiting_keys, [Some(1), Some(1), None]);
     }
 }
 
@@ -176,20 +230,7 @@ fn the_floor_of_one_key_is_in_force_until_its_epoch_ends_also_after_a_restart() 
 fn the_floor_of_an_import_binds_one_key_and_outlives_it() {
     let mut log = Log::new(ready());
     for key in [KEY, OTHER] {
-        let floor = Floor {
-            slot: 3_231,
-            source: 99,
-            target: 100,
-        };
-        log.apply(
-            100,
-            Command::ImportKeyWithFloor {
-                sealed: sealed(key, 1),
-                history: None,
-                deletions_seen: 0,
-                floor,
-            },
-        );
+        log.apply(100, import_with_floor(sealed(key, 1), END_OF_EPOCH_100));
     }
 
     assert_eq!(log.vote(KEY, 99, 100), Ruling::Safe, "it was held before");
@@ -209,6 +250,49 @@ fn the_floor_of_an_import_binds_one_key_and_outlives_it() {
         );
     }
     assert_eq!(log.exported(OTHER), (50, 100));
+}
+
+#[test]
+fn a_history_below_its_floor_is_raised_in_a_full_export_and_counted_by_a_correction() {
+    let mut log = Log::new(ready());
+    assert_eq!(log.vote(KEY, 99, 100), Ruling::Safe);
+    let mut expected: Vec<_> = log.state.histories().collect();
+
+    for key in [OTHER, PublicKey([3; 48])] {
+        log.apply(100, import_with_floor(sealed(key, 1), END_OF_EPOCH_100));
+        expected.push(END_OF_EPOCH_100.as_import(key));
+    }
+
+    assert_eq!(log.state.covered_histories().collect::<Vec<_>>(), expected);
+    assert_eq!(log.correct(100, None), Outcome::Resumed { raised: 2 });
+}
+
+#[test]
+fn an_imported_vote_shows_the_state_of_the_chain_only_until_one_is_signed_here() {
+    let mut log = Log::new(ready());
+    let clock = log.state.timeline().rules().unwrap().clock;
+    let seen_in = |log: &Log, epoch| {
+        (
+            log.state.highest_vote(epoch),
+            log.state.highest_signed_source(clock, epoch * EPOCH_MS),
+        )
+    };
+    let history = HistoryImport {
+        public_key: OTHER,
+        block: None,
+        attestation: Some(ImportedAttestation {
+            max_source_epoch: 99,
+            max_target_epoch: 100,
+            at_max_target: None,
+        }),
+    };
+
+    log.apply(100, Command::ImportHistory(history));
+    assert_eq!(seen_in(&log, 100), (Some((99, 100)), None));
+
+    assert_eq!(log.vote(KEY, 50, 100), Ruling::Safe);
+    assert_eq!(seen_in(&log, 100), (Some((50, 100)), Some(50)));
+    assert_eq!(seen_in(&log, 99), (None, None), "both lie in the future");
 }
 
 #[test]
