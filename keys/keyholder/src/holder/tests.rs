@@ -10,7 +10,7 @@ use consigner_rules::clock::SlotClock;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::{ClusterId, HolderId, OrderId};
 use consigner_rules::slashing::{ActiveFloor, Floor, FloorCause};
-use consigner_rules::threshold::holder::{Record, SETS_MAX, Waivers};
+use consigner_rules::threshold::holder::{OrderRefusal, Record, SETS_MAX, Waivers};
 use consigner_rules::threshold::{HolderSet, Stop};
 use consigner_rules::{SignedObject, Violation};
 use std::cell::RefCell;
@@ -62,12 +62,18 @@ fn mixtures(before: &[u8], after: &[u8]) -> Vec<Vec<u8>> {
 
 impl Site {
     fn start(bytes: &[u8], host: Host) -> Self {
+        let site = Self::start_sealed(bytes, host);
+        for key in site.holder.status(&host).closed_keys {
+            site.holder
+                .unseal(&host, plain_key(key.wrapped.id[0]), true);
+        }
+        site
+    }
+
+    fn start_sealed(bytes: &[u8], host: Host) -> Self {
         let file = NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
         let holder = ShareHolder::new(Arc::new(Watermarks::open(file.path()).unwrap()));
-        for key in holder.status(&host).closed_keys {
-            holder.unseal(&host, plain_key(key.wrapped.id[0]), true);
-        }
 
         Self {
             file,
@@ -117,6 +123,14 @@ impl Site {
     async fn order(&self, order: Order) -> OrderAnswer {
         let answer = self.holder.follow(&self.host, order, &self.parcel_key);
         self.run(answer).await.unwrap()
+    }
+
+    async fn inspect(&self) -> Record {
+        let order = Order::Inspect {
+            keys: vec![KEY],
+            rewrap: false,
+        };
+        self.order(order).await.keys.remove(0).unwrap().record
     }
 
     /// Dealing `number` has that interop key as its share, a set of its own, and watermarks up to
@@ -328,6 +342,95 @@ async fn a_new_node_with_the_old_file_has_the_watermarks_but_no_share() {
     assert_eq!(
         replaced.sign_block(10, 2).await,
         Err(Violation::DoubleBlock { slot: 10 }.into())
+    );
+}
+
+#[tokio::test]
+async fn a_node_with_a_new_file_is_a_new_holder() {
+    for incarnation in [[0; 16], [0xff; 16]] {
+        let host = Host {
+            incarnation,
+            ..HOST
+        };
+        let mut ids = BTreeSet::new();
+        for _file in 0..2 {
+            let site = Site::start(&[], host);
+            site.rewrap(1).await;
+            ids.insert(site.holder.me(&host).id);
+        }
+        assert_eq!(ids.len(), 2, "{incarnation:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_share_that_is_still_sealed_signs_nothing_and_is_not_reported() {
+    let counts = |site: &Site| {
+        let counts = site.holder.status(&HOST).counts;
+        (counts.open, counts.sealed)
+    };
+    let site = Site::start_sealed(&Site::with_a_share(HOST).await.bytes(), HOST);
+
+    assert_eq!(site.sign_block(1, 1).await, Err(Declined::Sealed));
+    assert_eq!(site.inspect().await.share, None);
+    assert_eq!(counts(&site), (0, 1));
+
+    site.holder.unseal(&HOST, plain_key(1), true);
+    assert_eq!(site.sign_block(1, 1).await, Ok(1));
+    assert!(site.inspect().await.share.is_some());
+    assert_eq!(counts(&site), (1, 0));
+}
+
+#[tokio::test]
+async fn a_stopped_key_stays_listed_and_is_awaited_unless_it_was_deleted() {
+    let site = Site::with_a_share(HOST).await;
+    let next = set_with(site.holder.me(&HOST).id, 2);
+
+    for (number, next, awaited) in [(2, Some(next), 1), (3, None, 0)] {
+        let stop = Stop {
+            id: OrderId([number; 16]),
+            at_ms: number.into(),
+            next,
+        };
+        let keys = vec![(KEY, Waivers::default())];
+        let counts = site.order(Order::Stop { stop, keys }).await.counts;
+
+        assert_eq!(
+            (counts.open, counts.sealed, counts.awaited),
+            (0, 0, awaited)
+        );
+        assert_eq!(site.holder.list(None), [KEY]);
+        assert_eq!(site.holder.list(Some(KEY)), []);
+    }
+}
+
+#[tokio::test]
+async fn only_a_current_order_corrects_a_floor_and_the_correction_outlives_a_restart() {
+    // An hour into epoch 100, and an epoch lasts a day.
+    let clock = SlotClock::new(now_ms() / 1000 - 100 * 86_400 - 3600, 86_400_000, 1);
+    let site = Site::with_a_share(Host { clock, ..HOST }).await;
+    let imported = site.inspect().await.floor.unwrap().marks;
+    assert_eq!(imported.source, 100);
+    let correction = |at_ms| Order::CorrectFloors {
+        at_ms,
+        justified: Some(50),
+    };
+
+    let outdated = correction(now_ms() - 60_000);
+    let answer = site.holder.follow(&site.host, outdated, &site.parcel_key);
+    assert_eq!(
+        site.run(answer).await,
+        Err(OrderRefusal::ClocksDiffer.into())
+    );
+    assert_eq!(site.inspect().await.floor.unwrap().marks, imported);
+
+    site.order(correction(now_ms())).await;
+    let restarted = Site::start(&site.bytes(), site.host);
+    assert_eq!(
+        restarted.inspect().await.floor.unwrap().marks,
+        Floor {
+            source: 50,
+            ..imported
+        }
     );
 }
 
