@@ -16,6 +16,7 @@ mod play;
 mod report;
 mod site;
 mod soak;
+mod summary;
 
 pub use client::Route;
 pub use event::{Event, Victim};

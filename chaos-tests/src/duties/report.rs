@@ -3,7 +3,7 @@
 use super::Keys;
 use super::client::{Outcome, Route};
 use super::event::{Event, Victim};
-use super::soak::Summary;
+use super::summary::Summary;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;

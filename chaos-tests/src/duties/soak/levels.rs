@@ -2,10 +2,10 @@
 
 use crate::duties::Error;
 use crate::duties::site::Site;
+use crate::duties::summary::{Peaks, Resource};
 use crate::fleet::process::only_child;
 use crate::invariants::Violation;
 use crate::usage::{Usage, allocated_bytes};
-use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// In a shorter run, the first half may end before pools and caches have filled.
@@ -14,22 +14,6 @@ const JUDGED_SLOTS_MIN: usize = 150;
 /// How far the last quarter's peak may lie above that of the first half. A fault raises the peaks,
 /// and the faults of two quarters differ.
 const GROWTH_PERCENT_MAX: u64 = 25;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Resource {
-    MemoryKib,
-    OpenFiles,
-    DiskKib,
-}
-
-/// The highest use by any process of one kind, in each quarter of the run.
-#[derive(Debug, Serialize)]
-pub(super) struct Peaks {
-    process: &'static str,
-    resource: Resource,
-    pub quarters: [u64; 4],
-}
 
 /// The highest use by any process of each kind, in each slot.
 #[derive(Default)]
@@ -99,17 +83,6 @@ impl Levels {
             Violation::new("levels off", what, Vec::new())
         };
         growing.map(violation).collect()
-    }
-}
-
-impl Peaks {
-    pub fn label(&self) -> String {
-        let resource = match self.resource {
-            Resource::MemoryKib => "memory, KiB",
-            Resource::OpenFiles => "open files",
-            Resource::DiskKib => "disk, KiB",
-        };
-        format!("{}: {resource}", self.process)
     }
 }
 

@@ -7,16 +7,15 @@
 mod levels;
 mod plan;
 mod slot;
-mod summary;
 
 pub(super) use plan::Plan;
-pub(super) use summary::Summary;
 
 use super::Error;
 use super::client::Client;
 use super::play::THIRD_OF_A_SLOT;
 use super::report::{Cell, Report, Row};
 use super::site::Site;
+use super::summary::Summary;
 use crate::archive::database::Database;
 use crate::archive::judge::judge_behind_proxy;
 use crate::invariants::Violation;

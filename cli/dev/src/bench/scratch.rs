@@ -1,6 +1,6 @@
 //! The temporary directory of a benchmark and the processes that run in it.
 
-use crate::dev::Supervisor;
+use crate::dev::{Program, Supervisor};
 use crate::faults::{POLL, signal_pid};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
@@ -291,4 +291,18 @@ pub fn free_ports(count: u16) -> Result<u16> {
         PORTS.start,
         PORTS.end
     );
+}
+
+/// A command of `program` that sees none of the user's settings.
+pub fn command(program: &Program, subcommand: &str) -> Command {
+    let mut command = Command::new(program.path());
+    command.arg(subcommand);
+
+    // Variables such as CONSIGNER_ENDPOINT are meant for the user's own cluster.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"CONSIGNER_") {
+            command.env_remove(name);
+        }
+    }
+    command
 }

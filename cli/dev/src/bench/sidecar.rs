@@ -1,8 +1,7 @@
 //! Runs `consigner connect` in front of a cluster, as beside a validator client.
 
 use super::cpu::Meter;
-use super::scratch::Scratch;
-use super::temporary::command;
+use super::scratch::{Scratch, command};
 use crate::deployment::Deployment;
 use crate::dev::Program;
 use consigner_base::error::{Context as _, Result};

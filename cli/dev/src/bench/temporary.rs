@@ -1,6 +1,6 @@
 //! Starts the benchmark's own clusters.
 
-use super::scratch::{Scratch, free_ports};
+use super::scratch::{Scratch, command, free_ports};
 use super::slot::Cluster;
 use crate::deployment::Deployment;
 use crate::dev::{Layout, Plan, Program, Supervisor, check_imported};
@@ -232,18 +232,4 @@ impl Temporary {
         }
         Ok(())
     }
-}
-
-/// A command of `program` that sees none of the user's settings.
-pub fn command(program: &Program, subcommand: &str) -> Command {
-    let mut command = Command::new(program.path());
-    command.arg(subcommand);
-
-    // Variables such as CONSIGNER_ENDPOINT are meant for the user's own cluster.
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"CONSIGNER_") {
-            command.env_remove(name);
-        }
-    }
-    command
 }

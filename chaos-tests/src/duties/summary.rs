@@ -1,25 +1,51 @@
 //! The counts of a soak, and what it has found.
 
-use super::levels::Peaks;
-use crate::duties::Keys;
+use super::Keys;
 use crate::invariants::Violation;
 use serde::Serialize;
 use std::fmt;
 
 #[derive(Debug, Serialize)]
-pub(in crate::duties) struct Summary {
-    pub(super) keys: Keys,
-    pub(super) seed: u64,
-    pub(super) minutes: usize,
-    pub(super) validators: usize,
-    pub(super) duties: usize,
-    pub(super) lost: usize,
+pub(super) struct Summary {
+    pub keys: Keys,
+    pub seed: u64,
+    pub minutes: usize,
+    pub validators: usize,
+    pub duties: usize,
+    pub lost: usize,
     /// The answers 412. Unless a duty is lost, all are for rivals.
-    pub(super) refusals: usize,
-    pub(super) archived_signatures: usize,
-    pub(super) archive_growth_bytes: u64,
-    pub(super) peaks: Vec<Peaks>,
+    pub refusals: usize,
+    pub archived_signatures: usize,
+    pub archive_growth_bytes: u64,
+    pub peaks: Vec<Peaks>,
     pub violations: Vec<Violation>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Resource {
+    MemoryKib,
+    OpenFiles,
+    DiskKib,
+}
+
+/// The highest use by any process of one kind, in each quarter of the run.
+#[derive(Debug, Serialize)]
+pub(super) struct Peaks {
+    pub process: &'static str,
+    pub resource: Resource,
+    pub quarters: [u64; 4],
+}
+
+impl Peaks {
+    pub fn label(&self) -> String {
+        let resource = match self.resource {
+            Resource::MemoryKib => "memory, KiB",
+            Resource::OpenFiles => "open files",
+            Resource::DiskKib => "disk, KiB",
+        };
+        format!("{}: {resource}", self.process)
+    }
 }
 
 impl fmt::Display for Summary {
