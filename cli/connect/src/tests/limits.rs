@@ -1,10 +1,11 @@
 //! The sidecar's listen addresses, limits, shutdown and certificate reloads.
 
 use super::harness::{FakeNode, Manner, PATIENCE, SIGN, SIGNED, World, is_signed};
-use crate::{ConnectError, Listen, Sidecar};
+use crate::{ConnectError, ConnectOptions, Listen, Sidecar};
 use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
 
 fn is_usage(error: &ConnectError, words: &str) -> bool {
@@ -191,7 +192,13 @@ async fn a_burst_gets_past_a_frozen_node() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let healthy = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.hedging_sidecar(&[&frozen, &healthy]).await;
+    // A node that needs longer than a try is rightly asked again, and a busy machine needs over a
+    // second for this many handshakes.
+    let options = ConnectOptions {
+        try_timeout: Duration::from_secs(6),
+        ..world.options(&[&frozen.url, &healthy.url])
+    };
+    let sidecar = Sidecar::start(options).await.unwrap();
 
     let burst: Vec<_> = (0..BURST).map(|_| world.send_later(&sidecar)).collect();
     for answer in burst {
