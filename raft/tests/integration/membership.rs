@@ -88,26 +88,11 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
     // Remove the leader, through itself unless it is the node that signs.
     let via = if first == 3 { 4 } else { first };
     let gone = if first == 3 { 1 } else { first };
-    assert!(
-        !lab.cluster(via)
-            .change(Change::Remove { node: gone })
-            .await
-            .unwrap()
-            .voters
-            .contains(&gone)
-    );
+    assert!(!removed(lab.cluster(via), gone).await.contains(&gone));
 
     lab.stop(gone).await;
     let next = *lab.nodes.keys().find(|id| **id != 3).unwrap();
-    assert_eq!(
-        lab.cluster(3)
-            .change(Change::Remove { node: next })
-            .await
-            .unwrap()
-            .voters
-            .len(),
-        3
-    );
+    assert_eq!(removed(lab.cluster(3), next).await.len(), 3);
     lab.stop(next).await;
 
     stop.store(true, Ordering::Relaxed);
@@ -500,6 +485,19 @@ async fn what_would_lose_the_quorum_is_refused() {
         MembershipRefusal::LastVoter { node: leader }
     );
     assert!(sign(&at_leader, &attestation(0, 1, 1)).await.is_ok());
+}
+
+/// Removes a member, and returns the voters. A leader must hand over first, and on a loaded machine
+/// no other node may be able to take over so soon after an election: then it is asked again.
+async fn removed(cluster: &Committer, node: u64) -> Vec<u64> {
+    let deadline = Deadline::default();
+    loop {
+        match cluster.change(Change::Remove { node }).await {
+            Ok(change) => return change.voters,
+            Err(MembershipError::HandOver(reason)) => deadline.pause(reason).await,
+            Err(error) => panic!("{error:?}"),
+        }
+    }
 }
 
 /// Moves the leadership. A loaded machine may need longer than an operator is made to wait: then it
