@@ -174,7 +174,7 @@ impl Database {
             .unwrap_or_else(|| Err("the query for the archive's rows was aborted".to_owned()))
     }
 
-    /// Like [`Self::rows`], once the decisions that these exchanges were told have arrived. After a
+    /// Like [`Self::rows`], but waits until every answered block and attestation has a row. After a
     /// minute it returns what is there, so that a judge can name the rest.
     pub async fn rows_after(&self, exchanges: &[Exchange]) -> Result<(Vec<Row>, Vec<Row>), String> {
         let decided = exchanges.iter().filter(|exchange| {
@@ -185,10 +185,13 @@ impl Database {
 
         let deadline = Instant::now() + EXPORT_MAX;
         loop {
-            let (signed, refused) = self.rows().await?;
-            let archived = signed.iter().chain(&refused).map(|row| row.claim);
-            if claims.is_subset(&archived.collect()) || Instant::now() > deadline {
-                return Ok((signed, refused));
+            let rows = self.rows().await;
+            let has_all = rows.as_ref().is_ok_and(|(signed, refused)| {
+                let archived = signed.iter().chain(refused).map(|row| row.claim);
+                claims.is_subset(&archived.collect())
+            });
+            if has_all || Instant::now() > deadline {
+                return rows;
             }
             tokio::time::sleep(POLL).await;
         }
