@@ -192,7 +192,8 @@ async fn of_the_last_release(setup: Setup) -> Harness {
 /// release did on its own nodes.
 async fn commands_answer_alike(setup: Setup) {
     let mut harness = of_the_last_release(setup.with_settings(LONG_LEASE)).await;
-    let (last, this) = (last_release(), binary::under_test().unwrap());
+    let last = last_release();
+    let this = binary::under_test().unwrap();
     let members = harness.fleet.founders();
 
     let released = Transcript::take(&harness, &last, 0)

@@ -38,10 +38,8 @@ impl Levels {
 
     fn sample_processes(&mut self, process: &'static str, pids: impl Iterator<Item = u32>) {
         let usages = Vec::from_iter(pids.filter_map(Usage::of));
-        let (memory, files) = (
-            usages.iter().map(|usage| usage.memory_kib),
-            usages.iter().map(|usage| usage.descriptors),
-        );
+        let memory = usages.iter().map(|usage| usage.memory_kib);
+        let files = usages.iter().map(|usage| usage.descriptors);
         self.push(Resource::MemoryKib, process, memory);
         self.push(Resource::OpenFiles, process, files);
     }
@@ -66,7 +64,7 @@ impl Levels {
         peaks.collect()
     }
 
-    /// Disks are only reported: the log fills up to its limit for longer than a soak lasts.
+    /// Disks are only reported: an hour is too short for them to level off.
     pub fn check(&self) -> Vec<Violation> {
         if self.0.values().any(|slots| slots.len() < JUDGED_SLOTS_MIN) {
             return Vec::new();

@@ -119,7 +119,8 @@ struct Soak<'s> {
 impl Soak<'_> {
     /// Returns a row for each kind of fault, with the duties of its minutes.
     async fn play(&mut self, plan: &Plan, progress: impl Fn(String)) -> Result<Vec<Row>, Error> {
-        let (keys, route) = (self.site.keys, self.client.route);
+        let keys = self.site.keys;
+        let route = self.client.route;
         let empty_row = |(event, victim)| Row {
             keys,
             event,
@@ -167,6 +168,7 @@ async fn inject_faults(site: &Site<'_>, plan: &Plan, start: Instant) -> Result<(
 
         let id = site.node_of(victim).await?;
         site.strike(event, id)?;
+        // Not synchronisation: its length is part of the fault.
         sleep(fault.lasts).await;
         site.repair(event, id).await?;
     }
@@ -176,7 +178,7 @@ async fn inject_faults(site: &Site<'_>, plan: &Plan, start: Instant) -> Result<(
 async fn verify_archive(site: &Site<'_>, database: &Database) -> Option<Violation> {
     let flags = database.reading();
     let flags = Vec::from_iter(flags.iter().map(String::as_str));
-    let error = site.fleet.operate(&["archive", "verify"], &flags).await;
-    let what = error.err()?.to_string();
+    let verified = site.fleet.operate(&["archive", "verify"], &flags).await;
+    let what = verified.err()?.to_string();
     Some(Violation::new("archive verify", what, Vec::new()))
 }

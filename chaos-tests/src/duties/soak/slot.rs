@@ -29,7 +29,8 @@ pub(super) fn thirds(
     slot: Slot,
 ) -> Result<[Third; 3], MessageError> {
     let slots_per_epoch = chain.slots_per_epoch();
-    let (epoch, place) = (slot / slots_per_epoch, slot % slots_per_epoch);
+    let epoch = slot / slots_per_epoch;
+    let place = slot % slots_per_epoch;
     let committee = validators.iter().skip(place as usize);
     let committee = Vec::from_iter(committee.step_by(slots_per_epoch as usize).copied());
     let proposer = committee[epoch as usize % committee.len()];
@@ -41,7 +42,8 @@ pub(super) fn thirds(
             .collect::<Result<Vec<Duty>, MessageError>>()
     };
     let other = |kind| Content::Unslashable { kind };
-    let (block, vote) = (Content::Block { slot }, vote_for(epoch));
+    let block = Content::Block { slot };
+    let vote = vote_for(epoch);
     let surrounding = Content::Attestation {
         source: epoch - 2,
         target: epoch + 1,

@@ -81,7 +81,8 @@ impl Transcript {
     }
 
     fn history(&mut self, epoch: u64, slots_per_epoch: u64) {
-        let (voter, slot) = (key(ATTACKED - 1), epoch * slots_per_epoch);
+        let voter = key(ATTACKED - 1);
+        let slot = epoch * slots_per_epoch;
         self.run(
             0,
             &format!("history explain --pubkey {voter} --epoch {epoch}"),

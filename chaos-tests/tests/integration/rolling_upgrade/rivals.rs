@@ -25,7 +25,8 @@ pub struct Rivals {
 
 impl Rivals {
     pub fn start(harness: &Harness) -> Self {
-        let (chain, members) = (harness.chain.clone(), harness.fleet.founders());
+        let chain = harness.chain.clone();
+        let members = harness.fleet.founders();
         let mut generator = Generator::new(seed(), chain, members, RIVALLED + 1).unwrap();
         let recorder = harness.recorder.clone();
 
@@ -44,7 +45,8 @@ impl Rivals {
 
     /// Waits until every node has both signed and refused a request that is sent from now on.
     pub async fn until_judged_by_all(&self, harness: &Harness) {
-        let (since, history) = (harness.now(), harness.recorder.history());
+        let since = harness.now();
+        let history = harness.recorder.history();
         let keys = Vec::from_iter((0..RIVALLED).map(key));
 
         for node in harness.fleet.founders() {

@@ -245,7 +245,8 @@ fn a_new_share_signs_no_late_message_of_its_own_key_even_if_no_watermark_rises()
     assert!(signs(recent, KEY, &mut watermarks, 10));
     assert!(signs(recent, other_key, &mut other_watermarks, 10));
 
-    let (me, order) = (holder(0), import(NOW_MS, 0..4));
+    let me = holder(0);
+    let order = import(NOW_MS, 0..4);
     let mut record = Record::default();
     record.stop(&me, &order, Waivers::default()).unwrap();
     record
