@@ -5,7 +5,7 @@
 # It works with or without web3signer.yml in CORE_FILES. Keep its name: `ethd keys` looks for that ending.
 
 x-consigner: &consigner
-  image: consigner:0.3.0
+  image: consigner:0.4.0
   pull_policy: never
   read_only: true
   cap_drop: [ALL]
