@@ -68,6 +68,7 @@ async fn threshold_keys_never_sign_in_two_places_though_a_node_lies() {
 #[ignore = "slow"]
 async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
     let mut operator = Operator::install(4, true).await;
+    operator.start_validators(0).await;
     let steps = operator.lose_cluster().await;
     let (before_repair, _) = steps.split_once("consigner keys repair").unwrap();
     operator.follow(before_repair, &[]).await;
@@ -88,6 +89,7 @@ async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
 #[ignore = "slow"]
 async fn one_node_alone_does_not_name_the_chain_of_a_history() {
     let mut operator = Operator::install(3, true).await;
+    operator.start_validators(0).await;
     operator.cluster.kill("node3");
     let key = *operator.here.first().unwrap();
     operator.until_all_vote().await;
@@ -109,6 +111,10 @@ async fn one_node_alone_does_not_name_the_chain_of_a_history() {
 async fn play(has_shares: bool) {
     let hosts = if has_shares { 4 } else { 3 };
     let mut operator = Operator::install(hosts, has_shares).await;
+    // In a gradual migration, a key still signs where it always has.
+    let keys_elsewhere = operator.dice.below(2);
+    operator.start_validators(keys_elsewhere).await;
+
     let mut jobs = Vec::from_iter(JOBS.into_iter().flat_map(|(job, times)| vec![job; times]));
     while !jobs.is_empty() {
         let job = jobs.swap_remove(operator.dice.below(jobs.len()));
@@ -187,14 +193,17 @@ impl Operator {
             .must("cluster init --dir cluster --wait 2min")
             .await;
         operator.cluster.until_ready();
-
-        // In a gradual migration, a key still signs where it always has.
-        let (elsewhere, here) = keys.split_at(operator.dice.below(2));
-        operator.judge.elsewhere.extend(elsewhere);
-        operator.here.extend(here);
-        operator.back_up().await;
-        operator.until_all_vote().await;
         operator
+    }
+
+    /// Leaves the first keys to the second signer, imports the others, and takes a backup.
+    async fn start_validators(&mut self, keys_elsewhere: usize) {
+        let keys = self.cluster.keys();
+        let (elsewhere, here) = keys.split_at(keys_elsewhere);
+        self.judge.elsewhere.extend(elsewhere);
+        self.here.extend(here);
+        self.back_up().await;
+        self.until_all_vote().await;
     }
 
     fn start(&mut self, node: &str) {
