@@ -4,9 +4,15 @@ use super::running::formed_alone;
 use super::site::{Site, assert_says, ended};
 use consigner_testkit::wait::eventually;
 use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 
-/// Under this name, a debug build knows one more rules version.
-const NEXT_RELEASE: &str = "consigner-next-rules";
+/// Under this name, the debug build knows one more rules version. The binary under test may be a
+/// release build, which does not.
+fn next_release(site: &Site, line: &str) -> Command {
+    let mut command = site.command_of(env!("CARGO_BIN_EXE_consigner"), line);
+    command.arg0("consigner-next-rules");
+    command
+}
 
 #[test]
 #[ignore = "needs bash"]
@@ -17,8 +23,8 @@ fn the_backup_of_a_newer_cluster_is_saved_and_costs_no_older_one() {
     site.shell(&format!("mkdir backups; touch {older}"));
 
     site.kill("node1");
-    let mut run = site.command("run --config cluster/node1/consigner.yaml");
-    site.spawn("node1", run.arg0(NEXT_RELEASE));
+    let mut run = next_release(&site, "run --config cluster/node1/consigner.yaml");
+    site.spawn("node1", &mut run);
     let raised = format!("{0} of {0}", consigner_rules::RULES_VERSION + 1);
     eventually("the next rules", || {
         let status = site.ends(0, "cluster status --wait 2min");
@@ -39,7 +45,7 @@ fn the_backup_of_a_newer_cluster_is_saved_and_costs_no_older_one() {
         "cluster backup verify {file} --passphrase-file pass --key-file cluster/sealing.key"
     );
     assert_says(&site.ends(1, &verify), &["run a newer binary"]);
-    let as_next_release = |line: &str| ended(0, site.command(line).arg0(NEXT_RELEASE));
+    let as_next_release = |line: &str| ended(0, &mut next_release(&site, line));
     assert_says(&as_next_release(&verify), &["is good", "opens them"]);
 
     as_next_release(backup);

@@ -79,6 +79,11 @@ impl Site {
         self.isolated(self.operator.command(line))
     }
 
+    /// Like [`Self::command`], with another program than the one under test.
+    pub fn command_of(&self, program: &str, line: &str) -> Command {
+        self.isolated(Operator::new(program.as_ref(), self.dir.path()).command(line))
+    }
+
     fn isolated(&self, mut command: Command) -> Command {
         command
             .envs(VARIABLES)
