@@ -600,6 +600,28 @@ async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_id_of_a_token_admits_nobody_without_its_secret() {
+    let node = node().await;
+    node.applied(&duties()).await;
+    let (id, token) = node.token("ops", &["operator"]).await;
+    let (_, other_token) = node.token("other", &["operator"]).await;
+    let (_, other_secret) = other_token.rsplit_once('_').unwrap();
+    let show = |bearer: &str| get("/admin/v1/policy").by("stranger").bearer(bearer);
+
+    for (bearer, reason) in [
+        (format!("cst_{id}_{other_secret}"), "wrong secret"),
+        (format!("cst_{id}_"), "malformed token"),
+        (other_secret.to_owned(), "not a cluster token"),
+    ] {
+        let refused = show(&bearer).of(&node).await;
+        assert_eq!(refused.status, 401, "{reason}: {}", refused.body);
+        assert!(refused.error().contains(reason), "{}", refused.body);
+    }
+
+    assert_eq!(show(&token).of(&node).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_ends_at_its_time() {
     let node = node().await;
     node.applied(&duties()).await;
@@ -666,6 +688,26 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
     assert_eq!(make("own").of(&node).await.status, 200);
     let refused = make("validator").of(&node).await;
     assert_eq!(refused.status, 403, "{}", refused.body);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_for_a_tag_needs_a_creator_with_every_key_of_that_tag() {
+    let node = node().await;
+    let [own, foreign] = [0, 1].map(|index| interop_secret(index).public_key());
+    let roles = format!(
+        "  clerk: {{keys: [\"{own}\"], operations: [duties, admin.tokens]}}\n  \
+         small: {{keys: {{tags: [own]}}, operations: [duties]}}\n  \
+         large: {{keys: {{tags: [both]}}, operations: [duties]}}\n"
+    );
+    let clerk = "  - {name: clerk, certificate: {common-name: client}, roles: [clerk]}\n";
+    let tags = format!("tags:\n  own: [\"{own}\"]\n  both: [\"{own}\", \"{foreign}\"]\n");
+    node.applied(&(policy(&roles, clerk) + &tags)).await;
+
+    for (role, status) in [("small", 200), ("large", 403)] {
+        let body = json!({"name": role, "roles": [role]}).to_string();
+        let answer = post(TOKENS, body).by("client").of(&node).await;
+        assert_eq!(answer.status, status, "{role}: {}", answer.body);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -751,6 +793,24 @@ async fn an_address_that_is_taken_away_while_a_request_comes_counts() {
             .await;
         assert_eq!(inside.status, 200, "{}", inside.body);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_name_that_is_taken_away_while_a_request_comes_counts() {
+    let node = node().await;
+    node.applied(&duties()).await;
+    let (_, token) = node.token("t", &["validator"]).await;
+    let narrow = json!({"policy": duties() + "hosts: [127.0.0.1]\n"});
+
+    let answer = revoked_on_its_way(&node, attestation(EPOCH, EPOCH + 1, 1), &token, async {
+        let apply = post(APPLY, narrow.to_string()).by("admin");
+        let applied = apply.header(HOST, "127.0.0.1").of(&node).await;
+        assert_eq!(applied.status, 200, "{}", applied.body);
+    })
+    .await;
+
+    assert_eq!(answer.status, 403, "{}", answer.body);
+    assert!(answer.error().contains("Host header"), "{}", answer.body);
 }
 
 #[tokio::test(flavor = "multi_thread")]
