@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use crate::command::{Command, CommandBatch, KeyDeletion, SignIntent};
+use crate::command::{Command, CommandBatch, KeyDeletion, Rejection, SignIntent};
 use crate::interchange::Floors;
 use crate::network::SlotClock;
 use crate::slashing::{AgreedDuty, FloorCause, ImportedAttestation, Ruling, Violation};
@@ -154,6 +154,28 @@ fn once_there_is_a_timeline_raising_the_rules_is_an_entry_like_any_other() {
             "{version}"
         );
     }
+}
+
+#[test]
+fn a_correction_that_arrives_an_epoch_late_changes_no_floor() {
+    let mut log = Log::new(ready());
+    log.apply(100, import_with_floor(sealed(OTHER, 1), END_OF_EPOCH_100));
+    let floor = |log: &Log| log.state.validator(&OTHER).unwrap().floor;
+    let before = floor(&log);
+
+    let late = Command::CorrectFloors(Correction {
+        asked_at_ms: 100 * EPOCH_MS,
+        limit: Floor::default(),
+        justified: Some(90),
+    });
+    assert_eq!(
+        log.apply(101, late),
+        Outcome::Rejected(Rejection::CorrectionOutdated)
+    );
+    assert_eq!(floor(&log), before);
+
+    log.correct(101, Some(90));
+    assert_ne!(floor(&log), before);
 }
 
 #[test]

@@ -197,6 +197,27 @@ fn refused(text: &str, line: usize, column: usize, words: &str) {
 }
 
 #[test]
+fn a_text_or_a_mapping_over_its_limit_is_refused() {
+    let tags = String::from_iter((0..=256).map(|number| format!("  tag{number}: []\n")));
+    refused(
+        &format!("version: 1\ntags:\n{tags}"),
+        259,
+        3,
+        "257 entries; the limit is 256",
+    );
+
+    let name = "a".repeat(513);
+    refused(
+        &format!(
+            "version: 1\nclients:\n- name: c\n  roles: []\n  certificate:\n    common-name: {name}"
+        ),
+        6,
+        18,
+        "513 bytes; the limit is 512",
+    );
+}
+
+#[test]
 fn what_is_no_policy_is_refused_with_its_place() {
     let cases: &[(&str, usize, usize, &str)] = &[
         ("", 1, 1, "empty"),
