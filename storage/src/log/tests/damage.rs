@@ -1,7 +1,9 @@
 //! Damage to a closed log is refused or harmless, and never yields wrong data.
 
 use super::*;
-use crate::log::frame::SECTOR;
+use crate::log::frame::{self, Expected, SECTOR};
+use crate::log::record::Record;
+use crate::log::recover::recover;
 
 /// A small log with all kinds of records in one segment.
 fn sample() -> SimDisk {
@@ -209,4 +211,90 @@ fn another_format_version_is_refused_with_both_versions() {
         ),
         "{refused}"
     );
+}
+
+/// Opens a log of the entries 0..6, purged up to 2, behind which these bytes were written.
+fn open_with_tail(tail: impl FnOnce(Expected) -> Vec<u8>) -> Result<Wal, WalError> {
+    let disk = disk(15);
+    let wal = open(&disk).unwrap();
+    append(&wal, entries(1, 0..6)).unwrap();
+    purge(&wal, at(1, 2)).unwrap();
+    drop(wal);
+
+    let tail = tail(recover(&disk, dir(), &small()).unwrap().next);
+    let path = last_segment(&disk);
+    let end = used(&disk, &path);
+    disk.corrupt(&path, |bytes| {
+        bytes[end..end + tail.len()].copy_from_slice(&tail)
+    })
+    .unwrap();
+    open(&disk)
+}
+
+fn entry_frame(place: Expected, index: u64) -> Vec<u8> {
+    let (position, payload) = entry(1, index);
+    frame::encode(place, &[Record::Entry(position, payload)]).0
+}
+
+#[track_caller]
+fn assert_corrupt(opened: Result<Wal, WalError>, reason: &str) {
+    let refused = opened.unwrap_err();
+    assert!(
+        matches!(&refused, WalError::Corrupt(why) if why.contains(reason)),
+        "{refused} does not say: {reason}"
+    );
+}
+
+#[test]
+fn an_intact_frame_that_contradicts_the_log_is_refused() {
+    let continued = open_with_tail(|next| entry_frame(next, 6)).unwrap();
+    assert_eq!(continued.last(), Some(at(1, 6)));
+
+    for index in [5, 7] {
+        assert_corrupt(
+            open_with_tail(|next| entry_frame(next, index)),
+            "cannot follow",
+        );
+    }
+    for (record, reason) in [
+        (Record::Truncate(2), "already purged"),
+        (Record::Purge(at(1, 2)), "does not advance"),
+        (Record::Last(Some(9)), "outside of a checkpoint"),
+    ] {
+        let opened = open_with_tail(|next| frame::encode(next, &[record]).0);
+        assert_corrupt(opened, reason);
+    }
+}
+
+#[test]
+fn an_intact_frame_of_another_log_or_history_is_refused() {
+    let changes: [fn(&mut Expected); 2] = [|place| place.nonce ^= 1, |place| place.chain ^= 1];
+    for change in changes {
+        let opened = open_with_tail(|mut place| {
+            change(&mut place);
+            entry_frame(place, 6)
+        });
+        assert_corrupt(opened, "another log or position");
+    }
+}
+
+#[test]
+fn a_whole_last_frame_whose_header_was_overwritten_is_not_taken_for_torn() {
+    let opened = open_with_tail(|next| {
+        let mut bytes = entry_frame(next, 6);
+        bytes[..frame::FRAME_HEADER].fill(0x5A);
+        bytes
+    });
+    assert_corrupt(opened, "was written completely");
+}
+
+#[test]
+fn a_torn_frame_is_cut_only_from_the_last_segment() {
+    let disk = long();
+    let first = segment::path(dir(), 1);
+    let last_frame = used(&disk, &first) - SECTOR;
+    disk.corrupt(&first, |bytes| bytes[last_frame + SECTOR / 2..].fill(0))
+        .unwrap();
+
+    assert_corrupt(open(&disk), "later segments exist");
 }
