@@ -1,4 +1,4 @@
-//! A disk that fills up, simulated and for real, and the size limit of the log.
+//! A disk that fills up, simulated and for real, or loses state; and the size limit of the log.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -12,6 +12,7 @@ use crate::support::{DEADLINE, GENESIS, Lab, attestation, disk_at, sign, steady,
 use consigner_raft::{AuthorizeError, Committer, DiskLevel, DiskOptions, Leadership};
 use consigner_rules::command::{ClusterIdentity, Rejection};
 use consigner_rules::{Command, Outcome};
+use consigner_storage::{Opened, StateStore};
 use consigner_testkit::need;
 use consigner_testkit::process::command;
 use consigner_testkit::wait::until;
@@ -148,6 +149,37 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
     })
     .await;
     attest(lab.cluster(full), 9).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saved_state_that_has_lost_a_history_is_rebuilt_from_the_log() {
+    let mut lab = Lab::up(1, 10_000).await;
+    let state_dir = lab.data_dir(1).join("state");
+    let open_saved = || match StateStore::open(&state_dir).unwrap() {
+        (store, Opened::Clean(saved)) => (store, saved),
+        (_, other) => panic!("{other:?}"),
+    };
+
+    lab.stop(1).await;
+    let (store, before_vote) = open_saved();
+    store.close().unwrap();
+
+    lab.start(1).await;
+    attest(lab.cluster(1), 1).await.unwrap();
+    lab.stop(1).await;
+
+    let (store, saved) = open_saved();
+    store
+        .replace_all(before_vote.records, saved.meta, saved.digest)
+        .unwrap();
+    store.close().unwrap();
+
+    lab.start(1).await;
+    let double = sign(lab.cluster(1), &attestation(0, 1, 2)).await;
+    assert!(
+        matches!(double, Err(AuthorizeError::Refused { .. })),
+        "{double:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

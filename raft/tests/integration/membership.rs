@@ -1,13 +1,14 @@
 //! Membership changes while the cluster signs, over real sockets.
 
-use crate::support::{DEADLINE, Lab, attestation, sign};
+use crate::support::{CLUSTER, DEADLINE, GENESIS, Lab, attestation, sign};
 use consigner_raft::{
-    AddMember, AuthorizeError, Change, Committer, MembershipChange, MembershipError,
-    MembershipRefusal, TransferError, join_token_hash,
+    AddMember, AuthorizeError, Change, Committer, InitialiseError, Member, MembershipChange,
+    MembershipError, MembershipRefusal, TransferError, join_token_hash,
 };
 use consigner_rules::Command;
-use consigner_rules::command::JoinToken;
+use consigner_rules::command::{ClusterIdentity, JoinToken};
 use consigner_testkit::wait::{Deadline, until};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -276,6 +277,68 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(plain(2))).await),
         MembershipRefusal::IdUsed { node: 2 }
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_is_not_replaced_but_removed_and_its_id_is_retired() {
+    let mut lab = Lab::steady(1, 10_000).await;
+    let one = lab.cluster(1).clone();
+    let learner = lab.newcomer(2, false).await;
+    one.change(Change::Add(learner)).await.unwrap();
+
+    let replace = Change::Replace {
+        old: 2,
+        new: lab_member(3),
+    };
+    assert_eq!(
+        refusal(one.change(replace).await),
+        MembershipRefusal::NotVoter { node: 2 }
+    );
+
+    let change = one.change(Change::Remove { node: 2 }).await.unwrap();
+    assert_eq!((change.voters, change.learners), (vec![1], vec![]));
+    assert!(one.read(|state| state.node_record(2).unwrap().retired));
+}
+
+/// Starts a node that is in no cluster, and returns its entry in a list of founders.
+async fn founder(lab: &mut Lab, id: u64) -> Member {
+    let started = lab.stranger(id, None).await;
+    Member {
+        name: format!("node{id}"),
+        peer_addr: started.peer_addr,
+        api_url: started.api_url,
+        ..Member::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_distinct_nodes_that_are_in_no_cluster_found_one() {
+    let mut lab = Lab::new(2, 10_000);
+    let one = founder(&mut lab, 1).await;
+    let two = founder(&mut lab, 2).await;
+    let identity = ClusterIdentity {
+        cluster_id: CLUSTER,
+        network: "test".to_owned(),
+        genesis_validators_root: GENESIS,
+    };
+
+    let alone = BTreeMap::from([(2, two.clone())]);
+    let founded = lab.cluster(2).initialise(alone, identity.clone()).await;
+    founded.unwrap();
+
+    for (second, reason) in [
+        ((0, two.clone()), "ids begin at 1"),
+        ((2, one.clone()), "the same name or peer address"),
+        ((2, two), "node 1 is not a member of this cluster"),
+    ] {
+        let list = BTreeMap::from([(1, one.clone()), second]);
+        let refused = lab.cluster(1).initialise(list, identity.clone()).await;
+        assert!(
+            matches!(&refused, Err(InitialiseError::Members(why)) if why.contains(reason)),
+            "{reason}: {refused:?}"
+        );
+    }
+    assert_eq!(members(&lab, 1), (vec![], vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
