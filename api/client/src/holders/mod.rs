@@ -320,3 +320,32 @@ fn key_error(key: &PublicKey, reason: String) -> KeyStatus {
         message: Some(reason),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(names: &str, scheme: &str) -> Result<Vec<ListedHolder>, String> {
+        let holder = |name| json!({"name": name, "url": format!("{scheme}://{name}:9000")});
+        let list = json!({"holders": Vec::from_iter(names.split(' ').map(holder))});
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, list.to_string()).unwrap();
+        read_list(file.path())
+    }
+
+    /// A holder that is listed twice would count twice towards a quorum, and get two shares.
+    #[test]
+    fn a_list_names_three_to_seven_holders_once_each_and_with_tls() {
+        assert_eq!(read("a b c", "https").unwrap().len(), 3);
+
+        for (names, scheme, reason) in [
+            ("a b", "https", "not 2"),
+            ("a b c d e f g h", "https", "not 8"),
+            ("a b c a", "https", "lists a twice"),
+            ("a b c", "http", "must begin with https://"),
+        ] {
+            let refused = read(names, scheme).unwrap_err();
+            assert!(refused.contains(reason), "{refused}");
+        }
+    }
+}
