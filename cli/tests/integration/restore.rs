@@ -5,6 +5,7 @@ use crate::common;
 use crate::common::{attestation, binary, deployment, mainnet, output};
 use consigner_client::ClusterClient;
 use consigner_dev::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
+use consigner_keys::development::interop_secret;
 use consigner_net::ClientTls;
 use consigner_raft::NodeStatus;
 use consigner_rules::PublicKey;
@@ -234,6 +235,8 @@ async fn the_drill_of_the_document() {
         );
     }
 
+    no_history_is_handed_out(&admin).await;
+
     let printed = drill.step("resume");
     assert_eq!(named(&printed, &keys), poisoned, "{printed}");
     assert!(
@@ -425,6 +428,19 @@ async fn all_vote(admin: &ClusterClient) {
             return;
         }
         assert!(std::time::Instant::now() < until, "not all vote");
+    }
+}
+
+/// Until it has a floor, a restored cluster's histories lack what was signed after the backup. A
+/// signer that took one over would sign that again.
+async fn no_history_is_handed_out(admin: &ClusterClient) {
+    let exported = consigner_client::admin::export(admin).await;
+    // A key that is not here, so that the drill keeps its own.
+    let deleted = consigner_client::keys::delete(admin, &[interop_secret(9).public_key()]).await;
+
+    for refused in [exported.err(), deleted.err()] {
+        let reason = refused.unwrap().to_string();
+        assert!(reason.contains("signed after its backup"), "{reason}");
     }
 }
 
