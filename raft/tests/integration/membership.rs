@@ -322,23 +322,21 @@ async fn only_distinct_nodes_that_are_in_no_cluster_found_one() {
         genesis_validators_root: GENESIS,
     };
 
-    let alone = BTreeMap::from([(2, two.clone())]);
-    let founded = lab.cluster(2).initialise(alone, identity.clone()).await;
-    founded.unwrap();
+    lab.initialise(&[1]).await;
 
-    for (second, reason) in [
-        ((0, two.clone()), "ids begin at 1"),
-        ((2, one.clone()), "the same name or peer address"),
-        ((2, two), "node 1 is not a member of this cluster"),
+    for (other, reason) in [
+        ((0, one.clone()), "ids begin at 1"),
+        ((1, two.clone()), "the same name or peer address"),
+        ((1, one), "node 2 is not a member of this cluster"),
     ] {
-        let list = BTreeMap::from([(1, one.clone()), second]);
-        let refused = lab.cluster(1).initialise(list, identity.clone()).await;
+        let list = BTreeMap::from([(2, two.clone()), other]);
+        let refused = lab.cluster(2).initialise(list, identity.clone()).await;
         assert!(
             matches!(&refused, Err(InitialiseError::Members(why)) if why.contains(reason)),
             "{reason}: {refused:?}"
         );
     }
-    assert_eq!(members(&lab, 1), (vec![], vec![]));
+    assert_eq!(members(&lab, 2), (vec![], vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
