@@ -127,11 +127,13 @@ impl Site {
         );
     }
 
+    /// The command that runs a node from its folder.
+    pub fn run_command(&self, node: &str) -> Command {
+        self.command(&format!("run --config cluster/{node}/consigner.yaml"))
+    }
+
     pub fn start(&mut self, node: &str) {
-        self.spawn(
-            node,
-            &mut self.command(&format!("run --config cluster/{node}/consigner.yaml")),
-        );
+        self.spawn(node, &mut self.run_command(node));
     }
 
     /// Writes the directory of three nodes on mainnet, with these further flags.
@@ -253,6 +255,24 @@ impl Site {
             .lines()
             .map(file)
             .collect()
+    }
+}
+
+impl Drop for Site {
+    /// The directory goes with the test, so a failure shows its logs.
+    #[expect(clippy::print_stderr, reason = "a failed test explains itself")]
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+
+        for file in std::fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let path = file.path();
+            if path.extension().is_some_and(|it| it == "log") {
+                let log = std::fs::read_to_string(&path).unwrap_or_default();
+                eprintln!("--- {}\n{log}", file.file_name().display());
+            }
+        }
     }
 }
 

@@ -39,6 +39,9 @@ enum Job {
     Restore,
 }
 
+/// For a test in which the second signer begins without keys.
+const NO_KEYS_ELSEWHERE: usize = 0;
+
 /// Each run does these in another order.
 const JOBS: [(Job, usize); 9] = [
     (Job::Import, 7),
@@ -68,7 +71,7 @@ async fn threshold_keys_never_sign_in_two_places_though_a_node_lies() {
 #[ignore = "slow"]
 async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
     let mut operator = Operator::install(4, true).await;
-    operator.start_validators(0).await;
+    operator.start_validators(NO_KEYS_ELSEWHERE).await;
     let steps = operator.lose_cluster().await;
     let (before_repair, _) = steps.split_once("consigner keys repair").unwrap();
     operator.follow(before_repair, &[]).await;
@@ -89,7 +92,7 @@ async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
 #[ignore = "slow"]
 async fn one_node_alone_does_not_name_the_chain_of_a_history() {
     let mut operator = Operator::install(3, true).await;
-    operator.start_validators(0).await;
+    operator.start_validators(NO_KEYS_ELSEWHERE).await;
     operator.cluster.kill("node3");
     let key = *operator.here.first().unwrap();
     operator.until_all_vote().await;
@@ -208,7 +211,7 @@ impl Operator {
 
     fn start(&mut self, node: &str) {
         let site = &mut self.cluster.site;
-        let mut run = site.command(&format!("run --config cluster/{node}/consigner.yaml"));
+        let mut run = site.run_command(node);
         if node == "node1" {
             run.env("CONSIGNER_API_LISTEN", &self.front.node_address);
         }

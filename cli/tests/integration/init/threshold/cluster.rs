@@ -92,9 +92,7 @@ impl Cluster {
 
     fn start(&mut self) {
         for node in self.nodes() {
-            let mut run = self
-                .site
-                .command(&format!("run --config cluster/{node}/consigner.yaml"));
+            let mut run = self.site.run_command(&node);
             if let Some(address) = self.peer_listeners.get(&node) {
                 run.env("CONSIGNER_PEER_LISTEN", address);
             }
@@ -253,18 +251,6 @@ impl Cluster {
             panic!("{answer}: {duty:?}")
         };
         assert!(self.chain.verify(duty, signature).unwrap(), "{duty:?}");
-    }
-}
-
-impl Drop for Cluster {
-    #[expect(clippy::print_stderr, reason = "a failed test explains itself")]
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            for node in self.nodes() {
-                let log = std::fs::read_to_string(self.site.path(&format!("{node}.log")));
-                eprintln!("--- {node}\n{}", log.unwrap_or_default());
-            }
-        }
     }
 }
 
