@@ -5,14 +5,15 @@ use super::beacon::Beacon;
 use super::site::{Site, assert_says, ended, history_until};
 use crate::common::{mainnet, patiently};
 use consigner_base::time::now_ms;
-use consigner_client::keys;
-use consigner_dev::signing::{Duty, Signed, Vote, public_keys};
+use consigner_client::{ClusterClient, admin, keys};
+use consigner_dev::signing::{Duty, Signed, Vote, public_keys, sign};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::{eventually, until};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -283,7 +284,7 @@ async fn a_follower_with_a_wrong_clock_sets_no_floor_and_is_no_spare() {
     let signed = vote(&site, secret.public_key(), epoch - 1, epoch).await;
     assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
 
-    let mut run = site.command("run --config cluster/node3/consigner.yaml");
+    let mut run = site.run_command("node3");
     site.spawn("node3", run.envs(need::wrong_clock(-7)));
     eventually("node 3 to give up waiting for a leader", || {
         let log = site.read("node3.log");
@@ -303,51 +304,131 @@ async fn a_follower_with_a_wrong_clock_sets_no_floor_and_is_no_spare() {
     site.ends(0, IMPORT);
 }
 
+/// A cluster from before the gap rule, which node 3 leads.
+struct OldCluster {
+    site: Site,
+    key: PublicKey,
+}
+
+impl OldCluster {
+    const NODES: [&str; 3] = ["node1", "node2", "node3"];
+
+    async fn new() -> Self {
+        let mut site = Site::new();
+        site.init_three("");
+        let secret = interop_secret(0);
+        let key = secret.public_key();
+
+        wait_for_room();
+        for node in Self::NODES {
+            let mut run = site.run_command(node);
+            run.env("CONSIGNER_RAFT_RULES_MAX", "4");
+            // So that the leader still takes a request while its followers are frozen.
+            run.env("CONSIGNER_RAFT_LEASE", "10s");
+            site.spawn(node, &mut run);
+        }
+        site.ends(0, "cluster init --dir cluster --wait 2min");
+        site.ends(0, "cluster status --dir cluster --wait 2min");
+        site.take_over(&secret, current_epoch()).await;
+        site.ends(0, "cluster transfer-leader --dir cluster --to 3");
+
+        let cluster = Self { site, key };
+        cluster.settle().await;
+        cluster
+    }
+
+    /// Waits until all logs are equal and stay so. The last thing that such a cluster writes is the
+    /// members' positions, which are due every 2 s.
+    async fn settle(&self) {
+        until("the logs to settle", async || {
+            let before = self.log_ends().await;
+            // An entry that does not come is no event to wait for.
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            before.iter().all(|end| *end == before[2]) && self.log_ends().await == before
+        })
+        .await;
+    }
+
+    /// The last index of each node, if it answers node 3.
+    async fn log_ends(&self) -> Vec<Option<u64>> {
+        let client = self.site.client("admin", &self.site.host(3));
+        let members = admin::status(&client).await.unwrap().nodes.into_iter();
+        members.map(|it| it.status?.last_log_index).collect()
+    }
+
+    /// Kills all nodes, and starts them with the newest rules and node 3's clock ahead.
+    fn restart_with_a_wrong_clock(&mut self) {
+        for node in Self::NODES {
+            self.site.kill(node);
+        }
+
+        let mut run = self.site.run_command("node3");
+        self.site.spawn("node3", run.envs(need::wrong_clock(7)));
+        self.site.start("node1");
+        self.site.start("node2");
+    }
+
+    fn client(&self, place: u16) -> ClusterClient {
+        self.site
+            .client("clients/validator", &self.site.host(place))
+    }
+
+    async fn assert_has_a_floor(&self) {
+        let client = self.client(1);
+        until("a key", async || {
+            public_keys(&client)
+                .await
+                .is_ok_and(|keys| !keys.is_empty())
+        })
+        .await;
+
+        let epoch = current_epoch();
+        let verdict = vote(&self.site, self.key, epoch - 1, epoch).await;
+        let Signed::Refused(refusal) = verdict else {
+            panic!("these disks may lack a vote of this epoch: {verdict:?}");
+        };
+        assert_says(&refusal, &["refused by the floor"]);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
 async fn disks_from_before_the_gap_rule_get_their_floor_although_one_clock_is_wrong() {
-    let mut site = Site::new();
-    site.init_three("");
-    let start = |site: &mut Site, node: &str, variables: &[(&str, String)]| {
-        let mut run = site.command(&format!("run --config cluster/{node}/consigner.yaml"));
-        site.spawn(node, run.envs(variables.iter().cloned()));
-    };
+    let mut cluster = OldCluster::new().await;
+    cluster.restart_with_a_wrong_clock();
+    cluster.assert_has_a_floor().await;
+}
 
-    wait_for_room();
-    for node in ["node1", "node2", "node3"] {
-        start(
-            &mut site,
-            node,
-            &[("CONSIGNER_RAFT_RULES_MAX", "4".to_owned())],
-        );
-    }
-    site.ends(0, "cluster init --dir cluster --wait 2min");
-    site.ends(0, "cluster status --dir cluster --wait 2min");
-    let secret = interop_secret(0);
-    site.take_over(&secret, current_epoch()).await;
-    site.ends(0, "cluster transfer-leader --dir cluster --to 3");
-    // Node 3 goes last, so that its log is the longest and it would be elected again.
-    for node in ["node1", "node2", "node3"] {
-        site.kill(node);
+/// The others cannot tell that entry from a record that they have lost, and no gap rule covers it.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn such_disks_wait_for_the_clock_of_a_node_that_alone_has_an_entry() {
+    let mut cluster = OldCluster::new().await;
+    let settled_end = cluster.log_ends().await[2];
+    for follower in ["node1", "node2"] {
+        cluster.site.process(follower).signal(Signal::STOP);
     }
 
-    start(&mut site, "node3", &need::wrong_clock(7));
-    start(&mut site, "node1", &[]);
-    start(&mut site, "node2", &[]);
-
-    let client = site.client("clients/validator", &site.host(1));
-    until("a key", async || {
-        public_keys(&client)
-            .await
-            .is_ok_and(|keys| !keys.is_empty())
-    })
-    .await;
-    let epoch = current_epoch();
-    let verdict = vote(&site, secret.public_key(), epoch - 1, epoch).await;
-    let Signed::Refused(refusal) = verdict else {
-        panic!("these disks may lack a vote of this epoch: {verdict:?}");
+    let client = cluster.client(3);
+    let chain = mainnet();
+    let block = Duty {
+        public_key: cluster.key,
+        body: chain.block(chain.first_slot(current_epoch()), 1),
     };
-    assert_says(&refusal, &["refused by the floor"]);
+    let answer = sign(&client, &block).await;
+    assert!(cluster.log_ends().await[2] > settled_end, "{answer:?}");
+    cluster.restart_with_a_wrong_clock();
+
+    eventually("node 1 to give up waiting for a leader", || {
+        let log = cluster.site.read("node1.log");
+        log.contains("this node follows no leader").then_some(())
+    });
+    let status = cluster.site.ends(3, "cluster status --dir cluster");
+    assert_says(&status, &["Not signing", "correct the one that is wrong"]);
+
+    cluster.site.kill("node3");
+    cluster.site.start("node3");
+    cluster.assert_has_a_floor().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -361,7 +442,7 @@ async fn under_older_rules_nothing_is_imported_while_a_clock_is_wrong() {
     site.write_keys(&[interop_secret(0)]);
 
     site.kill("node3");
-    let mut run = site.command("run --config cluster/node3/consigner.yaml");
+    let mut run = site.run_command("node3");
     site.spawn("node3", run.envs(need::wrong_clock(86_400)));
     eventually("the clock to be noticed", || {
         let status = site
@@ -387,7 +468,7 @@ async fn a_leader_resigns_before_its_clock_reaches_the_tolerance() {
     site.ends(0, "cluster transfer-leader --dir cluster --to 1");
 
     site.kill("node3");
-    let mut run = site.command("run --config cluster/node3/consigner.yaml");
+    let mut run = site.run_command("node3");
     site.spawn(
         "node3",
         run.envs(need::wrong_clock(0)).env("FAKETIME", "+3.7s"),
