@@ -1,9 +1,7 @@
 //! Damage to a closed log is refused or harmless, and never yields wrong data.
 
 use super::*;
-use crate::log::frame::{self, Expected, SECTOR};
-use crate::log::record::Record;
-use crate::log::recover::recover;
+use crate::log::frame::{self, SECTOR};
 
 /// A small log with all kinds of records in one segment.
 fn sample() -> SimDisk {
@@ -221,19 +219,9 @@ fn open_with_tail(tail: impl FnOnce(Expected) -> Vec<u8>) -> Result<Wal, WalErro
     purge(&wal, at(1, 2)).unwrap();
     drop(wal);
 
-    let tail = tail(recover(&disk, dir(), &small()).unwrap().next);
-    let path = last_segment(&disk);
-    let end = used(&disk, &path);
-    disk.corrupt(&path, |bytes| {
-        bytes[end..end + tail.len()].copy_from_slice(&tail)
-    })
-    .unwrap();
+    let end = used(&disk, &last_segment(&disk));
+    overwrite(&disk, end, &tail(next_place(&disk)));
     open(&disk)
-}
-
-fn entry_frame(place: Expected, index: u64) -> Vec<u8> {
-    let (position, payload) = entry(1, index);
-    frame::encode(place, &[Record::Entry(position, payload)]).0
 }
 
 #[track_caller]
@@ -247,12 +235,12 @@ fn assert_corrupt(opened: Result<Wal, WalError>, reason: &str) {
 
 #[test]
 fn an_intact_frame_that_contradicts_the_log_is_refused() {
-    let continued = open_with_tail(|next| entry_frame(next, 6)).unwrap();
+    let continued = open_with_tail(|next| entry_frame(next, entry(1, 6))).unwrap();
     assert_eq!(continued.last(), Some(at(1, 6)));
 
     for index in [5, 7] {
         assert_corrupt(
-            open_with_tail(|next| entry_frame(next, index)),
+            open_with_tail(|next| entry_frame(next, entry(1, index))),
             "cannot follow",
         );
     }
@@ -272,7 +260,7 @@ fn an_intact_frame_of_another_log_or_history_is_refused() {
     for change in changes {
         let opened = open_with_tail(|mut place| {
             change(&mut place);
-            entry_frame(place, 6)
+            entry_frame(place, entry(1, 6))
         });
         assert_corrupt(opened, "another log or position");
     }
@@ -281,7 +269,7 @@ fn an_intact_frame_of_another_log_or_history_is_refused() {
 #[test]
 fn a_whole_last_frame_whose_header_was_overwritten_is_not_taken_for_torn() {
     let opened = open_with_tail(|next| {
-        let mut bytes = entry_frame(next, 6);
+        let mut bytes = entry_frame(next, entry(1, 6));
         bytes[..frame::FRAME_HEADER].fill(0x5A);
         bytes
     });

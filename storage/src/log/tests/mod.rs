@@ -13,7 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::frame::Expected;
 use super::options::MIN_SEGMENT_BYTES;
+use super::record::Record;
+use super::recover::recover;
 use super::{Done, LogPosition, Wal, WalError, WalOptions, segment};
 use crate::disk::{Disk, SimDisk, create_dir_durably, read_file};
 
@@ -101,6 +104,24 @@ fn used(disk: &SimDisk, path: &Path) -> usize {
     let bytes = read_file(disk, path).unwrap();
     let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     (last + 1).next_multiple_of(super::frame::SECTOR)
+}
+
+/// The place of the frame that would be written next.
+fn next_place(disk: &SimDisk) -> Expected {
+    recover(disk, dir(), &small()).unwrap().next
+}
+
+/// A frame with this one entry.
+fn entry_frame(place: Expected, (position, payload): (LogPosition, Bytes)) -> Vec<u8> {
+    super::frame::encode(place, &[Record::Entry(position, payload)]).0
+}
+
+/// Writes bytes into the newest segment, from this offset on.
+fn overwrite(disk: &SimDisk, offset: usize, new: &[u8]) {
+    disk.corrupt(&last_segment(disk), |bytes| {
+        bytes[offset..offset + new.len()].copy_from_slice(new)
+    })
+    .unwrap();
 }
 
 /// Collects the messages of the fatal hook.

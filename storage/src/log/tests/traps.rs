@@ -6,8 +6,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::disk::Fault;
-use crate::log::frame::{self, FRAME_HEADER, SECTOR};
-use crate::log::recover;
+use crate::log::frame::{FRAME_HEADER, SECTOR};
 use crate::log::tail::Tail;
 
 /// Kills the process after the vote and an entry reached the page cache and before any fsync of
@@ -55,7 +54,7 @@ fn trap_1_what_a_restart_serves_from_the_page_cache_is_durable_first() {
 fn trap_1_is_a_real_one_without_the_step_the_vote_is_lost() {
     let lost = (0..50).filter(|seed| {
         let disk = killed_before_fsync(*seed);
-        let recovered = recover::recover(&disk, dir(), &small()).unwrap();
+        let recovered = recover(&disk, dir(), &small()).unwrap();
         assert_eq!(recovered.checkpoint.vote.unwrap(), "term 2 for node 3");
         disk.power_cut(); // recovered and served, but `repair::make_durable` never ran
         open(&disk).unwrap().vote().unwrap() != "term 2 for node 3"
@@ -109,18 +108,16 @@ fn three() -> (SimDisk, usize) {
 
 /// The bytes the next frame of [`three`] would have.
 fn next_frame(disk: &SimDisk, payload: &[u8]) -> Vec<u8> {
-    let next = recover::recover(disk, dir(), &small()).unwrap().next;
-    let entry = (at(1, 3), Bytes::copy_from_slice(payload));
-    frame::encode(next, &[crate::log::record::Record::Entry(entry.0, entry.1)]).0
+    entry_frame(
+        next_place(disk),
+        (at(1, 3), Bytes::copy_from_slice(payload)),
+    )
 }
 
 fn torn_opens(disk: &SimDisk, end: usize, tail: &[u8], what: &str) {
     let disk = disk.fork();
     let path = last_segment(&disk);
-    disk.corrupt(&path, |bytes| {
-        bytes[end..end + tail.len()].copy_from_slice(tail)
-    })
-    .unwrap();
+    overwrite(&disk, end, tail);
 
     let wal = open(&disk).unwrap_or_else(|error| panic!("{what}: {error}"));
     assert_eq!(all(&wal), entries(1, 0..3), "{what}");
@@ -267,7 +264,7 @@ fn trap_3_a_wholly_written_last_frame_that_went_bad_is_corruption() {
     for place in 0..frame.len() {
         let mut tail = frame.clone();
         tail[place] ^= 0x10;
-        let next = recover::recover(&disk, dir(), &small()).unwrap().next;
+        let next = next_place(&disk);
         let classified = crate::log::tail::classify(&tail, next);
         assert!(
             matches!(classified, Tail::Corrupt(_)),
