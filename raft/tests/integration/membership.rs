@@ -1,12 +1,12 @@
 //! Membership changes while the cluster signs, over real sockets.
 
-use crate::support::{CLUSTER, DEADLINE, GENESIS, Lab, attestation, sign};
+use crate::support::{DEADLINE, Lab, attestation, cluster_identity, sign};
 use consigner_raft::{
-    AddMember, AuthorizeError, Change, Committer, InitialiseError, Member, MembershipChange,
+    AddMember, AuthorizeError, Change, Committer, InitialiseError, MembershipChange,
     MembershipError, MembershipRefusal, TransferError, join_token_hash,
 };
 use consigner_rules::Command;
-use consigner_rules::command::{ClusterIdentity, JoinToken};
+use consigner_rules::command::JoinToken;
 use consigner_testkit::wait::{Deadline, until};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -300,28 +300,12 @@ async fn a_learner_is_not_replaced_but_removed_and_its_id_is_retired() {
     assert!(one.read(|state| state.node_record(2).unwrap().retired));
 }
 
-/// Starts a node that is in no cluster, and returns its entry in a list of founders.
-async fn founder(lab: &mut Lab, id: u64) -> Member {
-    let started = lab.stranger(id, None).await;
-    Member {
-        name: format!("node{id}"),
-        peer_addr: started.peer_addr,
-        api_url: started.api_url,
-        ..Member::default()
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn only_distinct_nodes_that_are_in_no_cluster_found_one() {
     let mut lab = Lab::new(2, 10_000);
-    let one = founder(&mut lab, 1).await;
-    let two = founder(&mut lab, 2).await;
-    let identity = ClusterIdentity {
-        cluster_id: CLUSTER,
-        network: "test".to_owned(),
-        genesis_validators_root: GENESIS,
-    };
-
+    lab.stranger(1, None).await;
+    lab.stranger(2, None).await;
+    let [one, two] = [1, 2].map(|id| lab.member(id));
     lab.initialise(&[1]).await;
 
     for (other, reason) in [
@@ -330,7 +314,7 @@ async fn only_distinct_nodes_that_are_in_no_cluster_found_one() {
         ((1, one), "node 2 is not a member of this cluster"),
     ] {
         let list = BTreeMap::from([(2, two.clone()), other]);
-        let refused = lab.cluster(2).initialise(list, identity.clone()).await;
+        let refused = lab.cluster(2).initialise(list, cluster_identity()).await;
         assert!(
             matches!(&refused, Err(InitialiseError::Members(why)) if why.contains(reason)),
             "{reason}: {refused:?}"

@@ -420,22 +420,19 @@ impl Lab {
         self.import_key().await;
     }
 
+    /// A node's entry in a list of founders.
+    pub fn member(&self, id: u64) -> Member {
+        self.members[&id].clone()
+    }
+
     async fn form(&self, members: &[u64]) {
-        let members: BTreeMap<_, _> = members
-            .iter()
-            .map(|id| (*id, self.members[id].clone()))
-            .collect();
-        let identity = ClusterIdentity {
-            cluster_id: CLUSTER,
-            network: "test".to_owned(),
-            genesis_validators_root: GENESIS,
-        };
+        let members: BTreeMap<_, _> = members.iter().map(|id| (*id, self.member(*id))).collect();
 
         let (began, mut is_repeated) = (Instant::now(), false);
         loop {
             match self.nodes[&1]
                 .cluster
-                .initialise(members.clone(), identity.clone())
+                .initialise(members.clone(), cluster_identity())
                 .await
             {
                 Ok(()) => break,
@@ -523,6 +520,15 @@ async fn until_newest_rules(cluster: &Committer) {
         cluster.read(|state| state.instance().is_some())
     })
     .await;
+}
+
+/// What every lab's cluster is formed with.
+pub fn cluster_identity() -> ClusterIdentity {
+    ClusterIdentity {
+        cluster_id: CLUSTER,
+        network: "test".to_owned(),
+        genesis_validators_root: GENESIS,
+    }
 }
 
 /// Timers under which a leader stays leader although a loaded machine keeps it silent for seconds,
