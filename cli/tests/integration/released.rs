@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 4] = ["3fdeff2", "babbffb0", "fe570577", "45e3510c"];
+const RELEASES: [&str; 5] = ["3fdeff2", "babbffb0", "fe570577", "45e3510c", "c0766c5c"];
 
 /// The members' addresses are part of the stored data, so they lie outside the ports that other
 /// tests reserve.

@@ -29,7 +29,7 @@ use std::fs;
 use std::path::Path;
 
 /// The first is a candidate for 0.3.0.
-const RELEASES: [&str; 1] = ["da69325b"];
+const RELEASES: [&str; 2] = ["da69325b", "c0766c5c"];
 const SUFFIX: &str = ".shares.tar.xz";
 
 /// The members' addresses are part of the stored data.
