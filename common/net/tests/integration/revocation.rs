@@ -10,7 +10,7 @@ use crate::support::crl::List;
 use crate::support::pki::{Identity, LONG, Pki};
 use crate::support::{Open, config, echo, logs, open, open_with, visit};
 use bytes::Bytes;
-use consigner_net::tls::{ALPN_API, ClientAuth, ListenerTls, StaleCrl};
+use consigner_net::tls::{ALPN_API, ClientAuth, ClientTrust, ListenerTls, StaleCrl};
 use consigner_net::tls::{ALPN_PEER, OutgoingTls};
 use consigner_net::{
     ClientTls, HttpsClient, PeerChannel, ReloadableClientTls, ReloadableTls, TlsError,
@@ -29,6 +29,13 @@ fn listener_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
         crls,
         ..pki.server_files().into()
     }
+}
+
+fn trust_in_both(one: &Pki, two: &Pki) -> ClientTrust {
+    let file = one.dir.path().join("both.pem");
+    let bundle = [one, two].map(|pki| std::fs::read_to_string(&pki.ca_file).unwrap());
+    std::fs::write(&file, bundle.concat()).unwrap();
+    ClientTrust::Ca(file)
 }
 
 fn load(tls: ListenerTls) -> Result<Arc<ReloadableTls>, TlsError> {
@@ -116,13 +123,8 @@ async fn an_optional_certificate_that_is_revoked_is_refused_and_none_is_not() {
 #[tokio::test]
 async fn lists_of_several_cas_come_in_several_files_or_in_one() {
     let (one, two) = (Pki::named("one"), Pki::named("two"));
-    let both = one.dir.path().join("both.pem");
-    let bundle = [&one, &two]
-        .map(|pki| std::fs::read_to_string(&pki.ca_file).unwrap())
-        .concat();
-    std::fs::write(&both, bundle).unwrap();
     let mut tls = listener_tls(&one, Vec::new());
-    tls.trust = consigner_net::tls::ClientTrust::Ca(both);
+    tls.trust = trust_in_both(&one, &two);
 
     let lists = [one.crl_pem(&List::of(&[1])), two.crl_pem(&List::of(&[2]))];
     let joined = one.dir.path().join("joined.pem");
@@ -161,6 +163,27 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
             assert_eq!(visited.is_ok(), *is_good, "{:?}", identity.cert);
         }
     }
+}
+
+#[tokio::test]
+async fn the_clients_of_a_ca_without_a_list_are_refused_if_another_ca_has_one() {
+    let (listed, unlisted) = (Pki::named("listed"), Pki::named("unlisted"));
+    let mut tls = listener_tls(&listed, vec![listed.crl("crl.pem", &List::of(&[]))]);
+    tls.trust = trust_in_both(&listed, &unlisted);
+    let server = open(config("list-missing", Some(load(tls).unwrap()))).await;
+
+    let enter = async |pki: &Pki| {
+        let identity = pki.issue("visitor");
+        visit(server.addr, listed.raw_client(Some(&identity), &[&TLS13])).await
+    };
+    enter(&listed).await.expect("its list revokes nothing");
+    enter(&unlisted).await.expect_err("it may be revoked");
+
+    until("the advice", async || {
+        let warnings = logs::warnings("list-missing");
+        warnings.concat().contains("no revocation list of")
+    })
+    .await;
 }
 
 #[tokio::test]
