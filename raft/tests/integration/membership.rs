@@ -301,6 +301,30 @@ async fn a_learner_is_not_replaced_but_removed_and_its_id_is_retired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_eighth_node_may_learn_but_not_vote() {
+    let mut lab = Lab::steady(7, 10_000).await;
+    let leader = lab.cluster(lab.leader().await).clone();
+    let voter = lab.newcomer(8, true).await;
+    let learner = AddMember {
+        promote: false,
+        ..voter.clone()
+    };
+
+    let added = leader.change(Change::Add(voter)).await;
+    assert_eq!(refusal(added), MembershipRefusal::TooManyVoters);
+
+    leader.change(Change::Add(learner)).await.unwrap();
+    let promoted = leader
+        .change(Change::Promote {
+            node: 8,
+            catch_up: DEADLINE,
+        })
+        .await;
+    assert_eq!(refusal(promoted), MembershipRefusal::TooManyVoters);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_distinct_nodes_that_are_in_no_cluster_found_one() {
     let mut lab = Lab::new(2, 10_000);
     lab.stranger(1, None).await;
