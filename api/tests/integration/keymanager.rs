@@ -589,6 +589,29 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn no_history_leaves_until_every_node_has_confirmed_the_deletion() {
+    let (nodes, root) = three().await;
+    let manager = nodes[0].manager();
+    let names = keys(&secrets(1));
+    let past = history(root, &names, 11_000_000, EPOCH - 10, EPOCH - 9);
+    let answer = import(&manager, &import_of(&secrets(1), Some(&past))).await;
+    assert_eq!(statuses(&answer.json()), ["imported"]);
+
+    let delay = nodes[2].keyring_delay.lock().await;
+    let answer = delete_keys(KEYSTORES, &names).through(&manager).await;
+    assert_eq!(answer.status, 503, "{}", answer.body);
+    for part in ["do not sign with the keys elsewhere yet", "node 3"] {
+        assert!(answer.body.contains(part), "{}", answer.body);
+    }
+
+    drop(delay);
+    let (statuses, exported) = delete(&manager, &names).await;
+    assert_eq!(statuses, ["not_active"]);
+    assert_eq!(exported["data"][0]["pubkey"], json!(names[0]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_password_of_any_length_costs_no_memory() {
     let (node, _) = empty().await;
     let (longest, longer) = ("x".repeat(4096), "x".repeat(4097));

@@ -19,7 +19,7 @@ use consigner_net::{
     HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate,
     ReloadableTls,
 };
-use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, Member, Timing};
+use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, Member, OnSettle, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Network, Outcome, PublicKey, Root, SealedKey};
@@ -80,6 +80,8 @@ pub struct Node {
     /// For changes that no handler can make.
     pub committer: Committer,
     keys: NodeKeys,
+    /// While this is locked, the node does not confirm that its keyring has followed a change.
+    pub keyring_delay: Arc<tokio::sync::Mutex<()>>,
     pub router: MethodRouter,
     pub member: Member,
     pub site: Arc<Site>,
@@ -283,6 +285,17 @@ impl Ask {
     }
 }
 
+fn delayed(on_settle: OnSettle, delay: Arc<tokio::sync::Mutex<()>>) -> OnSettle {
+    Arc::new(move || {
+        let delay = delay.clone();
+        let settled = on_settle();
+        Box::pin(async move {
+            drop(delay.lock().await);
+            settled.await;
+        })
+    })
+}
+
 impl Site {
     pub fn new(network: Network, root: Root) -> Arc<Self> {
         let dir = tempfile::tempdir().unwrap();
@@ -360,6 +373,7 @@ impl Site {
                 .run_until_cancelled_owned(keys.clone().keep_opening()),
         );
 
+        let keyring_delay = Arc::new(tokio::sync::Mutex::new(()));
         let described = keys.clone();
         let options = ClusterOptions {
             node_id: id,
@@ -374,7 +388,7 @@ impl Site {
             outbox: consigner_raft::OutboxOptions::default(),
             on_keys: keys.on_keys(),
             on_keyholder_call: None,
-            on_settle: keys.on_settle(),
+            on_settle: delayed(keys.on_settle(), keyring_delay.clone()),
             on_policy: Arc::new(|_| {}),
             describe: Arc::new(move || described.describe()),
             join_token: Arc::new(|| None),
@@ -401,6 +415,7 @@ impl Site {
         Node {
             committer,
             keys,
+            keyring_delay,
             router: router(app.clone()),
             app,
             member,
