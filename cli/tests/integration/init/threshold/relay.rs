@@ -35,7 +35,12 @@ pub struct Relay {
 
 impl Relay {
     pub async fn to(site: &Site, place: u16) -> Arc<Self> {
-        let listener = listen_as(site, place, "127.0.0.1:0").await;
+        Self::posing_as(site, place, place).await
+    }
+
+    /// Has the certificate of the host at `own_place`, and the answers of the one at `place`.
+    pub async fn posing_as(site: &Site, own_place: u16, place: u16) -> Arc<Self> {
+        let listener = listen_as(site, own_place, "127.0.0.1:0").await;
         let relay = Arc::new(Self {
             address: listener.local_addr().to_string(),
             bodies: Mutex::default(),

@@ -1,6 +1,7 @@
 //! What the commands say while holders lack shares or refuse, and what a repair does about it.
 
 use super::cluster::{Cluster, IMPORT};
+use super::relay::Relay;
 use crate::common::{START, patiently};
 use crate::init::site::assert_says;
 use consigner_api::wire::{HOLDERS_STOPPED, path};
@@ -129,6 +130,25 @@ async fn a_repair_adds_no_key_whatever_the_folder_and_the_log_have() {
     assert_says(
         &cluster.site.ends(3, LIST),
         &["the number of keys is unknown", "node4"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_holder_and_its_copy_do_not_count_as_two() {
+    let cluster = cluster_with(1);
+    let site = &cluster.site;
+    let copy = Relay::posing_as(site, 4, 3).await;
+    let host = site.host(4);
+    site.shell(&format!(
+        "sed -i s/{host}/{}/ cluster/admin/*",
+        copy.address
+    ));
+
+    let refused = site.ends(1, IMPORT);
+    assert_says(
+        &refused,
+        &["nothing was sent", "replace the host that is a copy"],
     );
 }
 
