@@ -7,7 +7,10 @@ pub(crate) mod moves;
 pub(crate) mod web3signer;
 
 use crate::common::{attestation, consigner, deployment, mainnet, patiently, start_dev};
+use consigner_api::wire::{Data, ImportedHistory};
 use consigner_dev::signing::{Signed, public_keys};
+use consigner_keys::development::interop_secret;
+use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;
@@ -103,6 +106,59 @@ fn assert_schema(text: &[u8]) {
     }
 
     Interchange::parse(text).unwrap();
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_file_too_large_for_a_node_keeps_its_newest_records_and_its_warnings() {
+    /// With their roots, these take more than the 200 MiB that the command sends at most.
+    const VOTES: u64 = 1_800_000;
+
+    let dir = tempfile::tempdir().unwrap();
+    let _dev = dev(dir.path());
+    let [busy, doubled, idle] = [0, 1, 2].map(|number| interop_secret(number).public_key());
+
+    let entry = |key, votes: String| {
+        format!(r#"{{"pubkey":"{key}","signed_blocks":[],"signed_attestations":[{votes}]}}"#)
+    };
+    let vote = |target: u64, root: u64| {
+        let source = target - 1;
+        format!(
+            r#"{{"source_epoch":"{source}","target_epoch":"{target}","signing_root":"0x{root:064x}"}}"#
+        )
+    };
+    let many = Vec::from_iter((1..=VOTES).map(|target| vote(target, 1)));
+    let entries = [
+        entry(busy, many.join(",")),
+        entry(doubled, [vote(5, 1), vote(5, 2), vote(9, 1)].join(",")),
+        entry(idle, String::new()),
+    ];
+    let root = mainnet().network().genesis_validators_root();
+    let metadata = json!({"interchange_format_version": "5", "genesis_validators_root": root});
+    let file = dir.path().join("large.json");
+    let text = format!(
+        r#"{{"metadata":{metadata},"data":[{}]}}"#,
+        entries.join(",")
+    );
+    std::fs::write(&file, text).unwrap();
+
+    let from = file.to_str().unwrap();
+    let arguments = ["import", "--allow-future", "--json", "--from", from];
+    let (exit, stdout, stderr) = history(dir.path(), &arguments);
+    assert!(
+        exit == 3
+            && stderr.contains("the file is large")
+            && stderr.contains("no record at all of 1"),
+        "{exit} {stderr}"
+    );
+
+    let report: Data<ImportedHistory> = serde_json::from_str(&stdout).unwrap();
+    let line_of = |key: PublicKey| {
+        let line = report.data.iter().find(|it| it.pubkey == key.to_string());
+        line.map(|it| (it.target_epoch.clone().unwrap(), it.two_signers))
+    };
+    assert_eq!(line_of(busy), Some((VOTES.to_string(), false)));
+    assert_eq!(line_of(doubled), Some(("9".to_owned(), true)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

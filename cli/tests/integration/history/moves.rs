@@ -474,6 +474,46 @@ async fn if_one_key_was_live_beyond_its_history_all_move_only_with_a_flag_and_a_
     assert_eq!(with_floor, site.keys.len(), "{printed}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
+async fn a_move_refuses_another_chain_and_ends_signing_in_both_places() {
+    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let postgres = Postgres::start(server.path());
+    let _dev = dev(dir.path());
+    let site = Arc::new(Site::new(dir.path(), files.path(), postgres));
+    let sql = |statement: &str| site.postgres.sql(DATABASE, statement);
+    let enabled = || sql("SELECT count(*) FROM validators WHERE enabled");
+    let flags = Vec::from_iter(site.source.iter().map(String::as_str).chain(["--yes"]));
+    sql(&create_moves_table());
+
+    let our_root = sql("SELECT genesis_validators_root FROM metadata");
+    sql("UPDATE metadata SET genesis_validators_root = sha256('another chain')");
+    let (code, printed) = site.run("take-over", &flags);
+    assert!(
+        code == 1 && printed.contains("database belongs to the chain"),
+        "{code} {printed}"
+    );
+    assert_eq!(enabled().trim(), "5");
+
+    sql(&format!(
+        "UPDATE metadata SET genesis_validators_root = '{}'",
+        our_root.trim()
+    ));
+    let (code, printed) = site.run("take-over", &flags);
+    assert_eq!(code, 0, "{printed}");
+
+    // Somebody enables a key by hand, and both sign a different vote with it.
+    sql("UPDATE validators SET enabled = true WHERE id = 1");
+    assert_eq!(site.attest(0).await, site.all(0));
+    let (_, printed) = site.run("take-over", &flags);
+    for warning in ["CAN SIGN IN BOTH PLACES NOW", "two signers ran"] {
+        assert!(printed.contains(warning), "{printed}");
+    }
+
+    site.attest(1).await;
+    assert!(site.signed_there().is_disjoint(&site.all(1)), "{printed}");
+}
+
 /// What the owner of the database runs before the first move.
 pub fn create_moves_table() -> String {
     format!(
