@@ -2,7 +2,7 @@
 //!
 //! | variable | names |
 //! |---|---|
-//! | `CONSIGNER_VM_KERNEL` | a kernel, such as that of Debian's `linux-image-cloud-amd64` |
+//! | `CONSIGNER_VM_KERNEL` | a kernel with virtio and FUSE built in, such as `linux-image-cloud-amd64` 6.12 |
 //! | `CONSIGNER_VM_MODULES` | directories with its modules, separated by `:`; the first find counts |
 //! | `CONSIGNER_VM_QEMU`, `CONSIGNER_VM_VSOCK` | `qemu-system-x86_64` and `vhost-device-vsock`, unless on the `PATH` |
 //! | `CONSIGNER_VM_PROGRAM` | optional: the `consigner-enclave` of `deploy/enclave/build` |
