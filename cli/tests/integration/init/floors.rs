@@ -13,7 +13,7 @@ use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::{eventually, until};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -406,7 +406,9 @@ async fn such_disks_wait_for_the_clock_of_a_node_that_alone_has_an_entry() {
     let mut cluster = OldCluster::new().await;
     let settled_end = cluster.log_ends().await[2];
     for follower in ["node1", "node2"] {
-        cluster.site.process(follower).signal(Signal::STOP);
+        let process = cluster.site.process(follower);
+        process.signal(Signal::STOP);
+        waitpid(Some(Pid::from_child(process)), WaitOptions::UNTRACED).unwrap();
     }
 
     let client = cluster.client(3);
