@@ -2,11 +2,11 @@
 //! beacon node, and what the operator is told.
 
 use super::beacon::Beacon;
-use super::site::{Site, assert_says, ended, history_until};
+use super::site::{Site, assert_says, ended, history_until, until_lists_a_key};
 use crate::common::{mainnet, patiently};
 use consigner_base::time::now_ms;
 use consigner_client::{ClusterClient, admin, keys};
-use consigner_dev::signing::{Duty, Signed, Vote, public_keys, sign};
+use consigner_dev::signing::{Duty, Signed, Vote, sign};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
@@ -374,13 +374,7 @@ impl OldCluster {
     }
 
     async fn assert_has_a_floor(&self) {
-        let client = self.client(1);
-        until("a key", async || {
-            public_keys(&client)
-                .await
-                .is_ok_and(|keys| !keys.is_empty())
-        })
-        .await;
+        until_lists_a_key(&self.client(1)).await;
 
         let epoch = current_epoch();
         let verdict = vote(&self.site, self.key, epoch - 1, epoch).await;
@@ -399,10 +393,10 @@ async fn disks_from_before_the_gap_rule_get_their_floor_although_one_clock_is_wr
     cluster.assert_has_a_floor().await;
 }
 
-/// The others cannot tell that entry from a record that they have lost, and no gap rule covers it.
+/// The others cannot tell its last entry from a record that they have lost, and no gap rule covers it.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
-async fn such_disks_wait_for_the_clock_of_a_node_that_alone_has_an_entry() {
+async fn disks_from_before_the_gap_rule_wait_for_the_clock_of_the_node_with_the_longest_log() {
     let mut cluster = OldCluster::new().await;
     let settled_end = cluster.log_ends().await[2];
     for follower in ["node1", "node2"] {

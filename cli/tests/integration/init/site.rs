@@ -198,12 +198,7 @@ impl Site {
 
     pub async fn assert_signs(&self, client: &str, host: &str) {
         let client = self.client(&format!("clients/{client}"), host);
-        until("a key", async || {
-            public_keys(&client)
-                .await
-                .is_ok_and(|keys| !keys.is_empty())
-        })
-        .await;
+        until_lists_a_key(&client).await;
 
         let chain = mainnet();
         let duty = Duty {
@@ -274,6 +269,13 @@ impl Drop for Site {
             }
         }
     }
+}
+
+pub async fn until_lists_a_key(client: &ClusterClient) {
+    until("a key", async || {
+        public_keys(client).await.is_ok_and(|keys| !keys.is_empty())
+    })
+    .await;
 }
 
 /// An interchange file in which these validators of mainnet have last voted in this epoch.
