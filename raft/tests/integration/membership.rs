@@ -329,7 +329,8 @@ async fn only_distinct_nodes_that_are_in_no_cluster_found_one() {
     let mut lab = Lab::new(2, 10_000);
     lab.stranger(1, None).await;
     lab.stranger(2, None).await;
-    let [one, two] = [1, 2].map(|id| lab.member(id));
+    let one = lab.member(1);
+    let two = lab.member(2);
     lab.initialise(&[1]).await;
 
     for (other, reason) in [
