@@ -514,6 +514,43 @@ async fn a_move_refuses_another_chain_and_ends_signing_in_both_places() {
     assert!(site.signed_there().is_disjoint(&site.all(1)), "{printed}");
 }
 
+/// Somebody enables the last validator again while its import is under way. The first attempt of
+/// each batch then fails at its end, when the cluster has the keys. A retry deletes no row.
+const SPOIL_FIRST_ATTEMPTS: &str = "
+CREATE FUNCTION spoil() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF TG_OP = 'DELETE' THEN
+        RAISE 'the database fails';
+    END IF;
+    UPDATE validators SET enabled = true WHERE id = 5;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER spoil AFTER UPDATE OF asked_at OR DELETE ON consigner_moves EXECUTE FUNCTION spoil()";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
+async fn after_an_attempt_with_an_unknown_outcome_the_cluster_may_have_every_key() {
+    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let postgres = Postgres::start(server.path());
+    let _dev = dev(dir.path());
+    let site = Site::new(dir.path(), files.path(), postgres);
+    let sql = |statement: &str| site.postgres.sql(DATABASE, statement);
+    sql(&create_moves_table());
+    sql(SPOIL_FIRST_ATTEMPTS);
+
+    let flags = Vec::from_iter(site.source.iter().map(String::as_str).chain(["--yes"]));
+    let (code, printed) = site.run("take-over", &flags);
+
+    assert!(code == 3 && printed.contains("4 moved"), "{code} {printed}");
+    let enabled_key = site.keys[4].to_string();
+    let line = printed.lines().find(|line| line.contains(&enabled_key));
+    assert!(line.unwrap().contains("MAY SIGN IN BOTH"), "{printed}");
+
+    // A hand-back reads these, and waits for an import that may still arrive.
+    let asked = sql("SELECT count(asked_at) FROM consigner_moves");
+    assert_eq!(asked.trim(), "5");
+}
+
 /// What the owner of the database runs before the first move.
 pub fn create_moves_table() -> String {
     format!(
