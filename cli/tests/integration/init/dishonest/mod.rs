@@ -7,12 +7,16 @@ use super::threshold::cluster::{Cluster, IMPORT};
 use crate::common::{START, binary, patiently};
 use bytes::Bytes;
 use consigner_api::wire::path;
+use consigner_base::error::one_line;
 use consigner_base::time::{now_ms, now_secs};
 use consigner_client::keys::{self, ImportTerms};
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_dev::dishonest::{Attempt, DishonestMember, Offence};
-use consigner_dev::signing::Duty;
-use consigner_keys::keyholder::shares::{Declined, Order, OrderAnswer, Partials, Questions};
+use consigner_dev::signing::{Duty, Signed};
+use consigner_keys::SignPriority;
+use consigner_keys::keyholder::shares::{
+    Declined, Order, OrderAnswer, Partials, QUESTIONS_MAX, Questions,
+};
 use consigner_net::ClientTls;
 use consigner_rules::command::proposal;
 use consigner_rules::interchange::Interchange;
@@ -77,6 +81,7 @@ async fn with_three_of_four_a_dishonest_member_gets_no_key_and_no_slashable_pair
         // Its own share has signed, and so has the holder that never saw the first message.
         assert_eq!((rival.partials.len(), rival.signature()), (2, None));
     }
+    intrusion.too_many_questions_get_no_answer().await;
     intrusion.wrong_answers_reach_no_client().await;
 
     let liar = Liar::serve(
@@ -103,6 +108,27 @@ async fn with_three_of_four_a_dishonest_member_gets_no_key_and_no_slashable_pair
     let token = intrusion.rewrite_policy().await;
     intrusion.gives_no_orders(&token, &liar.seen().orders).await;
     intrusion.gets_nothing_that_outlasts_it().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_client_is_refused_the_rival_of_a_vote_that_only_the_holders_know() {
+    let intrusion = Intrusion::begin(4).await;
+    let Intrusion { cluster, key, .. } = &intrusion;
+    let client = cluster.validator(2);
+    until("the log's floor passes", async || {
+        let vote = cluster.vote(cluster.keys()[1], cluster.epoch(), 1);
+        matches!(patiently(&client, &vote).await, Signed::Signature(_))
+    })
+    .await;
+
+    let target = cluster.epoch();
+    let hidden = intrusion.attempt(&cluster.vote(*key, target, 1).body);
+    intrusion.sign_secretly(hidden).await;
+
+    // Not 503, which the client would repeat.
+    let answer = patiently(&client, &cluster.vote(*key, target, 2)).await;
+    assert_says(&answer.to_string(), &["412", "the holders' own records"]);
 }
 
 struct Intrusion {
@@ -273,6 +299,20 @@ impl Intrusion {
         for refusal in self.refusals_of(&mut attempt).await {
             assert_eq!(refusal, Declined::Forbidden(Forbidden::Other));
         }
+    }
+
+    async fn too_many_questions_get_no_answer(&self) {
+        let attempt = self.attempt(&self.cluster.chain.randao(0));
+        let questions = Questions {
+            priority: SignPriority::default(),
+            messages: vec![(self.key, attempt.message); QUESTIONS_MAX + 1],
+        };
+
+        let member = &self.member.cluster;
+        let (node, holder) = &member.other_members()[0];
+        let answer = member.ask_holder((*node, holder), codec::encode(&questions));
+        let error = answer.await.unwrap_err();
+        assert_says(&one_line(&error), &["a holder takes at most"]);
     }
 
     /// It answers every question with its true partial signature of an earlier message.
