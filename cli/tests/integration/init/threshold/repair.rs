@@ -5,9 +5,10 @@ use super::relay::Relay;
 use crate::common::{START, patiently};
 use crate::init::site::assert_says;
 use consigner_api::wire::{HOLDERS_STOPPED, path};
+use consigner_base::error::one_line;
 use consigner_client::keys::{self, IdleFor};
 use consigner_dev::signing::{Duty, Vote, sign};
-use consigner_keys::keyholder::shares::LISTED_KEYS_MAX;
+use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::until;
 use serde_json::{Value, json};
@@ -150,6 +151,34 @@ async fn a_holder_and_its_copy_do_not_count_as_two() {
         &refused,
         &["nothing was sent", "replace the host that is a copy"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_restarted_holder_reports_nothing_until_others_vouch_for_its_disk() {
+    let mut cluster = cluster_with(1);
+    let key = cluster.keys()[0];
+    for node in cluster.nodes() {
+        cluster.kill(&node);
+    }
+
+    cluster.site.start("node1");
+    let admin = cluster.admin();
+    let inspection = Order::Inspect {
+        keys: vec![key],
+        rewrap: false,
+    };
+    until("the reason for its silence", async || {
+        let answer = admin.post::<Value>(path::HOLDER, &inspection).await;
+        one_line(&answer.unwrap_err()).contains("vouch for its disk")
+    })
+    .await;
+
+    for node in &cluster.nodes()[1..] {
+        cluster.site.start(node);
+    }
+    cluster.until_ready();
+    assert_eq!(at_holders(&cluster, key).await, [(true, false); 4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
