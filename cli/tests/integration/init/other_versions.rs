@@ -2,6 +2,7 @@
 
 use super::running::formed_alone;
 use super::site::{Site, assert_says, ended};
+use super::threshold::life::printed_commands;
 use consigner_testkit::wait::eventually;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -14,22 +15,50 @@ fn next_release(site: &Site, line: &str) -> Command {
     command
 }
 
-#[test]
-#[ignore = "needs bash"]
-fn the_backup_of_a_newer_cluster_is_saved_and_costs_no_older_one() {
-    let mut site = formed_alone("", |_| ());
-    site.write("pass", "a passphrase for the test");
-    let older = "backups/backup-2020-01-01T000000Z.consigner";
-    site.shell(&format!("mkdir backups; touch {older}"));
+fn upgrade(site: &mut Site, node: &str) {
+    site.kill(node);
+    let mut run = next_release(site, &format!("run --config cluster/{node}/consigner.yaml"));
+    site.spawn(node, &mut run);
+}
 
-    site.kill("node1");
-    let mut run = next_release(&site, "run --config cluster/node1/consigner.yaml");
-    site.spawn("node1", &mut run);
+/// One node, whose rules this version does not know.
+fn newer_cluster() -> Site {
+    let mut site = formed_alone("", |_| ());
+    upgrade(&mut site, "node1");
     let raised = format!("{0} of {0}", consigner_rules::RULES_VERSION + 1);
     eventually("the next rules", || {
         let status = site.ends(0, "cluster status --wait 2min");
         status.contains(&raised).then_some(())
     });
+    site
+}
+
+#[test]
+#[ignore = "needs bash"]
+fn a_node_joins_a_newer_cluster_only_after_its_upgrade() {
+    let mut site = newer_cluster();
+    let steps = site.ends(0, &format!("init node --dir cluster {}", site.host(2)));
+    let commands = Vec::from_iter(printed_commands(&steps));
+    let [token, _run, add] = &commands[..] else {
+        panic!("{steps}")
+    };
+    site.ends(0, token);
+    site.start("node2");
+
+    assert_says(&site.ends(1, add), &["supports rules", "upgrade the node"]);
+
+    // The refusal has used up neither its id nor its token.
+    upgrade(&mut site, "node2");
+    site.ends(0, add);
+}
+
+#[test]
+#[ignore = "needs bash"]
+fn the_backup_of_a_newer_cluster_is_saved_and_costs_no_older_one() {
+    let site = newer_cluster();
+    site.write("pass", "a passphrase for the test");
+    let older = "backups/backup-2020-01-01T000000Z.consigner";
+    site.shell(&format!("mkdir backups; touch {older}"));
 
     let backup = "cluster backup --to backups --keep 1 --passphrase-file pass";
     let said = site.ends(0, backup);
