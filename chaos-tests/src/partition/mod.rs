@@ -135,7 +135,7 @@ impl Options {
             .faults
             .iter()
             .flat_map(|episode| &episode.0)
-            .find_map(|kind| kind.obstacle(self.nodes, self.uses_threshold));
+            .find_map(|kind| kind.obstacle(self));
         obstacle.map_or(Ok(()), |reason| Err(Error::Refused(reason.to_owned())))
     }
 }
@@ -252,8 +252,7 @@ async fn play(
     let end = site.now() + Duration::from_secs(60 * options.minutes);
     let has_criu = host::has_criu().await;
     let (clock, is_drawn) = (*site.recorder.history().clock(), options.faults.is_empty());
-    let drawn = plan::draw(options.seed, options.nodes, options.uses_threshold)
-        .take_while(|_| is_drawn && clock.now() < end);
+    let drawn = plan::draw(options).take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
 
     site.hold().await;

@@ -1,5 +1,6 @@
 //! Which faults a seed plays, and in which order.
 
+use super::Options;
 use crate::rng::Rng;
 use clap::ValueEnum;
 use std::fmt;
@@ -81,16 +82,21 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Why such a cluster cannot play it.
-    pub(super) fn obstacle(self, nodes: u64, uses_threshold: bool) -> Option<&'static str> {
-        if uses_threshold && matches!(self, Self::Shrink | Self::SecondCluster) {
+    /// Why the cluster of this run cannot play it.
+    pub(super) fn obstacle(self, options: &Options) -> Option<&'static str> {
+        if options.uses_threshold && matches!(self, Self::Shrink | Self::SecondCluster) {
             return Some("a cluster of one node cannot sign with shares; leave out --threshold");
         }
-        if !uses_threshold && self == Self::KillKeyholder {
+        if !options.uses_threshold && self == Self::KillKeyholder {
             return Some("`kill-keyholder` needs --threshold");
         }
+        if options.uses_keyholder && self == Self::Revert {
+            return Some(
+                "CRIU cannot save a sandboxed keyholder; leave out --keyholder and --threshold",
+            );
+        }
 
-        (self == Self::Ring && nodes < 4)
+        (self == Self::Ring && options.nodes < 4)
             .then_some("a ring of three nodes has every link; use --nodes 5")
     }
 }
@@ -140,15 +146,15 @@ pub(super) fn join(items: &[impl ToString], separator: &str) -> String {
 }
 
 /// Endless episodes, dealt like cards: no kind repeats before every kind has come.
-pub(super) fn draw(seed: u64, nodes: u64, uses_threshold: bool) -> impl Iterator<Item = Episode> {
-    let mut rng = Rng::new(seed);
+pub(super) fn draw(options: &Options) -> impl Iterator<Item = Episode> {
+    let mut rng = Rng::new(options.seed);
     let mut deck = Vec::new();
     std::iter::repeat_with(move || {
         if deck.is_empty() {
             deck.extend(
                 Kind::value_variants()
                     .iter()
-                    .filter(|kind| kind.obstacle(nodes, uses_threshold).is_none()),
+                    .filter(|kind| kind.obstacle(options).is_none()),
             );
             rng.shuffle(&mut deck);
         }
@@ -164,12 +170,26 @@ pub(super) fn draw(seed: u64, nodes: u64, uses_threshold: bool) -> impl Iterator
 mod tests {
     use super::*;
 
+    fn first_episodes(seed: u64, nodes: u64, uses_threshold: bool) -> Vec<Episode> {
+        let options = Options {
+            seed,
+            nodes,
+            minutes: 1,
+            faults: Vec::new(),
+            uses_keyholder: uses_threshold,
+            uses_threshold,
+            binary: "consigner".into(),
+        };
+        draw(&options).take(100).collect()
+    }
+
     #[test]
     fn a_seed_repeats_itself_and_plays_every_kind_before_any_twice() {
         let mut all = Kind::value_variants().to_vec();
         all.retain(|kind| *kind != Kind::KillKeyholder);
         let first = |seed| {
-            draw(seed, 5, false)
+            first_episodes(seed, 5, false)
+                .into_iter()
                 .flat_map(|episode| episode.0)
                 .take(all.len())
         };
@@ -178,17 +198,21 @@ mod tests {
         let mut kinds: Vec<Kind> = first(7).collect();
         kinds.sort_unstable();
         assert_eq!(kinds, all);
+    }
 
-        assert!(
-            draw(7, 3, false)
-                .take(100)
-                .all(|episode| !episode.0.contains(&Kind::Ring))
-        );
+    #[test]
+    fn a_seed_plays_nothing_that_its_cluster_cannot() {
+        for (episodes, kind) in [
+            (first_episodes(7, 3, false), Kind::Ring),
+            (first_episodes(7, 4, true), Kind::Revert),
+        ] {
+            assert!(episodes.iter().all(|it| !it.0.contains(&kind)), "{kind}");
+        }
     }
 
     #[test]
     fn an_episode_is_read_as_it_is_printed() {
-        for episode in draw(1, 5, true).take(30) {
+        for episode in first_episodes(1, 5, true) {
             assert_eq!(episode.to_string().parse(), Ok(episode));
         }
     }

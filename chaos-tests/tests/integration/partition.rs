@@ -135,6 +135,7 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
         ("--nodes 3 --threshold", "must be 4 or 5"),
         ("--faults kill-keyholder", "needs --threshold"),
         ("--threshold --faults shrink", "leave out --threshold"),
+        ("--keyholder --faults revert", "leave out --keyholder"),
         ("--minutes 0", "1..=60"),
         ("--seed seven", "invalid digit"),
         ("--binary nowhere", "nowhere is not there"),
