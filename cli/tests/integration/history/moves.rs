@@ -23,6 +23,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tempfile::TempDir;
 
 /// Imitates Web3Signer's slashing check, in one transaction per validator: it signs what it has
 /// inserted.
@@ -97,22 +98,33 @@ struct Site {
     signer: ClusterClient,
     chain: Chain,
     keys: Vec<PublicKey>,
+    /// The operator's files.
+    files: TempDir,
+    /// The node's and the database's. Last, so that the database stops first.
+    _data: [TempDir; 2],
 }
 
 type Duties = BTreeSet<(PublicKey, u64)>;
 
 impl Site {
-    fn new(dir: &Path, files: &Path, postgres: Postgres) -> Self {
+    /// Starts the database and the cluster's node, which runs until it is dropped.
+    fn start<Node>(start_node: fn(&Path) -> Node) -> (Self, Node) {
+        let dir = tempfile::tempdir().unwrap();
+        let files = tempfile::tempdir().unwrap();
+        let server = tempfile::tempdir().unwrap();
+        let postgres = Postgres::start(server.path());
+        let node = start_node(dir.path());
+
         let secrets: Vec<SecretKey> = (0..5)
             .map(|number| interop_secret(2_000 + number))
             .collect();
         let write = |name: &str, text: &str| {
-            let file = files.join(name);
+            let file = files.path().join(name);
             std::fs::write(&file, text).unwrap();
             std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
         };
         write("password", "correct horse battery");
-        std::fs::create_dir(files.join("keys")).unwrap();
+        std::fs::create_dir(files.path().join("keys")).unwrap();
         for (number, secret) in secrets.iter().enumerate() {
             let password = Password::new("correct horse battery");
             let keystore = Keystore::encrypt(
@@ -130,24 +142,30 @@ impl Site {
         let root = chain.network().genesis_validators_root().unwrap();
         create_database(&postgres, root, &keys);
 
-        let signer = deployment(dir).signer(1).unwrap().following_redirects(true);
+        let signer = deployment(dir.path())
+            .signer(1)
+            .unwrap()
+            .following_redirects(true);
         let text = |path: &Path| path.to_str().unwrap().to_owned();
-        let from = text(&files.join("keys"));
-        let password = text(&files.join("password"));
+        let from = text(&files.path().join("keys"));
+        let password = text(&files.path().join("password"));
         let source = [
             "--from".to_owned(),
             from,
             "--password-file".to_owned(),
             password,
         ];
-        Self {
-            dir: text(dir),
+        let site = Self {
+            dir: text(dir.path()),
             source,
             postgres,
             signer,
             chain,
             keys,
-        }
+            files,
+            _data: [dir, server],
+        };
+        (site, node)
     }
 
     fn command(&self, name: &str, more: &[&str]) -> Command {
@@ -276,12 +294,8 @@ impl Site {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
 async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
-    let dir = tempfile::tempdir().unwrap();
-    let files = tempfile::tempdir().unwrap();
-    let server = tempfile::tempdir().unwrap();
-    let postgres = Postgres::start(server.path());
-    let _dev = dev(dir.path());
-    let site = Arc::new(Site::new(dir.path(), files.path(), postgres));
+    let (site, _node) = Site::start(dev);
+    let site = Arc::new(site);
     let source: Vec<&str> = site.source.iter().map(String::as_str).collect();
     let take_over = [&source[..], &["--yes"]].concat();
 
@@ -378,10 +392,7 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
 async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
-    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let postgres = Postgres::start(server.path());
-    let _node = production_node(dir.path());
-    let site = Site::new(dir.path(), files.path(), postgres);
+    let (site, _node) = Site::start(production_node);
 
     let epoch = site.chain.network().epoch_at_time(now_ms()).unwrap();
     let (_, ids, _) = common::output(&["cluster", "status", "--dir", &site.dir, "--wait", "2min"]);
@@ -417,7 +428,7 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
     // Two keys go to another signer before they have signed here. One is enabled again by mistake,
     // and the move of the other, which has no floor, was killed at its very end.
     let [first, last] = [0, 4].map(|number| site.keys[number].to_string());
-    let history = files.path().join("history.json");
+    let history = site.files.path().join("history.json");
     let out = format!("--slashing-protection-out={}", history.display());
     common::output(&["keys", "delete", "--dir", &site.dir, &first, &last, &out]);
     site.postgres.sql(
@@ -443,10 +454,7 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
 async fn if_one_key_was_live_beyond_its_history_all_move_only_with_a_flag_and_a_floor() {
-    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let postgres = Postgres::start(server.path());
-    let _node = production_node(dir.path());
-    let site = Site::new(dir.path(), files.path(), postgres);
+    let (site, _node) = Site::start(production_node);
     common::output(&["cluster", "status", "--dir", &site.dir, "--wait", "2min"]);
 
     let epoch = site.chain.network().epoch_at_time(now_ms()).unwrap();
@@ -477,10 +485,8 @@ async fn if_one_key_was_live_beyond_its_history_all_move_only_with_a_flag_and_a_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
 async fn a_move_refuses_another_chain_and_ends_signing_in_both_places() {
-    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let postgres = Postgres::start(server.path());
-    let _dev = dev(dir.path());
-    let site = Arc::new(Site::new(dir.path(), files.path(), postgres));
+    let (site, _node) = Site::start(dev);
+    let site = Arc::new(site);
     let sql = |statement: &str| site.postgres.sql(DATABASE, statement);
     let enabled = || sql("SELECT count(*) FROM validators WHERE enabled");
     let flags = Vec::from_iter(site.source.iter().map(String::as_str).chain(["--yes"]));
@@ -530,10 +536,7 @@ CREATE TRIGGER spoil AFTER UPDATE OF asked_at OR DELETE ON consigner_moves EXECU
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres"]
 async fn after_an_attempt_with_an_unknown_outcome_the_cluster_may_have_every_key() {
-    let [dir, files, server] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let postgres = Postgres::start(server.path());
-    let _dev = dev(dir.path());
-    let site = Site::new(dir.path(), files.path(), postgres);
+    let (site, _node) = Site::start(dev);
     let sql = |statement: &str| site.postgres.sql(DATABASE, statement);
     sql(&create_moves_table());
     sql(SPOIL_FIRST_ATTEMPTS);
