@@ -12,7 +12,7 @@ use consigner_base::time::{now_ms, now_secs};
 use consigner_client::keys::{self, ImportTerms};
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_dev::dishonest::{Attempt, DishonestMember, Offence};
-use consigner_dev::signing::{Duty, Signed};
+use consigner_dev::signing::Duty;
 use consigner_keys::SignPriority;
 use consigner_keys::keyholder::shares::{
     Declined, Order, OrderAnswer, Partials, QUESTIONS_MAX, Questions,
@@ -115,19 +115,16 @@ async fn with_three_of_four_a_dishonest_member_gets_no_key_and_no_slashable_pair
 async fn a_client_is_refused_the_rival_of_a_vote_that_only_the_holders_know() {
     let intrusion = Intrusion::begin(4).await;
     let Intrusion { cluster, key, .. } = &intrusion;
-    let client = cluster.validator(2);
-    until("the log's floor passes", async || {
-        let vote = cluster.vote(cluster.keys()[1], cluster.epoch(), 1);
-        matches!(patiently(&client, &vote).await, Signed::Signature(_))
-    })
-    .await;
+    // Until another key votes, the log's floor would refuse the rival before any holder does.
+    let other_vote = |target| cluster.vote(cluster.keys()[1], target, 1);
+    cluster.until_signs_at(2, other_vote).await;
 
     let target = cluster.epoch();
     let hidden = intrusion.attempt(&cluster.vote(*key, target, 1).body);
     intrusion.sign_secretly(hidden).await;
 
     // Not 503, which the client would repeat.
-    let answer = patiently(&client, &cluster.vote(*key, target, 2)).await;
+    let answer = patiently(&cluster.validator(2), &cluster.vote(*key, target, 2)).await;
     assert_says(&answer.to_string(), &["412", "the holders' own records"]);
 }
 

@@ -177,7 +177,11 @@ impl Cluster {
 
     /// Like [`Self::until_votes`], for any duty of the current epoch.
     pub async fn until_signs(&self, duty_in: impl Fn(Epoch) -> Duty) -> Epoch {
-        let client = self.validator(1);
+        self.until_signs_at(1, duty_in).await
+    }
+
+    pub async fn until_signs_at(&self, place: u16, duty_in: impl Fn(Epoch) -> Duty) -> Epoch {
+        let client = self.validator(place);
         let deadline = Deadline::default();
         loop {
             let epoch = self.epoch();
