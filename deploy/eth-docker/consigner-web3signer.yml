@@ -1,5 +1,6 @@
 # Consigner in Web3Signer's place, for eth-docker. See docs/getting-started/try.md.
-# Copy this file into eth-docker's folder, and set these in .env:
+# If the validator client has keys of its own, first delete them as that page says: afterwards `ethd keys` cannot see them.
+# Then copy this file into eth-docker's folder, and set these in .env:
 #   CUSTOM_FILES=consigner-web3signer.yml
 #   WEB3SIGNER=true
 # It works with or without web3signer.yml in CORE_FILES. Keep its name: `ethd keys` looks for that ending.

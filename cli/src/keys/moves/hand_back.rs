@@ -28,7 +28,10 @@ const EXAMPLES: &str = "Examples:
 
 First, all nodes stop signing with the keys. Then their signing history is written to
 Web3Signer's database, and only after that are they enabled there. Signing pauses for about a
-second. Web3Signer must already have the keystores.
+second.
+
+If Web3Signer lacks a keystore, import it there only after this command has reported the key as
+`moved` or `unchanged`. An earlier import lets both signers sign.
 
 The command may be stopped and repeated at any time.
 Exit codes: 0 every key signs in Web3Signer, 1 none does, 2 usage, 3 some do not (each is
