@@ -18,6 +18,31 @@ pub fn eventually<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
     Deadline::default().eventually(what, poll)
 }
 
+/// Makes tokio's clock leave out the time for which the machine holds this test up. Needs a runtime
+/// with one thread, whose clock is not paused yet.
+///
+/// This is for tests of timeouts over real sockets. A clock that is merely paused does not suit
+/// them, because it jumps to the next timeout whenever the test waits for a socket.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the pause between two steps of the clock, in a blocking task"
+)]
+pub fn ignore_stalls() {
+    const STEP: Duration = Duration::from_millis(2);
+    const STEP_MAX: Duration = Duration::from_millis(10);
+
+    tokio::time::pause();
+    tokio::spawn(async {
+        let mut last = Instant::now();
+        // A paused clock does not jump while a blocking task runs.
+        while let Ok(()) = tokio::task::spawn_blocking(|| std::thread::sleep(STEP)).await {
+            let passed = last.elapsed();
+            last += passed;
+            tokio::time::advance(passed.min(STEP_MAX)).await;
+        }
+    });
+}
+
 /// The time limit of one wait.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadline {
@@ -97,6 +122,20 @@ mod tests {
     fn a_wait_returns_the_first_value() {
         let mut values = [None, None, Some(7), Some(8)].into_iter();
         assert_eq!(eventually("a value", || values.next().unwrap()), 7);
+    }
+
+    #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "the stall")]
+    async fn a_stall_does_not_move_the_clock() {
+        const STALL: Duration = Duration::from_millis(100);
+        ignore_stalls();
+        let began = tokio::time::Instant::now();
+
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        std::thread::sleep(STALL);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+
+        assert!(began.elapsed() < STALL, "{:?}", began.elapsed());
     }
 
     #[test]
