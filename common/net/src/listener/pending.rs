@@ -8,9 +8,10 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// One source may hold at most `1 / SOURCE_SHARE` of the slots, so that it cannot fill the pool,
@@ -78,7 +79,7 @@ impl PendingPool {
                 Ok(slot) => return slot,
                 Err(retry_at) => tokio::select! {
                     () = slot_freed => {}
-                    () = tokio::time::sleep_until(retry_at.into()) => {}
+                    () = tokio::time::sleep_until(retry_at) => {}
                 },
             }
         }

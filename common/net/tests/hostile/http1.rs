@@ -1,10 +1,10 @@
 //! Malformed, oversized, ambiguous and slow HTTP/1.1.
 
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::pki::{LONG, Pki};
 use crate::support::{Open, config, logs, open_with, resident_mib, status};
@@ -14,7 +14,7 @@ use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 const SHORT: Duration = Duration::from_millis(300);
 
@@ -277,6 +277,7 @@ async fn oversized_heads_are_refused_before_they_are_whole() {
 
 #[tokio::test]
 async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there() {
+    ignore_stalls();
     let server = Counting::open(limited("slow-body", |limits| limits.stall_timeout = SHORT)).await;
     let begin = "POST /x HTTP/1.1\r\nHost: a\r\n";
 
@@ -306,6 +307,7 @@ async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there
 
 #[tokio::test]
 async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut() {
+    ignore_stalls();
     let two_seconds = Duration::from_secs(2);
     let limits = |limits: &mut ListenerLimits| {
         (limits.stall_timeout, limits.idle_timeout) = (two_seconds, two_seconds)
@@ -345,6 +347,7 @@ async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut(
 #[tokio::test]
 async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_meanwhile() {
     const DRIPPING: usize = 20;
+    ignore_stalls();
     let pki = Pki::new();
     let mut config = config("drip-handshake", pki.server());
     config.limits.handshake_timeout = Duration::from_secs(5);

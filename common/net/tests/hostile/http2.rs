@@ -1,7 +1,7 @@
 //! Floods and malformed frames over HTTP/2, from a caller with a valid certificate.
 
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -165,6 +165,7 @@ async fn streams_beyond_the_limit_are_refused() {
 
 #[tokio::test]
 async fn a_head_without_an_end_closes_the_connection() {
+    ignore_stalls();
     let filled = header("x", &"y".repeat(8000));
     for (name, payload) in [
         ("continuation", filled.as_slice()),
@@ -269,6 +270,7 @@ async fn a_header_list_over_the_limit_reaches_nobody() {
 
 #[tokio::test]
 async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
+    ignore_stalls();
     let server = Counting::open("zero-window", |limits| {
         limits.stall_timeout = Duration::from_secs(3)
     })

@@ -2,7 +2,7 @@
 
 use consigner_testkit::need;
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -230,6 +230,7 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
 
 #[tokio::test]
 async fn a_balancer_names_its_client() {
+    ignore_stalls();
     let pki = Pki::new();
     let allowed = rules(&["192.0.2.0/24", "127.0.0.3"]);
     let (server, refusals) = open(config("behind", pki.server()), allowed, &["127.0.0.9"]).await;
@@ -286,6 +287,7 @@ async fn a_balancer_names_its_client() {
 
 #[tokio::test]
 async fn headers_are_required_of_balancers_and_refused_from_others() {
+    ignore_stalls();
     let pki = Pki::new();
     let mut config = config("headers", pki.server());
     config.limits.first_byte_timeout = SHORT;
@@ -348,6 +350,7 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
 #[tokio::test]
 async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
     const LOCAL: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
+    ignore_stalls();
     let pki = Pki::new();
     let rules = rules(&["*"]);
     let (server, refusals) =

@@ -1,7 +1,7 @@
 //! A separate CA for administrators, beside the clients' CA.
 
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -328,6 +328,7 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
 
 #[tokio::test]
 async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
+    ignore_stalls();
     let cas = Cas::new();
     let crls = vec![
         cas.clients.crl("clients.pem", &List::of(&[])),

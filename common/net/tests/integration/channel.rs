@@ -2,10 +2,10 @@
 
 use crate::support;
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::error::Error as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::pki::{LONG, Pki};
 use crate::support::{Open, config, echo, open, open_with};
@@ -21,6 +21,7 @@ use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 const LIMIT: usize = 4 << 20;
 
@@ -56,6 +57,7 @@ async fn open_with_silence(config: ListenerOptions) -> Open {
 
 #[tokio::test]
 async fn a_call_carries_path_headers_and_body_both_ways() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open_with(
         peer_listener("call", &pki),
@@ -129,6 +131,7 @@ async fn hundreds_of_concurrent_calls_share_one_connection() {
 
 #[tokio::test]
 async fn a_restarted_server_is_found_again() {
+    ignore_stalls();
     let pki = Pki::new();
     let mut first = peer_listener("restart", &pki);
     first.addr = support::lasting();
@@ -172,6 +175,7 @@ async fn a_restarted_server_is_found_again() {
 
 #[tokio::test]
 async fn the_end_of_a_connection_is_noticed_without_a_call() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(peer_listener("closed", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
@@ -191,32 +195,31 @@ async fn the_end_of_a_connection_is_noticed_without_a_call() {
 
 #[tokio::test]
 async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open_with_silence(peer_listener("deadline", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
     let short = Duration::from_millis(50);
-    unless_held_up(async || {
-        call(&channel, b"warm").await.unwrap();
-        let before = server.counters.accepted.get();
-
-        let began = Instant::now();
-        let error = channel
-            .call("/never", &[], Bytes::new(), short, LIMIT)
-            .await
-            .expect_err("no answer");
-        let elapsed = began.elapsed();
-
-        assert!(
-            matches!(error, ChannelError::Deadline { sent: true, .. }),
-            "{error:?}"
-        );
-        assert!(!error.is_unreachable(), "it may have been processed");
-        call(&channel, b"still").await.unwrap();
-        (elapsed, server.counters.accepted.get() == before)
-    })
-    .await;
-
+    call(&channel, b"warm").await.unwrap();
     let before = server.counters.accepted.get();
+
+    let error = channel
+        .call("/never", &[], Bytes::new(), short, LIMIT)
+        .await
+        .expect_err("no answer");
+
+    assert!(
+        matches!(error, ChannelError::Deadline { sent: true, .. }),
+        "{error:?}"
+    );
+    assert!(!error.is_unreachable(), "it may have been processed");
+    call(&channel, b"still").await.unwrap();
+    assert_eq!(
+        server.counters.accepted.get(),
+        before,
+        "a short silence is no reason to reconnect"
+    );
+
     let long = SILENCE * 3 / 2;
 
     channel
@@ -238,61 +241,46 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
 /// A silence of less than this is no reason to give a connection up.
 const SILENCE: Duration = Duration::from_millis(400);
 
-/// Runs an attempt that must keep the connection unless it was silent for long. An attempt during
-/// which the machine itself stalled that long proves nothing and is repeated.
-async fn unless_held_up(attempt: impl AsyncFn() -> (Duration, bool)) {
-    for _ in 0..50 {
-        let (silence, is_kept) = attempt().await;
-        if silence < SILENCE {
-            return assert!(
-                is_kept,
-                "a silence of {silence:?} is no reason to reconnect"
-            );
-        }
-    }
-    panic!("this machine is held up for {SILENCE:?} again and again");
-}
-
 #[tokio::test]
 async fn a_slow_answer_among_others_does_not_cost_the_connection() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open_with_silence(peer_listener("among", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
-    unless_held_up(async || {
-        call(&channel, b"before").await.unwrap();
-        let before = server.counters.accepted.get();
+    call(&channel, b"before").await.unwrap();
+    let before = server.counters.accepted.get();
 
-        let slow = tokio::spawn({
-            let channel = channel.clone();
-            async move {
-                channel
-                    .call(
-                        "/never",
-                        &[],
-                        Bytes::new(),
-                        Duration::from_millis(400),
-                        LIMIT,
-                    )
-                    .await
-            }
-        });
-
-        let mut longest = Duration::ZERO;
-        while !slow.is_finished() {
-            let began = Instant::now();
-            call(&channel, b"others").await.unwrap();
-            longest = longest.max(began.elapsed());
+    let slow = tokio::spawn({
+        let channel = channel.clone();
+        async move {
+            channel
+                .call(
+                    "/never",
+                    &[],
+                    Bytes::new(),
+                    Duration::from_millis(400),
+                    LIMIT,
+                )
+                .await
         }
+    });
 
-        slow.await.unwrap().expect_err("no answer");
-        call(&channel, b"after").await.unwrap();
-        (longest, server.counters.accepted.get() == before)
-    })
-    .await;
+    while !slow.is_finished() {
+        call(&channel, b"others").await.unwrap();
+    }
+
+    slow.await.unwrap().expect_err("no answer");
+    call(&channel, b"after").await.unwrap();
+    assert_eq!(
+        server.counters.accepted.get(),
+        before,
+        "one slow answer is no reason to reconnect"
+    );
 }
 
 #[tokio::test]
 async fn a_frozen_server_costs_only_the_callers_deadline() {
+    ignore_stalls();
     let pki = Pki::new();
     // Accepted by the kernel, never by a program: what a stopped process looks like.
     let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -315,6 +303,7 @@ async fn a_frozen_server_costs_only_the_callers_deadline() {
 
 #[tokio::test]
 async fn an_oversized_answer_is_refused_without_losing_the_connection() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(peer_listener("oversized", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
@@ -363,14 +352,15 @@ async fn dropped_calls_reset_only_themselves() {
 
 #[tokio::test]
 async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(peer_listener("single-flight", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
 
-    let impatient = channel
-        .call("/", &[], Bytes::new(), Duration::ZERO, LIMIT)
-        .await
-        .expect_err("no time to connect");
+    let impatient = channel.call("/", &[], Bytes::new(), Duration::ZERO, LIMIT);
+    // A deadline is rounded up to a millisecond, which must pass before the connection stands.
+    let (impatient, ()) = tokio::join!(impatient, tokio::time::advance(Duration::from_millis(1)));
+    let impatient = impatient.expect_err("no time to connect");
     assert!(impatient.is_unreachable(), "{impatient:?}");
 
     let mut calls = JoinSet::new();
@@ -385,6 +375,7 @@ async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
 
 #[tokio::test]
 async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
+    ignore_stalls();
     let (pki, foreign) = (Pki::new(), Pki::new());
     let server = open(peer_listener("distrust", &pki)).await;
     let addr = server.host_port();
@@ -446,6 +437,7 @@ async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
 
 #[tokio::test]
 async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
+    ignore_stalls();
     let pki = Pki::new();
     let mut config = peer_listener("dies", &pki);
     config.limits.drain_timeout = Duration::ZERO;
@@ -490,6 +482,7 @@ fn malformed_addresses_are_refused_at_once() {
 /// nobody accepts from.
 #[tokio::test]
 async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_detour() {
+    ignore_stalls();
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let silent = socket.listen(0).unwrap();
@@ -522,6 +515,7 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
 
 #[tokio::test]
 async fn a_refusal_arrives_although_the_request_was_not_read() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open_with(peer_listener("early", &pki), |_: Request<Incoming>| async {
         support::status(StatusCode::FORBIDDEN).map(|_| "go away".into())
@@ -541,6 +535,7 @@ async fn a_refusal_arrives_although_the_request_was_not_read() {
 
 #[tokio::test]
 async fn a_tunnel_carries_more_than_its_windows_hold_and_then_its_end() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open_with(peer_listener("tunnel", &pki), |request| async {
         tokio::spawn(async {
@@ -568,6 +563,7 @@ async fn a_tunnel_carries_more_than_its_windows_hold_and_then_its_end() {
 
 #[tokio::test]
 async fn an_idle_connection_ends_once_its_pings_get_no_answer() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(peer_listener("pings", &pki)).await;
     let relay = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -615,6 +611,7 @@ async fn slow_to_connect(pki: &Pki, server: &Open, delay: Duration) -> PeerChann
 
 #[tokio::test]
 async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open_with_silence(peer_listener("stall", &pki)).await;
     let channel = slow_to_connect(&pki, &server, Duration::from_millis(800)).await;
@@ -647,6 +644,7 @@ async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
 
 #[tokio::test]
 async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(peer_listener("far", &pki)).await;
     // Longer than a greeting may usually take.

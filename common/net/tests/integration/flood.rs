@@ -1,6 +1,6 @@
 //! Callers without a certificate cannot keep those with one out.
 
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,10 +16,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Honest callers that come one after another while the flood goes on.
 const HONEST: usize = 10;
-
-/// On a busy machine the flood may evict an honest caller before its first byte, but not this many
-/// times in a row.
-const TRIES: usize = 10;
 
 /// Sockets that are opened again as soon as they are closed.
 struct Flood {
@@ -57,29 +53,17 @@ impl Flood {
 
 async fn serves(server: &Open, pki: &Pki) {
     for round in 0..HONEST {
-        let mut refusals = Vec::new();
-        while refusals.len() < TRIES {
-            let honest = pki.https("honest");
-            match honest
-                .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
-                .await
-            {
-                Ok(answer) => {
-                    assert_eq!(answer.status, StatusCode::OK);
-                    break;
-                }
-                Err(error) => refusals.push(error),
-            }
-        }
-
-        assert!(
-            refusals.len() < TRIES,
-            "honest caller {round} was kept out: {refusals:?}"
-        );
+        let answer = pki
+            .https("honest")
+            .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
+            .await
+            .unwrap_or_else(|error| panic!("honest caller {round} was kept out: {error:?}"));
+        assert_eq!(answer.status, StatusCode::OK);
     }
 }
 
-/// From one source, so that the honest callers compete for its share.
+/// From one source, so that the honest callers compete for its share. All run on one thread, so
+/// that the flood cannot go on while the machine holds an honest caller up.
 async fn silent_flood(name: &str, limits: ListenerLimits) {
     let pki = Pki::new();
     let mut config = config(name, pki.server());
@@ -113,13 +97,15 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn silent_callers_do_not_stop_the_listener_between_nodes() {
+    ignore_stalls();
     silent_flood("silent-peer", ListenerLimits::peer()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn silent_callers_do_not_stop_the_listener_of_clients() {
+    ignore_stalls();
     silent_flood("silent-api", ListenerLimits::default()).await;
 }
 

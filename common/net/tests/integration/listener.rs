@@ -2,7 +2,7 @@
 
 use crate::support;
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +53,7 @@ async fn get(
 
 #[tokio::test]
 async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(limited("silent", Some(&pki), |limits| {
         limits.first_byte_timeout = SHORT;
@@ -88,6 +89,7 @@ async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
 
 #[tokio::test]
 async fn a_caller_that_is_slow_to_send_its_first_byte_is_served() {
+    ignore_stalls();
     let pki = Pki::new();
     let server = open(config("slow", pki.server())).await;
     let client = pki.raw_client(Some(&pki.issue("slow")), &[&rustls::version::TLS13]);
@@ -195,6 +197,7 @@ async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
 
 #[tokio::test]
 async fn a_dripped_request_head_is_cut() {
+    ignore_stalls();
     for (name, before) in [
         ("drip-first", ""),
         ("drip-later", "GET / HTTP/1.1\r\nHost: a\r\n\r\n"),
@@ -238,8 +241,8 @@ async fn a_dripped_request_head_is_cut() {
 
 #[tokio::test]
 async fn an_idle_connection_is_closed_and_the_client_connects_again() {
+    ignore_stalls();
     let pki = Pki::new();
-    // Not so short that a busy machine takes the caller for idle before it has asked.
     let server = open(limited("idle", Some(&pki), |limits| {
         limits.idle_timeout = Duration::from_secs(1)
     }))
@@ -260,6 +263,7 @@ async fn an_idle_connection_is_closed_and_the_client_connects_again() {
 
 #[tokio::test]
 async fn a_connection_does_not_outlive_its_certificate() {
+    ignore_stalls();
     let pki = Pki::new();
     // A short head timeout makes the listener check its connections often.
     let server = open(limited("outlive", Some(&pki), |limits| {
@@ -292,6 +296,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
     // A busy machine may need longer to connect than the certificate lives.
     for seconds in [3, 10, 30] {
         let (client, end) = brief(seconds);
+        let before = server.counters.accepted.get();
         match get(&client, &server).await {
             Ok(status) => assert_eq!(status, StatusCode::OK),
             Err(error) if now() < end => panic!("{error}"),
@@ -300,7 +305,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
 
         assert_eq!(
             server.counters.accepted.get(),
-            1,
+            before + 1,
             "the connection stands, or stood"
         );
 

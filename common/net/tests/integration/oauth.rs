@@ -5,7 +5,9 @@ use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::jwt::{AUDIENCE, ISSUER, Signer, claims, claims_with, encode, now, set};
+use crate::support::jwt::{
+    AUDIENCE, EXPIRES, ISSUER, Signer, claims, claims_with, encode, now, set,
+};
 use aws_lc_rs::hmac;
 use consigner_net::oauth::{
     Claims, JwtError, KeySet, OAuth, OAuthError, TOKEN_BYTES_MAX, TokenVerifier,
@@ -99,7 +101,7 @@ async fn tokens_of_all_three_algorithms_are_believed_with_their_claims() {
             (verified.issuer.as_str(), verified.subject.as_str()),
             (ISSUER, "ops@example")
         );
-        assert!((now() + 590..=now() + 600).contains(&verified.expires_unix));
+        assert_eq!(verified.expires_unix, EXPIRES);
 
         let value = |name: &str| verified.values.get(name).map(|all| all.join("|"));
         for (name, expected) in [
@@ -258,12 +260,8 @@ async fn the_algorithm_is_that_of_the_key() {
 #[tokio::test]
 async fn dates_hold_within_the_leeway_and_must_be_dates() {
     let issuer = Issuer::new();
-    let expiring = |when: &str| {
-        claims_with(
-            &format!("\"exp\":{}", now() + 600),
-            &format!("\"exp\":{when}"),
-        )
-    };
+    let expiring =
+        |when: &str| claims_with(&format!("\"exp\":{EXPIRES}"), &format!("\"exp\":{when}"));
     let soon = now();
 
     issuer
@@ -328,7 +326,7 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
         JwtError::Malformed(_)
     ));
 
-    let never = claims_with(&format!(",\"exp\":{}", now() + 600), "");
+    let never = claims_with(&format!(",\"exp\":{EXPIRES}"), "");
     assert_eq!(
         issuer.refuses_claims(&never).await,
         JwtError::Missing("expiry")

@@ -1,6 +1,6 @@
 //! Key sets behind a URL: fetched, refreshed, replaced, unreachable, slow, hostile.
 
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -144,6 +144,7 @@ fn oauth(url: String, ca: Option<PathBuf>, refresh: Duration) -> OAuth {
 
 #[tokio::test]
 async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
+    ignore_stalls();
     let (pki, foreign, signer) = (Pki::new(), Pki::named("foreign"), Signer::ec("one"));
     let server = Server::open("idp-tls", Some(&pki), Says::Set(set(&[&signer]))).await;
     let good = Verifier::of(
@@ -193,6 +194,7 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
 
 #[tokio::test]
 async fn an_unknown_key_is_looked_for_once_and_a_flood_of_them_is_not() {
+    ignore_stalls();
     let (old, new) = (Signer::ed("old"), Signer::rsa("new"));
     let server = Server::open("rotation", None, Says::Set(set(&[&old]))).await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
@@ -310,6 +312,7 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
 
 #[tokio::test]
 async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
+    ignore_stalls();
     let old = Signer::ed("old");
     let new = Signer::ec("new");
     let server = Server::open("idp-rotating", None, Says::Set(set(&[&old]))).await;
@@ -343,6 +346,7 @@ async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
 
 #[tokio::test]
 async fn both_names_of_ed25519_count_in_keys_and_tokens() {
+    ignore_stalls();
     let signer = Signer::ed("one");
     for of_key in ["EdDSA", "Ed25519"] {
         let keys = set(&[&signer]).replace("\"kty\"", &format!("\"alg\":\"{of_key}\",\"kty\""));
@@ -370,6 +374,7 @@ async fn both_names_of_ed25519_count_in_keys_and_tokens() {
 
 #[tokio::test]
 async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
+    ignore_stalls();
     let signer = Signer::ed("one");
     let server = Server::open(
         "idp-late",
@@ -402,6 +407,7 @@ async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
 
 #[tokio::test]
 async fn an_issuer_that_withdraws_all_its_keys_is_obeyed() {
+    ignore_stalls();
     let signer = Signer::ed("one");
     let server = Server::open("idp-empty", None, Says::Set(set(&[&signer]))).await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);

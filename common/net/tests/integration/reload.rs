@@ -1,7 +1,7 @@
 //! Certificates that are renewed while connections stay open.
 
 use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
@@ -138,20 +138,26 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
 
     let stop = CancellationToken::new();
     let mut callers = tokio::task::JoinSet::new();
+    let started = Arc::new(tokio::sync::Barrier::new(4));
     // One caller keeps its connection, the others reconnect each time.
     for idle in [1, 0, 0] {
         let server = server.clone();
         let stop = stop.clone();
+        let started = started.clone();
         let tls = pki.client_tls(&format!("caller-{idle}"));
         callers.spawn(async move {
             let (client, mut served) = (HttpsClient::new(tls, idle), 0_usize);
             while !stop.is_cancelled() {
+                if served == 0 {
+                    started.wait().await;
+                }
                 call(&client, &server).await.unwrap();
                 served += 1;
             }
             served
         });
     }
+    started.wait().await;
 
     for round in 0..ROUNDS {
         let renewed = pki.issue(&format!("server-{round}"));
@@ -244,6 +250,7 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
 
 #[tokio::test]
 async fn a_revoked_client_is_out_by_itself() {
+    ignore_stalls();
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[]));
     let settings = ListenerTls {
@@ -326,6 +333,7 @@ async fn a_mounted_secret_that_swaps_a_link_is_noticed() {
 
 #[tokio::test]
 async fn channels_use_the_newest_identity_for_new_connections() {
+    ignore_stalls();
     let pki = Pki::new();
     let peers = open(config("identity", pki.server())).await;
     let Identity { cert, key } = pki.issue("old-name");

@@ -1,8 +1,7 @@
 //! Certificates that must not get in, and connections that must not stay.
 
 use crate::support;
-use consigner_testkit::wait::PATIENCE;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{ignore_stalls, until};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -19,8 +18,13 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use rcgen::ExtendedKeyUsagePurpose;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::net::TcpListener;
 use tokio::sync::Notify;
+use tokio_rustls::TlsAcceptor;
 
 const REVOKED: u64 = 4711;
 
@@ -348,6 +352,7 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
 
 #[tokio::test]
 async fn a_reload_cuts_the_connections_of_a_ca_that_left_also_over_http2() {
+    ignore_stalls();
     let (old, new) = (Pki::named("old"), Pki::named("new"));
     let tls = load(listener_tls(&old, Vec::new())).unwrap();
     let server = open(config("ca-left", Some(tls.clone()))).await;
@@ -407,13 +412,24 @@ async fn a_revoked_server_is_refused_by_those_who_connect_to_it() {
     );
 }
 
+/// Shows any certificate, also an expired one, which a listener would not load.
+fn acceptor_showing(pki: &Pki, identity: &Identity) -> TlsAcceptor {
+    let mut config = Arc::unwrap_or_clone(pki.server().unwrap().current());
+    let chain = vec![CertificateDer::from_pem_file(&identity.cert).unwrap()];
+    let key = PrivateKeyDer::from_pem_file(&identity.key).unwrap();
+    let shown = CertifiedKey::from_der(chain, key, config.crypto_provider()).unwrap();
+
+    config.cert_resolver = Arc::new(SingleCertAndKey::from(shown));
+    Arc::new(config).into()
+}
+
 #[tokio::test]
 async fn unfit_server_certificates_are_refused_by_those_who_connect() {
+    ignore_stalls();
     let pki = Pki::new();
     let outgoing = outgoing(&pki, Vec::new());
     let with =
         |name: &str, change: &dyn Fn(&mut rcgen::CertificateParams)| pki.issue_with(name, change);
-    let in_a_moment = std::time::SystemTime::now() + std::time::Duration::from_secs(2);
 
     for (identity, reason) in [
         (
@@ -426,40 +442,17 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
             with("nameless", &|params| params.subject_alt_names.clear()),
             "not valid for",
         ),
-        (
-            with("brief", &|params| params.not_after = in_a_moment.into()),
-            "expired",
-        ),
+        (pki.expired("expired"), "expired"),
     ] {
-        let files = consigner_net::ServerTls {
-            cert: identity.cert,
-            key: identity.key,
-            client_ca: pki.ca_file.clone(),
-        };
-        let server = open(config("unfit-server", Some(load(files.into()).unwrap()))).await;
+        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = server.local_addr().unwrap().to_string();
+        let acceptor = acceptor_showing(&pki, &identity);
+        let handshake = async { acceptor.accept(server.accept().await?.0).await };
 
-        until("its end, if it has one", async || {
-            reason != "expired" || std::time::SystemTime::now() > in_a_moment
-        })
-        .await;
-
-        // A second is not over before its end.
-        let end = std::time::Instant::now() + PATIENCE;
-        let error = loop {
-            let channel = PeerChannel::new(
-                server.host_port(),
-                "localhost".to_owned(),
-                outgoing.config(),
-            )
-            .unwrap();
-            match channel.call("/", &[], Bytes::new(), LONG, 1000).await {
-                Err(error) => break error,
-                Ok(_) => assert!(
-                    reason == "expired" && std::time::Instant::now() < end,
-                    "{reason}"
-                ),
-            }
-        };
+        let channel = PeerChannel::new(addr, "localhost".to_owned(), outgoing.config()).unwrap();
+        let (answer, _refused) =
+            tokio::join!(channel.call("/", &[], Bytes::new(), LONG, 1000), handshake);
+        let error = answer.expect_err(reason);
 
         assert!(
             consigner_base::error::one_line(&error).contains(reason),
@@ -470,6 +463,7 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
 
 #[tokio::test]
 async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not() {
+    ignore_stalls();
     let pki = Pki::new();
     let bad = open(config("revoked-later", pki.server())).await;
     let good_files = pki.issue_numbered("good-server", 5);

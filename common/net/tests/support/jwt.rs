@@ -153,10 +153,12 @@ pub fn set(signers: &[&Signer]) -> String {
     format!(r#"{{"keys":[{}]}}"#, keys.join(","))
 }
 
+/// When good claims expire: in 2100.
+pub const EXPIRES: i64 = 4_102_444_800;
+
 /// Good claims, and more of them: `,"name":value`.
 pub fn claims(more: &str) -> String {
-    let expires = now() + 600;
-    format!(r#"{{"iss":"{ISSUER}","sub":"ops@example","aud":"{AUDIENCE}","exp":{expires}{more}}}"#)
+    format!(r#"{{"iss":"{ISSUER}","sub":"ops@example","aud":"{AUDIENCE}","exp":{EXPIRES}{more}}}"#)
 }
 
 /// Good claims with one text replaced.

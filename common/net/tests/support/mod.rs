@@ -69,7 +69,12 @@ pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> ListenerOptions {
         name: name.to_owned(),
         addr,
         tls,
-        limits: ListenerLimits::default(),
+        limits: ListenerLimits {
+            // A busy machine may need longer than the defaults allow.
+            handshake_timeout: pki::LONG,
+            drain_timeout: pki::LONG,
+            ..ListenerLimits::default()
+        },
     }
 }
 
@@ -142,7 +147,7 @@ pub async fn echo(request: Request<Incoming>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     response
         .headers_mut()
-        .insert("peer", peer.name().parse().unwrap());
+        .insert("peer", peer.name().as_bytes().try_into().unwrap());
     response
         .headers_mut()
         .insert("address", peer.addr.to_string().parse().unwrap());

@@ -116,7 +116,7 @@ fn within_grace_nobody_is_displaced() {
     assert!(pool.try_acquire_slot(source(1), start + GRACE).is_ok() && is_out(&first));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_newcomer_waits_for_a_departure() {
     let pool = PendingPool::new(4, GRACE);
     let first = pool.acquire_slot(source(1)).await;
