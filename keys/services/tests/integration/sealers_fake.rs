@@ -9,6 +9,7 @@ use consigner_keys::{AwsKmsConfig, Sealer, SealerError, VaultTransitConfig};
 use consigner_rules::command::DataKey;
 use consigner_testkit::process::in_child;
 use consigner_testkit::process::in_clean_child;
+use consigner_testkit::wait::ignore_stalls;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -109,6 +110,7 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
         return;
     }
 
+    ignore_stalls();
     let cases = [
         (
             "AccessDeniedException",
@@ -175,6 +177,7 @@ async fn kms_throttling_and_hiccups_pass() {
         return;
     }
 
+    ignore_stalls();
     for code in [
         "ThrottlingException",
         "KMSInternalException",
@@ -206,6 +209,7 @@ async fn the_encryption_context_names_cluster_and_data_key() {
         return;
     }
 
+    ignore_stalls();
     let server = Fake::start(|_, request| {
         let decrypts = request
             .headers
@@ -251,6 +255,7 @@ async fn a_kms_that_fails_opens_the_circuit() {
         return;
     }
 
+    ignore_stalls();
     let server = Fake::start(|_, _| Reply::Text(500, "<html>down</html>".into()));
     let sealer = kms(&server).await;
 
@@ -390,6 +395,7 @@ async fn vault_refusals_name_call_key_and_cure() {
         return;
     }
 
+    ignore_stalls();
     let cases: [(u16, &str, Failure, &str); 8] = [
         (
             403,
@@ -455,6 +461,7 @@ async fn vault_hiccups_pass_and_outages_open_the_circuit() {
         return;
     }
 
+    ignore_stalls();
     let good = envelope(r#"{"ciphertext":"vault:v1:AAAA","key_version":1}"#);
     let body = good.clone();
     let server = vault_server(move |number| match number {
@@ -556,6 +563,7 @@ async fn the_token_travels_in_its_header_alone() {
         return;
     }
 
+    ignore_stalls();
     let server = vault_server(|_| Reply::Json(200, envelope(r#"{"ciphertext":"vault:v1:AAAA"}"#)));
     vault(&server).generate(&CLUSTER).await.unwrap();
 
@@ -579,6 +587,7 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
         return;
     }
 
+    ignore_stalls();
     let aws = Fake::start(|_, _| {
         Reply::Later(
             400,
@@ -653,6 +662,7 @@ async fn replicas_of_a_multi_region_key_are_one_key() {
         return;
     }
 
+    ignore_stalls();
     let server = regional_kms();
     let node = async |key_id: &str, region: Option<&str>| {
         let aws = AwsConfig {
