@@ -26,6 +26,7 @@ const SYNC_MESSAGES_MAX: usize = 512;
 pub struct PreferredClient {
     name: String,
     clock: SlotClock,
+    now_ms: fn() -> u64,
     presence: Mutex<Presence>,
     /// The signing roots of the sync committee messages that the client has asked this node for in
     /// one slot. They are not in the log, but the sidecars of all clients ask the leader first.
@@ -36,9 +37,20 @@ impl PreferredClient {
     /// Follows the client's requests in the log, because they may arrive at another node than the
     /// requests that wait for them.
     pub fn watch(name: String, clock: SlotClock, cluster: &Cluster) -> Arc<Self> {
+        Self::watch_with_time(name, clock, now_ms, cluster)
+    }
+
+    /// [`Self::watch`] with another source of the Unix time, so that a test can hold it still.
+    pub fn watch_with_time(
+        name: String,
+        clock: SlotClock,
+        now_ms: fn() -> u64,
+        cluster: &Cluster,
+    ) -> Arc<Self> {
         let client = Arc::new(Self {
             name,
             clock,
+            now_ms,
             presence: Mutex::default(),
             sync_messages: Mutex::default(),
         });
@@ -53,7 +65,7 @@ impl PreferredClient {
     }
 
     fn record_request(&self) {
-        let was_gone = self.presence.lock().record_request(now_ms());
+        let was_gone = self.presence.lock().record_request((self.now_ms)());
         if was_gone {
             tracing::info!(client = self.name, "the preferred client is back");
         }
@@ -66,7 +78,7 @@ impl PreferredClient {
         caller: &str,
         requests: &[ParsedRequest],
     ) -> Option<u64> {
-        let (first, now_ms) = (requests.first()?, now_ms());
+        let (first, now_ms) = (requests.first()?, (self.now_ms)());
         let chain_ms = || corrected_ms(now_ms, cluster.clock_offsets_ms());
         if first.signing_type == SigningType::SyncCommitteeMessage {
             return self.sync_wait_ms(caller, requests, chain_ms());

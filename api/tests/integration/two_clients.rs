@@ -14,6 +14,7 @@ use consigner_rules::clock::SlotClock;
 use consigner_testkit::wait::until;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SLOT: u64 = EPOCH * 32;
@@ -34,43 +35,40 @@ fn vote(head: u8) -> Value {
 /// The node's API with `vc-a` preferred, on a chain whose [`SLOT`] has just begun. Also returns when
 /// it began.
 fn preferring(node: &Node) -> (MethodRouter, u64) {
-    preferring_after(node, 0)
-}
-
-/// The same, when the slot is so many seconds old.
-fn preferring_after(node: &Node, seconds: u64) -> (MethodRouter, u64) {
-    let slot_start = now_ms() / 1000 - seconds;
+    let slot_start = now_ms() / 1000;
     let clock = SlotClock::new(slot_start - SLOT * 12, 12_000, 32).unwrap();
     let preferred = PreferredClient::watch("vc-a".to_owned(), clock, &node.app.cluster);
-    let app = node.app_with(|app| {
+    (api_with(node, preferred), slot_start * 1000)
+}
+
+/// `vc-a` as the preferred client, with a clock that stands still so many milliseconds into [`SLOT`].
+fn preferred_at<const MS: u64>(node: &Node) -> Arc<PreferredClient> {
+    let clock = SlotClock::new(0, 12_000, 32).unwrap();
+    let time = || SLOT * 12_000 + MS;
+    PreferredClient::watch_with_time("vc-a".to_owned(), clock, time, &node.app.cluster)
+}
+
+fn api_with(node: &Node, preferred: Arc<PreferredClient>) -> MethodRouter {
+    router(node.app_with(|app| {
         app.clients = consigner_api::ClientPolicy::AnyAccepted;
         app.preferred_client = Some(preferred);
         app.unsigned_duties = node.app.unsigned_duties.clone();
-    });
-    (router(app), slot_start * 1000)
+    }))
 }
 
-/// The time within the slot until which a sidecar of `client` is told to wait, as the earliest and
-/// the latest that fit the answer.
-async fn told_to_wait(node: &Node, client: &str, ask: impl Fn() -> Ask) -> Option<[u64; 2]> {
-    loop {
-        let (api, slot_start) = preferring(node);
-        let asked_at = now_ms() - slot_start;
-        let request = ask().by(client).header(CAN_WAIT_HEADER, "1");
-        let answer = request.through(&api).await;
-        let answered_at = now_ms() - slot_start;
+/// The time within the slot until which a sidecar of `client` is told to wait.
+async fn told_to_wait(node: &Node, client: &str, ask: Ask) -> Option<u64> {
+    const ASKED_AT: u64 = 500;
+    let api = api_with(node, preferred_at::<ASKED_AT>(node));
+    let request = ask.by(client).header(CAN_WAIT_HEADER, "1");
+    let answer = request.through(&api).await;
 
-        if let Some(wait) = answer.headers.get(WAIT_MS_HEADER) {
-            assert_eq!(answer.status, 425);
-            let wait: u64 = wait.to_str().unwrap().parse().unwrap();
-            return Some([asked_at + wait, answered_at + wait]);
-        }
-        // On a slow machine, the turn may have ended before the request was read.
-        if answered_at < 2_400 {
-            assert_eq!(answer.status, 200, "{}", answer.body);
-            return None;
-        }
-    }
+    let Some(wait) = answer.headers.get(WAIT_MS_HEADER) else {
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        return None;
+    };
+    assert_eq!(answer.status, 425);
+    Some(ASKED_AT + wait.to_str().unwrap().parse::<u64>().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,49 +85,31 @@ async fn only_open_blocks_and_votes_that_the_preferred_client_may_sign_wait_for_
     node.applied(&policy(&roles, clients)).await;
 
     for (turn_ends, message) in [(2_400, block(SLOT, 1)), (4_800, vote(1))] {
-        let [earliest, latest] = told_to_wait(&node, "vc-b", || sign(0, &message))
-            .await
-            .unwrap();
-        assert!(
-            (earliest..=latest).contains(&turn_ends),
-            "{earliest} to {latest}"
+        assert_eq!(
+            told_to_wait(&node, "vc-b", sign(0, &message)).await,
+            Some(turn_ends)
         );
 
-        assert_eq!(
-            told_to_wait(&node, "vc-a", || sign(0, &message)).await,
-            None
-        );
-        assert_eq!(
-            told_to_wait(&node, "vc-b", || sign(0, &message)).await,
-            None
-        );
-        assert_eq!(
-            told_to_wait(&node, "vc-b", || sign(2, &message)).await,
-            None
-        );
+        assert_eq!(told_to_wait(&node, "vc-a", sign(0, &message)).await, None);
+        assert_eq!(told_to_wait(&node, "vc-b", sign(0, &message)).await, None);
+        assert_eq!(told_to_wait(&node, "vc-b", sign(2, &message)).await, None);
     }
 
     // Mainnet has no date for Gloas in this release, so only the request can tell.
     let mut in_gloas = vote(1);
     in_gloas["fork_info"]["fork"]["current_version"] = json!("0x07000000");
-    let [earliest, latest] = told_to_wait(&node, "vc-b", || sign(1, &in_gloas))
-        .await
-        .unwrap();
-    assert!(
-        (earliest..=latest).contains(&3_600),
-        "{earliest} to {latest}"
+    assert_eq!(
+        told_to_wait(&node, "vc-b", sign(1, &in_gloas)).await,
+        Some(3_600)
     );
 
     let both = || batch(&[key(0), key(1)], &vote(1));
-    assert!(told_to_wait(&node, "vc-b", both).await.is_some());
-    let again = || both().header(HAS_WAITED_HEADER, "1");
+    assert!(told_to_wait(&node, "vc-b", both()).await.is_some());
+    let again = both().header(HAS_WAITED_HEADER, "1");
     assert_eq!(told_to_wait(&node, "vc-b", again).await, None);
 
     for message in [randao(EPOCH), block(SLOT - 1, 1), block(SLOT + 1, 1)] {
-        assert_eq!(
-            told_to_wait(&node, "vc-b", || sign(1, &message)).await,
-            None
-        );
+        assert_eq!(told_to_wait(&node, "vc-b", sign(1, &message)).await, None);
     }
 }
 
@@ -143,27 +123,21 @@ async fn a_sync_message_waits_only_if_it_differs_from_the_preferred_clients() {
                 "beacon_block_root": format!("0x{}", head.repeat(32)), "slot": SLOT.to_string()}})
     };
 
-    // On a slow machine, the turn may end before the last request.
-    loop {
-        let (api, slot_start) = preferring_after(&node, 4);
-        let mut statuses = Vec::new();
-        for (client, number, head) in [
-            ("vc-b", 0, "22"),
-            ("vc-a", 0, "11"),
-            ("vc-b", 0, "11"),
-            ("vc-b", 1, "22"),
-            ("vc-b", 0, "22"),
-        ] {
-            let request = sign(number, &message(head)).by(client);
-            let answer = request.header(CAN_WAIT_HEADER, "1").through(&api).await;
-            statuses.push(answer.status);
-        }
-
-        if now_ms() < slot_start + 8_400 {
-            assert_eq!(statuses, [200, 200, 200, 200, 425]);
-            return;
-        }
+    let api = api_with(&node, preferred_at::<4_000>(&node));
+    let mut statuses = Vec::new();
+    for (client, number, head) in [
+        ("vc-b", 0, "22"),
+        ("vc-a", 0, "11"),
+        ("vc-b", 0, "11"),
+        ("vc-b", 1, "22"),
+        ("vc-b", 0, "22"),
+    ] {
+        let request = sign(number, &message(head)).by(client);
+        let answer = request.header(CAN_WAIT_HEADER, "1").through(&api).await;
+        statuses.push(answer.status);
     }
+
+    assert_eq!(statuses, [200, 200, 200, 200, 425]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -257,7 +231,7 @@ async fn a_duty_is_lost_only_if_no_request_gets_it_signed() {
 
     // A sidecar is told to wait, and never comes back.
     assert!(
-        told_to_wait(&node, "client", || sign(2, &block(SLOT, 1)))
+        told_to_wait(&node, "client", sign(2, &block(SLOT, 1)))
             .await
             .is_some()
     );
@@ -280,15 +254,9 @@ async fn a_duty_is_lost_only_if_no_request_gets_it_signed() {
 async fn requests_that_find_no_room_to_wait_go_on_at_once() {
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &Vec::from_iter((0..8).map(interop_secret))).await;
-    let slot_start = now_ms() / 1000;
-    let clock = SlotClock::new(slot_start - SLOT * 12, 12_000, 32).unwrap();
     let api = router(node.app_with(|app| {
         app.limits.sign_requests_max = 2;
-        app.preferred_client = Some(PreferredClient::watch(
-            "vc-a".to_owned(),
-            clock,
-            &app.cluster,
-        ));
+        app.preferred_client = Some(preferred_at::<0>(&node));
     }));
 
     // Each request is polled until it waits or is answered, so only one at a time needs a slot.
