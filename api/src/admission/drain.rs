@@ -155,7 +155,7 @@ mod tests {
         true
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_nobody_read_is_read() {
         for version in [Version::HTTP_11, Version::HTTP_2] {
             let permits = Arc::new(Semaphore::new(1));
@@ -174,7 +174,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_client_that_asks_first_is_not_told_to_go_on() {
         for (version, started, expected) in [
             (Version::HTTP_11, false, false),

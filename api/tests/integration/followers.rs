@@ -1,7 +1,7 @@
 //! Three nodes: what a follower does with a request, and what it looks like to a load balancer.
 
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
-use crate::support::{Ask, LONG, Node, Site, batch, get, post, sign_path};
+use crate::support::{Ask, LONG, LONG_LEASE, Node, SHORT_LEASE, Site, batch, get, post, sign_path};
 use consigner_api::FollowerRequests;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -9,7 +9,7 @@ use consigner_rules::PublicKey;
 use consigner_testkit::wait::Deadline;
 use http::header::{LOCATION, USER_AGENT};
 use serde_json::{Value, json};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const FOLLOWS: &str = "Go-http-client/1.1";
 const DOES_NOT: &str = "Java-http-client/17.0.9";
@@ -22,13 +22,12 @@ async fn cluster() -> (Vec<Node>, PublicKey) {
 
 /// Three serving nodes, the leader first.
 pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
-    let (network, root) = mainnet();
-    let site = Site::new(network, root);
-    let mut nodes = vec![site.node(1).await, site.node(2).await, site.node(3).await];
+    cluster_with_lease(secrets, LONG_LEASE).await
+}
 
-    nodes[0]
-        .initialise(&[&nodes[0], &nodes[1], &nodes[2]])
-        .await;
+async fn cluster_with_lease(secrets: &[SecretKey], lease: Duration) -> Vec<Node> {
+    let (network, root) = mainnet();
+    let mut nodes = Site::new(network, root).three_nodes(lease).await;
     nodes[0].import(secrets).await;
     for node in &nodes {
         node.until_ready().await;
@@ -43,6 +42,20 @@ pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
             }
         }
         deadline.pause("no node led").await;
+    }
+}
+
+/// The cluster's status, once no member is left out of it for answering late.
+async fn status_of_all(node: &Node) -> Value {
+    let deadline = Deadline::default();
+    loop {
+        let answer = get("/admin/v1/cluster/status").by("admin").of(node).await;
+        let status = answer.json();
+        let members = status["nodes"].as_array().unwrap();
+        if members.iter().all(|member| member["status"].is_object()) {
+            return status;
+        }
+        deadline.pause(status).await;
     }
 }
 
@@ -159,11 +172,7 @@ async fn a_follower_is_ready_but_never_the_leader() {
             json!([key])
         );
 
-        let status = get("/admin/v1/cluster/status")
-            .by("admin")
-            .of(follower)
-            .await
-            .json();
+        let status = status_of_all(follower).await;
         assert_eq!(status["nodes"].as_array().unwrap().len(), 3);
         assert!(
             status["nodes"]
@@ -179,7 +188,8 @@ async fn a_follower_is_ready_but_never_the_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "slow"]
 async fn without_a_quorum_nothing_slashable_is_signed() {
-    let (mut nodes, key) = cluster().await;
+    let key = interop_secret(0).public_key();
+    let mut nodes = cluster_with_lease(&[interop_secret(0)], SHORT_LEASE).await;
     let last = nodes.swap_remove(0);
     for node in &nodes {
         node.committer.shutdown(LONG).await;

@@ -16,7 +16,7 @@ use consigner_rules::{Change, HistoryImport, PublicKey, Root};
 use consigner_signer::Protection;
 use http::Method;
 use serde_json::{Value, json};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// An empty cluster of one node.
 async fn empty() -> (Node, Root) {
@@ -464,7 +464,7 @@ async fn a_call_that_broke_off_is_repeated_and_goes_on_where_it_was() {
 
     let first_key_held = async {
         while held() == 0 {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
     tokio::select! {
@@ -490,13 +490,9 @@ async fn a_call_that_broke_off_is_repeated_and_goes_on_where_it_was() {
 }
 
 /// Three serving nodes without keys.
-async fn three() -> (Vec<Node>, Root) {
+async fn three(lease: Duration) -> (Vec<Node>, Root) {
     let (network, root) = mainnet();
-    let site = Site::new(network, root);
-    let nodes = vec![site.node(1).await, site.node(2).await, site.node(3).await];
-    nodes[0]
-        .initialise(&[&nodes[0], &nodes[1], &nodes[2]])
-        .await;
+    let nodes = Site::new(network, root).three_nodes(lease).await;
     for node in &nodes {
         node.until_ready().await;
     }
@@ -505,7 +501,7 @@ async fn three() -> (Vec<Node>, Root) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_one_node_acknowledged_holds_on_all() {
-    let (nodes, root) = three().await;
+    let (nodes, root) = three(support::LONG_LEASE).await;
     let managers: Vec<MethodRouter> = nodes.iter().map(Node::manager).collect();
     let (all, names) = (secrets(6), keys(&secrets(6)));
 
@@ -556,7 +552,7 @@ async fn what_one_node_acknowledged_holds_on_all() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_quorum() {
-    let (mut nodes, root) = three().await;
+    let (mut nodes, root) = three(support::SHORT_LEASE).await;
     let (both, names) = (secrets(2), keys(&secrets(2)));
     let past = history(root, &names, 11_000_000, EPOCH - 10, EPOCH - 9);
     let answer = import(&nodes[0].manager(), &import_of(&both, Some(&past))).await;
@@ -569,7 +565,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
     let started = Instant::now();
     let (statuses, exported) = delete(&nodes[0].manager(), &names[..1]).await;
     assert!(
-        started.elapsed() > support::timing().lease,
+        started.elapsed() > support::SHORT_LEASE,
         "the absent node's lease may still be running"
     );
     assert_eq!(
@@ -591,7 +587,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn no_history_leaves_until_every_node_has_confirmed_the_deletion() {
-    let (nodes, root) = three().await;
+    let (nodes, root) = three(support::LONG_LEASE).await;
     let manager = nodes[0].manager();
     let names = keys(&secrets(1));
     let past = history(root, &names, 11_000_000, EPOCH - 10, EPOCH - 9);

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 const PUBLIC_KEYS: &str = "/api/v1/eth2/publicKeys";
 const WRONG: &str = "00000000000000000000000000000000";
 
-/// A rate that does not refill within a test.
+/// The slowest rate: a stall must last `burst` seconds to refill it.
 const fn slow(burst: u32) -> RateLimit {
     RateLimit {
         burst,
@@ -77,14 +77,14 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
     let router = limited(
         &node,
         Limits {
-            per_identity: Some(slow(5)),
+            per_identity: Some(slow(60)),
             ..Limits::default()
         },
     );
 
     let (recorder, exported) = recorder();
     let guard = metrics::set_default_local_recorder(&recorder);
-    assert!(until_limited(|| get(PUBLIC_KEYS), &router).await >= 5);
+    assert!(until_limited(|| get(PUBLIC_KEYS), &router).await >= 60);
     drop(guard);
     let rendered = exported.render();
     assert!(
@@ -104,10 +104,10 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
             randao(EPOCH).to_string(),
         )
     };
-    // A slow machine refills a call or two meanwhile; with a bucket of its own this endpoint would
-    // have at least five.
+    // A slow machine refills some calls meanwhile; with a bucket of its own this endpoint would
+    // have at least sixty.
     assert!(
-        until_limited(sign, &router).await < 5,
+        until_limited(sign, &router).await < 60,
         "all endpoints count together"
     );
 

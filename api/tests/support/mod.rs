@@ -24,7 +24,7 @@ use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Network, Outcome, PublicKey, Root, SealedKey};
 use consigner_signer::{KeyFloor, NodeKeys, Signer};
-use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::{Deadline, until};
 use http::{HeaderMap, Method, Request, header};
 use http_body_util::BodyExt as _;
 use pki::Pki;
@@ -40,11 +40,17 @@ use tower::ServiceExt as _;
 /// Long enough never to matter.
 pub const LONG: Duration = Duration::from_secs(60);
 
-/// A loaded machine may stall a node for seconds. The leader then stays in office and requests
-/// wait, for less than the ten seconds after which a sign request times out.
-pub fn timing() -> Timing {
+/// Outlasts the stalls of a loaded machine: nodes stay ready, the leader stays in office, and
+/// followers go on redirecting, which takes a renewal within the last half of it.
+pub const LONG_LEASE: Duration = Duration::from_secs(30);
+
+/// For a test that waits for a lease to run out.
+pub const SHORT_LEASE: Duration = Duration::from_secs(3);
+
+/// Requests wait out a stall, for less than the ten seconds after which a sign request times out.
+fn timing(lease: Duration) -> Timing {
     Timing {
-        lease: Duration::from_secs(3),
+        lease,
         leader_wait: Duration::from_secs(8),
         ..Timing::default()
     }
@@ -348,6 +354,20 @@ impl Site {
 
     /// Starts a node that belongs to no cluster yet.
     pub async fn node(self: &Arc<Self>, id: u64) -> Node {
+        self.node_with_lease(id, LONG_LEASE).await
+    }
+
+    /// Starts three nodes, and makes a cluster of them.
+    pub async fn three_nodes(self: &Arc<Self>, lease: Duration) -> Vec<Node> {
+        let mut nodes = Vec::new();
+        for id in 1..=3 {
+            nodes.push(self.node_with_lease(id, lease).await);
+        }
+        nodes[0].initialise(&Vec::from_iter(&nodes)).await;
+        nodes
+    }
+
+    async fn node_with_lease(self: &Arc<Self>, id: u64, lease: Duration) -> Node {
         let name = format!("node{id}");
         let config = ListenerOptions {
             name: format!("peer of {name}"),
@@ -382,7 +402,7 @@ impl Site {
             member: member.clone(),
             data_dir: self.dir.path().join(&name),
             peer_tls: self.pki.client_tls(&name),
-            timing: timing(),
+            timing: timing(lease),
             snapshot_every: 10_000,
             disk: any_disk(),
             outbox: consigner_raft::OutboxOptions::default(),
@@ -476,11 +496,24 @@ impl Node {
     pub async fn initialise(&self, members: &[&Self]) {
         let members: Vec<Value> = members.iter().map(|node| node.member_json()).collect();
         let init = serde_json::json!({ "members": members }).to_string();
-        let answer = post("/admin/v1/cluster/init", init)
-            .by("admin")
-            .of(self)
-            .await;
+
+        // Like `cluster init --wait`: nothing is changed until every founder answers.
+        let deadline = Deadline::default();
+        let answer = loop {
+            let request = post("/admin/v1/cluster/init", init.clone());
+            let answer = request.by("admin").of(self).await;
+            if !answer.body.contains("does not answer at") {
+                break answer;
+            }
+            deadline.pause(answer.body).await;
+        };
         assert_eq!(answer.status, 200, "{}", answer.body);
+
+        // The leader raises the rules in the background, and writes the instance id last.
+        until("the newest rules", async || {
+            self.app.cluster.read(|state| state.instance().is_some())
+        })
+        .await;
     }
 
     pub fn member_json(&self) -> Value {
