@@ -429,7 +429,7 @@ async fn a_graceful_stop_of_the_leader_hands_over_and_closes_cleanly() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_leader_leads_only_after_an_election() {
-    let mut lab = Lab::up(3, 1_000).await;
+    let mut lab = Lab::steady(3, 1_000).await;
     let leader = lab.leader().await;
     let term = lab.cluster(leader).status().term;
 

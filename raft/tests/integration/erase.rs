@@ -53,7 +53,7 @@ fn places(lab: &Lab, id: u64) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_data_key_leaves_log_snapshots_and_store_and_reaches_no_new_member() {
-    let mut lab = Lab::up(3, 1_000).await;
+    let mut lab = Lab::steady(3, 1_000).await;
     add_retired_key(&lab).await;
     assert_eq!(
         sign(lab.cluster(1), &block(100, 1)).await,

@@ -120,10 +120,7 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
             [Release::KeyGone],
             "node {id}"
         );
-        assert_eq!(
-            lab.cluster(id).status().applied_index.max(settlement.index),
-            lab.cluster(id).status().applied_index
-        );
+        assert!(lab.cluster(id).status().applied_index >= settlement.index);
     }
 }
 
@@ -322,7 +319,11 @@ async fn unsettled(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_callers_than_a_member_lets_wait_all_settle_in_the_end() {
-    let lab = Lab::steady(3, 1_000).await;
+    let mut lab = Lab::new(3, 1_000);
+    // A member that is silent for half a lease is left out.
+    lab.timing.lease = Duration::from_secs(30);
+    lab.found().await;
+    lab.until_rules_are_raised().await;
     lab.mirror(2).hold();
 
     let mut callers = tokio::task::JoinSet::new();

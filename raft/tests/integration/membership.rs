@@ -595,7 +595,7 @@ async fn transferred(cluster: &Committer, to: Option<u64>, is_right: impl Fn(u64
 /// The new node signs alone, and the replaced one may be erased.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_node_is_replaced_to_the_end() {
-    let mut lab = Lab::up(1, 1_000).await;
+    let mut lab = Lab::steady(1, 1_000).await;
     assert!(sign(lab.cluster(1), &attestation(0, 1, 1)).await.is_ok());
 
     let new = lab.newcomer(2, true).await;
@@ -612,7 +612,7 @@ async fn the_only_node_is_replaced_to_the_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_when_no_founder_is_left() {
-    let mut lab = Lab::up(1, 10_000).await;
+    let mut lab = Lab::steady(1, 10_000).await;
 
     // The newcomer applies the founder's membership long before the one that names its leader.
     for epoch in 0..700 {
@@ -985,7 +985,7 @@ async fn members_that_have_all_moved_find_each_other_once_one_is_told() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_voter_to_three_in_one_step() {
-    let mut lab = Lab::up(1, 1_000).await;
+    let mut lab = Lab::steady(1, 1_000).await;
     for id in [2, 3] {
         let new = lab.newcomer(id, false).await;
         assert_eq!(
