@@ -8,7 +8,7 @@ mod clouds;
 mod secret_files;
 
 use crate::common::{
-    START, attestation, consigner, deployment, mainnet, output, patiently, start_dev,
+    LONG_LEASE, START, attestation, consigner, deployment, mainnet, output, patiently, start_dev,
 };
 use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
@@ -122,9 +122,10 @@ fn dev(dir: &Path, nodes: u16, more: &[&str]) -> Dev {
 /// An import through one node is signed for by another at once, without a wait in between.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
-    let work = tempfile::tempdir().unwrap();
-    let _dev = dev(work.path(), 3, &[]);
-    let (deployment, files, chain) = (deployment(work.path()), Files::new(), mainnet());
+    let (work, files) = (tempfile::tempdir().unwrap(), Files::new());
+    let overlay = files.write("overlay.yaml", LONG_LEASE);
+    let _dev = dev(work.path(), 3, &["--config-overlay", &overlay]);
+    let (deployment, chain) = (deployment(work.path()), mainnet());
 
     let secrets: Vec<SecretKey> = (0..3).map(secret).collect();
     for (number, secret) in secrets.iter().enumerate() {
@@ -745,7 +746,7 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
         "overlay.yaml",
         &format!(
             "keys: {{source: {{keystores-path: {}, keystores-password-file: {password}, poll-interval: 200ms}}}}\n\
-             raft: {{lease: 3s}}\n",
+             {LONG_LEASE}",
             files.path("keys").display()
         ),
     );

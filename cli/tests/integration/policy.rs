@@ -1,6 +1,6 @@
 //! `consigner policy` as an operator uses it: the real binary against three real nodes.
 
-use crate::common::{attestation, deployment, mainnet, output, start_dev};
+use crate::common::{LONG_LEASE, attestation, deployment, mainnet, output, start_dev};
 use consigner_dev::deployment::Deployment;
 use consigner_dev::signing::{Signed, public_keys, sign};
 use consigner_keys::development::interop_secret;
@@ -21,9 +21,20 @@ impl Site {
         let work = tempfile::tempdir().unwrap();
         let (port, count) = (reserve_nodes(nodes).to_string(), nodes.to_string());
         let dir = work.path().join("dev");
+        let overlay = work.path().join("overlay.yaml");
+        std::fs::write(&overlay, LONG_LEASE).unwrap();
         let mut dev = start_dev(
             &dir,
-            &["--nodes", &count, "--base-port", &port, "--validators", "2"],
+            &[
+                "--nodes",
+                &count,
+                "--base-port",
+                &port,
+                "--validators",
+                "2",
+                "--config-overlay",
+                overlay.to_str().unwrap(),
+            ],
         );
         dev.until_ready();
         let deployment = deployment(&dir);

@@ -30,6 +30,10 @@ pub const STOP: Duration = Duration::from_secs(60);
 /// machine.
 pub const END: Duration = Duration::from_secs(60);
 
+/// The longest lease, for a cluster that loses no node. With the default, a stall of a busy machine
+/// causes an election, or lets a change return before a slow node has applied it.
+pub const LONG_LEASE: &str = "raft: {lease: 10s}\n";
+
 /// The binary under test: the one of this build, unless `CONSIGNER_BIN` has the absolute path of
 /// another.
 pub fn binary() -> &'static str {

@@ -64,7 +64,10 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
     nodes[1..]
         .iter()
         .for_each(|node| signal_pid(node.pid, Signal::STOP));
-    let (_, _, printed) = until_health(1);
+    // The command also fails if the answer is late, while the node may still be ready.
+    let printed = eventually("the node's own refusal", || {
+        Some(until_health(1).2).filter(|printed| printed.contains("not ready: "))
+    });
     let foreign = get(url, "/ready", "10.1.2.3");
     let live = output(&["health", "--live", "--url", url]);
     nodes[1..]
@@ -72,8 +75,7 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
         .for_each(|node| signal_pid(node.pid, Signal::CONT));
 
     assert!(
-        printed.contains("not ready: ")
-            && (printed.contains("quorum") || printed.contains("leader")),
+        printed.contains("quorum") || printed.contains("leader"),
         "{printed}"
     );
     assert!(
