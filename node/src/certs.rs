@@ -10,7 +10,7 @@ use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyC
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
-    RevokedCertParams, SanType, date_time_ymd,
+    PKCS_ECDSA_P256_SHA256, RevokedCertParams, SanType, date_time_ymd,
 };
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -120,7 +120,7 @@ pub struct Key(KeyPair);
 impl Key {
     /// A new P-256 key.
     pub fn generate() -> Result<Self> {
-        KeyPair::generate()
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map(Self)
             .context("cannot generate a key")
     }
@@ -497,5 +497,17 @@ impl CertificateDir {
                 .with_context(|| format!("{} cannot be written", path.display()))?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// rcgen has changed its default before. The curve decides what each handshake costs.
+    #[test]
+    fn new_keys_are_p256() {
+        let Key(key) = Key::generate().unwrap();
+        assert_eq!(key.algorithm(), &PKCS_ECDSA_P256_SHA256);
     }
 }

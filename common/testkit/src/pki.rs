@@ -4,7 +4,7 @@
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
-    RevokedCertParams, SanType, SerialNumber, date_time_ymd,
+    PKCS_ECDSA_P256_SHA256, RevokedCertParams, SanType, SerialNumber, date_time_ymd,
 };
 use sha2::{Digest as _, Sha256};
 use std::io::Write as _;
@@ -72,7 +72,7 @@ impl Leaf {
         params.use_authority_key_identifier_extension = issuer.is_some();
         change(&mut params);
 
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let cert = certify(&params, &key, issuer);
 
         let serial = params
@@ -200,7 +200,8 @@ impl Authority {
         parent: Option<&Self>,
         change: impl FnOnce(&mut CertificateParams),
     ) -> Self {
-        Self::with_key(name, KeyPair::generate().unwrap(), parent, change)
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+        Self::with_key(name, key, parent, change)
     }
 
     /// Acts as a root CA that already exists, given its common name and its key file.

@@ -181,8 +181,10 @@ fn format_networks(networks: &[IpNet]) -> String {
 
 fn parse_network(entry: &str) -> Result<IpNet, Invalid> {
     let invalid = |reason: &str| Invalid(format!("\"{entry}\" is {reason}"));
-    let parsed = if entry.contains('/') {
-        entry.parse::<IpNet>().ok()
+    let parsed = if let Some((address, prefix)) = entry.split_once('/') {
+        format!("{}/{prefix}", without_leading_zeros(address))
+            .parse::<IpNet>()
+            .ok()
     } else {
         entry.parse::<IpAddr>().ok().map(IpNet::from)
     };
@@ -203,6 +205,15 @@ fn parse_network(entry: &str) -> Result<IpNet, Invalid> {
     }
 
     Ok(network)
+}
+
+/// Released versions read `10.0.010.0/24` as decimal numbers, and ipnet has come to refuse it.
+fn without_leading_zeros(address: &str) -> String {
+    let octets = address.split('.').map(|octet| match octet.parse::<u8>() {
+        Ok(number) if octet.starts_with('0') => number.to_string(),
+        Ok(_) | Err(_) => octet.to_owned(),
+    });
+    octets.collect::<Vec<_>>().join(".")
 }
 
 #[cfg(test)]
@@ -246,6 +257,12 @@ mod tests {
                 && allows(&["0.0.0.0/0"], "8.8.8.8")
         );
         assert!(!allows(&["0.0.0.0/0"], "::1"), "all of IPv4 is not all");
+    }
+
+    #[test]
+    fn leading_zeros_in_a_network_are_decimal() {
+        assert!(allows(&["010.000.010.0/24"], "10.0.10.7"));
+        assert!(!allows(&["10.0.010.0/24"], "10.0.8.7"));
     }
 
     #[test]

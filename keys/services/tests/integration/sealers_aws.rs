@@ -38,7 +38,7 @@ impl Moto {
         let credentials =
             aws_sdk_kms::config::Credentials::new("admin", "admin", None, None, "test");
         let config = aws_sdk_kms::Config::builder()
-            .behavior_version(BehaviorVersion::v2026_01_12())
+            .behavior_version(BehaviorVersion::latest())
             .http_client(consigner_key_services::aws_http_client())
             .region(Region::new(REGION))
             .endpoint_url(&self.address)
@@ -76,6 +76,14 @@ async fn sealer(address: &str, key_id: &str, profile: Option<&str>) -> AwsKmsSea
     })
     .await
     .unwrap()
+}
+
+/// moto confirms the calls for aliases with the body `null`, which the SDK cannot read.
+fn assert_confirmed<T>(answer: Result<T, aws_sdk_kms::error::SdkError<impl std::fmt::Debug>>) {
+    if let Err(error) = answer {
+        let status = error.raw_response().map(|raw| raw.status().as_u16());
+        assert_eq!(status, Some(200), "{error:?}");
+    }
 }
 
 const KEYS: [(&str, &str); 2] = [
@@ -238,26 +246,26 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
     let moto = moto();
     let (old, new) = (moto.new_key().await, moto.new_key().await);
     let admin = moto.admin();
-    admin
+    let created = admin
         .create_alias()
         .alias_name("alias/consigner")
         .target_key_id(&old)
         .send()
-        .await
-        .unwrap();
+        .await;
+    assert_confirmed(created);
 
     let sealer = moto.sealer("alias/consigner").await;
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     assert!(sealer.is_current(&data_key));
     assert_eq!(sealer.master(), format!("alias/consigner ({old})"));
 
-    admin
+    let moved = admin
         .update_alias()
         .alias_name("alias/consigner")
         .target_key_id(&new)
         .send()
-        .await
-        .unwrap();
+        .await;
+    assert_confirmed(moved);
     sealer.refresh(&CLUSTER).await.unwrap();
     assert!(
         !sealer.is_current(&data_key),

@@ -32,7 +32,7 @@ fn moto() -> Moto {
     let process = Server::moto();
     let address = process.url();
     let config = aws_sdk_secretsmanager::Config::builder()
-        .behavior_version(BehaviorVersion::v2026_01_12())
+        .behavior_version(BehaviorVersion::latest())
         .http_client(consigner_key_services::aws_http_client())
         .region(Region::new(REGION))
         .endpoint_url(&address)

@@ -44,13 +44,18 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
 
     // The parser's own error could repeat a part of the URL, in which somebody may have put a
     // password.
-    let Ok(config) = Config::from_str(&url) else {
+    let Ok(mut config) = Config::from_str(&url) else {
         return refuse(
             "it cannot be parsed as postgres://USER@HOST:PORT/DATABASE. Certificates and \
              passwords have settings of their own and cannot be given as parameters after the \
              \"?\"",
         );
     };
+
+    // Released versions take seconds here, and the driver has changed to milliseconds.
+    if let Some(&limit) = config.get_tcp_user_timeout() {
+        config.tcp_user_timeout(limit.saturating_mul(1_000));
+    }
 
     if config.get_password().is_some() {
         return refuse(
@@ -134,6 +139,13 @@ mod tests {
             let result = config(&url, &ServerProof::None);
             assert_eq!(result.is_err(), is_refused, "{query}");
         }
+    }
+
+    #[test]
+    fn tcp_user_timeout_is_in_seconds() {
+        let url = "postgres://signer@db/web3signer?tcp_user_timeout=30";
+        let (config, _) = config(url, &ServerProof::None).ok().unwrap();
+        assert_eq!(config.get_tcp_user_timeout().unwrap().as_secs(), 30);
     }
 
     #[test]

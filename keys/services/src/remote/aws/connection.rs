@@ -251,7 +251,12 @@ async fn load_sdk_config(config: &AwsConfig) -> SdkConfig {
     let timeouts = TimeoutConfig::builder()
         .operation_attempt_timeout(ATTEMPT_DEADLINE)
         .build();
-    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
+    #[expect(
+        deprecated,
+        reason = "later versions retry and cache credentials differently than released nodes do"
+    )]
+    let behavior = BehaviorVersion::v2026_01_12();
+    let mut loader = aws_config::defaults(behavior)
         .http_client(http_client::new())
         .retry_config(RetryConfig::standard())
         .timeout_config(timeouts);

@@ -188,7 +188,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxies = Matcher::builder()
             .https(format!("http://a:b@{}", listener.local_addr().unwrap()))
-            .build();
+            .build_lossy();
         let expected_request = "CONNECT [::1]:443 HTTP/1.1\r\nHost: [::1]:443\r\nProxy-Authorization: Basic YTpi\r\n\r\n";
 
         let through = async |response: &str| {

@@ -472,6 +472,12 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
     let mock = Fake::start(
         move |_, request| match request.path.split('/').nth(1).unwrap() {
             "link" => reply(200, &json!({"value": [], "nextLink": link})),
+            // RUSTSEC-2026-0592: finding the origin of this link overflowed the stack.
+            "nested" if request.path.contains("page=2") => reply(200, &json!({"value": []})),
+            "nested" => {
+                let link = format!("{}{link}&page=2", "blob:".repeat(12_000));
+                reply(200, &json!({"value": [], "nextLink": link}))
+            }
             "redirect" => Reply::Redirect(link.clone()),
             "rejects" => reply(
                 401,
@@ -494,6 +500,9 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         );
         return assert!(elsewhere.requests().is_empty());
     };
+
+    let nested = azure(&format!("{address}/nested"));
+    assert!(nested.read(&HashSet::new()).await.unwrap().is_empty());
 
     for (fault, words) in [
         ("link", "does not end"),

@@ -3,7 +3,7 @@
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
-    SanType, SigningKey as _, date_time_ymd,
+    PKCS_ECDSA_P256_SHA256, SanType, SigningKey as _, date_time_ymd,
 };
 use rustls::CertificateError::{
     Expired, InvalidPurpose, NotValidForName, UnhandledCriticalExtension, UnknownIssuer,
@@ -30,7 +30,7 @@ fn issue(
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     change(&mut params);
 
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     match issuer {
         Some(issuer) => CertifiedIssuer::signed_by(params, key, issuer).unwrap(),
         None => CertifiedIssuer::self_signed(params, key).unwrap(),
