@@ -1,4 +1,5 @@
-//! Puts the commit into the program's version, so that two builds of one version can be told apart.
+//! Puts the commit into the version of a release build, so that two builds of one version can be
+//! told apart.
 //!
 //! A build without Git, as in a container, names the commit in `CONSIGNER_COMMIT`.
 
@@ -25,6 +26,11 @@ fn main() {
 }
 
 fn checked_out_commit() -> Option<String> {
+    // Otherwise each commit, even of a document, would compile this crate and its tests again.
+    if std::env::var("PROFILE").as_deref() != Ok("release") {
+        return None;
+    }
+
     // Otherwise a source archive that is unpacked inside of another repository would get that one's
     // commit.
     if !Path::new("../.git").exists() {
