@@ -38,6 +38,7 @@ mod wrap;
 
 pub use exit::Exit;
 
+use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
 use exit::run_async;
@@ -148,9 +149,15 @@ impl Cli {
             run.mut_arg("config", |arg| arg.required(needs_file))
         });
 
-        let mut cli = Self::from_arg_matches(&command.try_get_matches_from(words)?)?;
+        let matches = command.try_get_matches_from(words)?;
+        let config_source = matches
+            .subcommand_matches("run")
+            .and_then(|run| run.value_source("config"));
+
+        let mut cli = Self::from_arg_matches(&matches)?;
         if let Command::Run(args) = &mut cli.command {
             args.web3signer = web3signer_line;
+            args.is_config_flag = config_source == Some(ValueSource::CommandLine);
         }
         Ok(cli)
     }

@@ -4,7 +4,6 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use crate::platform::require_linux;
 use crate::version::VERSION;
-use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use consigner_node::config::keys::{KEYS, Key};
 use consigner_node::config::web3signer::{self, CommandLine};
@@ -40,6 +39,9 @@ pub struct RunArgs {
     overrides: Overrides,
     #[arg(skip)]
     pub(super) web3signer: CommandLine,
+    /// Whether the file comes from `--config` rather than from its variable.
+    #[arg(skip)]
+    pub(super) is_config_flag: bool,
 }
 
 impl RunArgs {
@@ -52,8 +54,6 @@ impl RunArgs {
 #[derive(Debug)]
 struct Overrides {
     flags: Vec<FlagValue>,
-    /// Whether the file comes from `--config` rather than from its variable.
-    is_config_flag: bool,
 }
 
 impl FromArgMatches for Overrides {
@@ -64,10 +64,8 @@ impl FromArgMatches for Overrides {
                 text: matches.get_one::<String>(key.path)?.clone(),
             })
         };
-        let is_config_flag = matches.value_source("config") == Some(ValueSource::CommandLine);
         Ok(Self {
             flags: KEYS.iter().filter_map(flag_value).collect(),
-            is_config_flag,
         })
     }
 
@@ -166,15 +164,11 @@ pub fn main(args: &RunArgs) -> CommandResult {
 
     let settings = {
         let environment: Vec<_> = config::environment().collect();
-        let Overrides {
-            flags,
-            is_config_flag,
-        } = &args.overrides;
         web3signer::gather(
             args.config.as_deref(),
-            *is_config_flag,
+            args.is_config_flag,
             &environment,
-            flags,
+            args.flags(),
             &args.web3signer,
         )
     };

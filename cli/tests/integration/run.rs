@@ -79,6 +79,42 @@ fn files_that_are_not_there_stop_the_start() {
 }
 
 #[test]
+fn config_file_overrides_the_variable_but_conflicts_with_another_config() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["first", "second"] {
+        let config = CONFIG.replace("a.pem", &format!("{name}.pem"));
+        std::fs::write(dir.path().join(name), config).unwrap();
+    }
+    std::fs::write(dir.path().join("theirs"), "eth2.network: hoodi").unwrap();
+    std::fs::write(dir.path().join("empty"), "").unwrap();
+
+    let conflict = "--config names first, so --config-file can only name Web3Signer's file";
+    for (options, expected) in [
+        ("--config first --config-file second", conflict),
+        ("--config-file=second --config=first eth2", conflict),
+        ("--config-file second", "second.pem cannot be read"),
+        (
+            "--config ./second --config-file second",
+            "second.pem cannot",
+        ),
+        ("--config second --config-file theirs", "second.pem cannot"),
+        ("--config second --config-file empty", "is empty: fill it"),
+    ] {
+        let output = consigner()
+            .args(["run", "--dry-run"])
+            .args(options.split(' '))
+            .env("CONSIGNER_CONFIG", "first")
+            .current_dir(&dir)
+            .output()
+            .unwrap();
+
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{options}: {stderr}");
+        assert!(stderr.contains(expected), "{options}: {stderr}");
+    }
+}
+
+#[test]
 fn the_environment_overrides_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("consigner.yaml");

@@ -47,18 +47,31 @@ pub fn gather(
         .config_file()
         .or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
     let mut web3signer_file = named_file.map(read);
-    // `--config-file` may also name our own file, unless `--config` does. Decide by the content.
+    // `--config-file` may also name our own file. Decide by the content.
+    let expects_theirs = line.is_eth2 || config_from_flag;
     let is_ours = |(_, tree): &mut File| match tree {
-        _ if config_from_flag || line.config_file().is_none() => false,
-        Ok(tree) if line.is_eth2 => given::has_our_keys(tree),
+        _ if line.config_file().is_none() => false,
+        Ok(tree) if expects_theirs => given::has_our_keys(tree),
         Ok(tree) => !is_web3signers(tree),
-        Err(_) => !line.is_eth2,
+        Err(_) => !expects_theirs,
     };
 
     let our_file = web3signer_file
         .take_if(is_ours)
         .or_else(|| config.map(Path::to_owned).map(read));
     if let Some((file, tree)) = our_file {
+        if let Some(other) = config.filter(|_| config_from_flag)
+            && other.canonicalize().ok() != file.canonicalize().ok()
+        {
+            let message = format!(
+                "--config names {}, so --config-file can only name Web3Signer's file, which {} is \
+                 not: leave out one of the two options",
+                other.display(),
+                file.display()
+            );
+            let problem = Problem::new(Origin::COMMAND_LINE, "", message);
+            settings.problems.push(problem);
+        }
         settings.add_parsed_file(&file, reject_web3signer_file(&file, tree));
     }
 
