@@ -21,9 +21,9 @@ use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
@@ -181,7 +181,7 @@ impl Dispatcher {
             let (attempt, result) = tokio::select! {
                 biased;
                 Some(ended) = attempts.next() => ended,
-                () = sleep_until(until.into()) => continue,
+                () = sleep_until(until) => continue,
                 () = may_try, if matches!(step, NextStep::Try { .. }) => {
                     let attempt = plan.begin(self.nodes.order(), Instant::now());
                     if !attempt.is_retry {

@@ -19,8 +19,9 @@ use http::{HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The deadline of a whole call. A node always responds within 600 s, even if only to report that
 /// the work is unfinished.

@@ -11,10 +11,9 @@ use consigner_rules::primitives::InstanceId;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::time::Instant;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 /// The instance that a node named in its last response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,7 +122,7 @@ impl InstancePin {
     /// Waits until every endpoint has been probed; `false` if the deadline comes first.
     pub(crate) async fn wait_until_all_probed(&self, deadline: Instant) -> bool {
         let mut settled = self.settled.subscribe();
-        timeout_at(deadline.into(), settled.wait_for(|settled| *settled))
+        timeout_at(deadline, settled.wait_for(|settled| *settled))
             .await
             .is_ok_and(|settled| settled.is_ok())
     }

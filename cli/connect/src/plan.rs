@@ -14,7 +14,8 @@
 
 use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The most concurrent attempts of a request that has several endpoints. This is one more than is
 /// needed to get past a frozen leader; more would only multiply an overload.

@@ -28,9 +28,9 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use serde_json::Value;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 /// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 24 << 20;
@@ -213,7 +213,7 @@ impl Shared {
         let key_manager = self.key_manager.as_ref().ok_or(RouteError::NoKeyManager)?;
 
         let started = Instant::now();
-        let permit = timeout_at((started + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
+        let permit = timeout_at(started + KEY_BODY_TIME, self.key_calls.acquire()).await;
         let _permit = permit.map_err(|_elapsed| Denied::Overloaded)?;
 
         // The body holds passwords.

@@ -8,6 +8,7 @@ use consigner_net::wire::{CAN_WAIT_HEADER, INSTANCE_HEADER, WAIT_MS_HEADER};
 use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, Response};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
 use consigner_testkit::process::raise_open_file_limit;
+use consigner_testkit::wait::ignore_stalls;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -235,7 +236,7 @@ fn response(status: u16, kind: &'static str, body: &'static str) -> http::Respon
         .unwrap()
 }
 
-/// Certificates and a client.
+/// Certificates, a client, and a clock that stands still while the machine is busy. One for each test.
 pub struct World {
     pub dir: tempfile::TempDir,
     pub pki: Pki,
@@ -245,6 +246,7 @@ pub struct World {
 
 impl World {
     pub fn new() -> Self {
+        ignore_stalls();
         raise_open_file_limit();
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new();

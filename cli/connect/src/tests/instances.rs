@@ -22,7 +22,7 @@ async fn sidecar(world: &World, nodes: &[&FakeNode]) -> Sidecar {
     Sidecar::start(options).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_leader_of_another_cluster_is_never_asked() {
     let world = World::new();
     let (stranger, first, second) = (
@@ -50,7 +50,7 @@ async fn a_leader_of_another_cluster_is_never_asked() {
     assert_eq!(stranger.count(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn among_equals_nobody_is_asked() {
     let world = World::new();
     let (one, other) = (node(&world, OURS).await, node(&world, THEIRS).await);
@@ -68,7 +68,7 @@ async fn among_equals_nobody_is_asked() {
 }
 
 /// Between two probes: the node signs, and the sidecar withholds the signature.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_signature_of_a_node_that_changed_sides_does_not_get_out() {
     let world = World::new();
     let node = node(&world, OURS).await;
@@ -83,7 +83,7 @@ async fn a_signature_of_a_node_that_changed_sides_does_not_get_out() {
 }
 
 /// A rolling upgrade ends: the cluster gets its instance while the sidecar runs.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_cluster_that_gets_its_instance_is_served_on() {
     let world = World::new();
     let (first, second) = (
@@ -112,7 +112,7 @@ async fn a_cluster_that_gets_its_instance_is_served_on() {
     assert!(named == [OURS; 2] || named == [OURS; 3], "{named:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn new_endpoints_take_over_only_within_the_cluster() {
     let world = World::new();
     let old = node(&world, OURS).await;

@@ -47,7 +47,7 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
     Sidecar::start(options).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn on_one_address_each_side_shows_its_own_credential() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
@@ -118,13 +118,13 @@ async fn on_one_address_each_side_shows_its_own_credential() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
+    let world = World::new();
     for (manner, expected_error) in [
         (Manner::Dies, "may or may not have been carried out"),
         (NOT_NOW, "no leader"),
     ] {
-        let world = World::new();
         let first = FakeNode::start(&world, manner).await;
         let second = FakeNode::start(&world, DONE).await;
         let sidecar = sidecar(&world, &second, &[&first.url, &second.url]).await;
@@ -151,7 +151,7 @@ async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn keys_go_past_a_node_that_is_gone_and_never_to_another_cluster() {
     let world = World::new();
     let ours = FakeNode::start(&world, DONE).await;
@@ -175,7 +175,7 @@ async fn keys_go_past_a_node_that_is_gone_and_never_to_another_cluster() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let world = World::new();
     let go = std::sync::Arc::new(tokio::sync::Notify::new());

@@ -12,7 +12,7 @@ fn is_usage(error: &ConnectError, words: &str) -> bool {
     matches!(error, ConnectError::Usage(message) if message.contains(words))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn other_machines_stay_out_unless_said_otherwise() {
     let world = World::new();
     let mut options = world.options(&["https://127.0.0.1:1"]);
@@ -34,7 +34,7 @@ async fn other_machines_stay_out_unless_said_otherwise() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn senseless_options_are_usage_errors() {
     let world = World::new();
     for endpoints in [
@@ -63,7 +63,7 @@ async fn senseless_options_are_usage_errors() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_body_longer_than_a_node_takes_is_refused_here() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
@@ -110,7 +110,7 @@ async fn raw(sidecar: &Sidecar, bytes: &[u8]) -> String {
     String::from_utf8(answer[..read].to_vec()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_stop_waits_for_requests_under_way() {
     let world = World::new();
     let go = Arc::new(Notify::new());
@@ -139,7 +139,7 @@ async fn a_stop_waits_for_requests_under_way() {
         .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn certificates_are_read_again_and_bad_ones_are_not_taken() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
@@ -160,7 +160,7 @@ async fn certificates_are_read_again_and_bad_ones_are_not_taken() {
     assert!(is_signed(&world.sign(&sidecar).await));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn metrics_tell_of_requests_and_nodes() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
@@ -186,7 +186,7 @@ async fn metrics_tell_of_requests_and_nodes() {
 }
 
 /// More requests than may be hedged at once: each of them is still answered.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_burst_gets_past_a_frozen_node() {
     const BURST: usize = 200;
     let world = World::new();
@@ -210,7 +210,7 @@ async fn a_burst_gets_past_a_frozen_node() {
 }
 
 /// After a burst, every idle connection leads to the frozen machine; only a new one works.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
     let world = World::new();
     let balancer = FakeNode::start(&world, SIGNED).await;
@@ -225,7 +225,7 @@ async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
 }
 
 /// A client with an event loop opens all its connections before it writes to the first.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn every_connection_of_a_burst_gets_an_answer() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

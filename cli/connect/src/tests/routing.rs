@@ -8,14 +8,15 @@ use consigner_net::wire::HAS_WAITED_HEADER;
 use consigner_testkit::ports::reserve_port;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use http::{Method, StatusCode};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// A URL behind which nobody listens.
 pub(super) fn nobody() -> String {
     format!("https://127.0.0.1:{}", reserve_port())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn what_passes_arrives_as_the_cluster_expects_it() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
@@ -82,7 +83,7 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn verdicts_pass_unchanged_and_are_asked_for_once() {
     let world = World::new();
     let (first, second) = (
@@ -106,7 +107,7 @@ async fn verdicts_pass_unchanged_and_are_asked_for_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_batch_passes_a_node_of_an_earlier_release() {
     let world = World::new();
     let earlier = FakeNode::start(&world, Manner::Answer(404, "text/plain", "no such path")).await;
@@ -121,10 +122,10 @@ async fn a_batch_passes_a_node_of_an_earlier_release() {
     assert_eq!((earlier.count(), upgraded.count()), (1, 1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn what_a_node_cannot_now_another_one_does() {
+    let world = World::new();
     for status in [500, 502, 503, 504, 302] {
-        let world = World::new();
         let first = FakeNode::start(&world, Manner::Answer(status, "text/plain", "no")).await;
         let second = FakeNode::start(&world, SIGNED).await;
         let sidecar = world.sidecar(&[&first, &second]).await;
@@ -138,7 +139,7 @@ async fn what_a_node_cannot_now_another_one_does() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_redirect_is_followed_and_remembered() {
     let world = World::new();
     let leader = FakeNode::start(&world, SIGNED).await;
@@ -153,7 +154,7 @@ async fn a_redirect_is_followed_and_remembered() {
     assert_eq!(leader.seen()[0].body, "{}", "with its body");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_redirect_leaves_the_endpoints_only_where_that_is_allowed() {
     let world = World::new();
     let stranger = FakeNode::start(&world, SIGNED).await;
@@ -177,7 +178,7 @@ async fn a_redirect_leaves_the_endpoints_only_where_that_is_allowed() {
     assert!(is_signed(&world.sign(&sidecar).await));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_redirect_to_another_path_or_without_tls_is_not_followed() {
     let world = World::new();
     let other = FakeNode::start(&world, SIGNED).await;
@@ -205,7 +206,7 @@ async fn a_redirect_to_another_path_or_without_tls_is_not_followed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn behind_a_silent_node_another_one_is_asked() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
@@ -223,7 +224,7 @@ async fn behind_a_silent_node_another_one_is_asked() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_first_answer_wins_even_if_it_is_the_slow_ones() {
     let world = World::new();
     let go = std::sync::Arc::new(tokio::sync::Notify::new());
@@ -244,7 +245,7 @@ async fn the_first_answer_wins_even_if_it_is_the_slow_ones() {
 }
 
 /// In an election: a follower that still points at the frozen leader, and one that will lead.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_redirect_to_the_frozen_node_does_not_stop_the_search() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
@@ -262,7 +263,7 @@ async fn a_redirect_to_the_frozen_node_does_not_stop_the_search() {
     assert_eq!(frozen.count(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     let world = World::new();
     let healthy = FakeNode::start(&world, SIGNED).await;
@@ -289,7 +290,7 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     let world = World::new();
     let (first, second) = (
@@ -310,7 +311,7 @@ async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     );
 
     // A health check goes to each node once and is not retried.
-    let (before, begun) = (first.count() + second.count(), std::time::Instant::now());
+    let (before, begun) = (first.count() + second.count(), Instant::now());
     let mut options = world.options(&[&first.url, &second.url]);
     options.deadline = PATIENCE;
     let sidecar = Sidecar::start(options).await.unwrap();
@@ -320,7 +321,7 @@ async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     assert!(begun.elapsed() < PATIENCE);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn what_administers_never_reaches_a_node() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
@@ -373,7 +374,7 @@ async fn what_administers_never_reaches_a_node() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline() {
     let world = World::new();
     let wait = Duration::from_millis(3_500);
@@ -393,10 +394,10 @@ async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline()
     assert_eq!(Vec::from_iter(has_waited), [false, true]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_new_connection_is_tried_when_all_idle_ones_are_dead() {
+    let world = World::new();
     for count in 1..=4 {
-        let world = World::new();
         let mut nodes = Vec::new();
         for _ in 0..count {
             nodes.push(FakeNode::start(&world, NOT_NOW).await);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 const REGISTRATION: &str = "VALIDATOR_REGISTRATION";
 
@@ -38,7 +39,7 @@ async fn until_asked(node: &FakeNode, count: usize) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn each_class_passes_the_backlog_of_all_less_urgent_ones() {
     let world = World::new();
     let (node, gate) = gated_node(&world).await;
@@ -63,7 +64,7 @@ async fn each_class_passes_the_backlog_of_all_less_urgent_ones() {
     assert_eq!(count_signed(requests).await, count);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_time_in_the_queue_does_not_count_against_the_deadline() {
     let world = World::new();
     let node = FakeNode::start(&world, Manner::Frozen).await;
@@ -72,7 +73,7 @@ async fn the_time_in_the_queue_does_not_count_against_the_deadline() {
         .await
         .unwrap();
 
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     let backlog = storm(&world, &sidecar, REGISTRATION, 3 * Class::Rest.places());
     assert_eq!(count_signed(backlog).await, 0);
     assert!(
@@ -81,7 +82,7 @@ async fn the_time_in_the_queue_does_not_count_against_the_deadline() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_request_ends_when_its_client_gives_up() {
     let world = World::new();
     let node = FakeNode::start(&world, Manner::Frozen).await;
@@ -99,7 +100,7 @@ async fn a_request_ends_when_its_client_gives_up() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_warm_sidecar_makes_no_handshake_for_a_burst() {
     let world = World::new();
     let (node, gate) = gated_node(&world).await;
@@ -119,12 +120,12 @@ async fn a_warm_sidecar_makes_no_handshake_for_a_burst() {
     assert!(connections[1] <= connections[0] + 4, "{connections:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
     const BURST: usize = 200;
+    let world = World::new();
     // A request that is exempt from the budget asks both nodes in each of ten rounds, if they refuse.
     for (manner, retries_if_exempt) in [(Manner::Frozen, 2), (NOT_NOW, 20)] {
-        let world = World::new();
         let first = FakeNode::start(&world, manner.clone()).await;
         let second = FakeNode::start(&world, manner).await;
         let options = ConnectOptions {
@@ -134,7 +135,7 @@ async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
         };
         let sidecar = Sidecar::start(options).await.unwrap();
 
-        let began = std::time::Instant::now();
+        let began = Instant::now();
         assert_eq!(
             count_signed(storm(&world, &sidecar, "ATTESTATION", BURST)).await,
             0
@@ -147,11 +148,11 @@ async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
 }
 
 /// One request in each interval would not get this many signed before the deadline.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_burst_is_signed_once_the_only_endpoint_recovers_although_the_budget_is_spent() {
     let places = Class::Votes.places();
+    let world = World::new();
     for manner in [Manner::Frozen, NOT_NOW] {
-        let world = World::new();
         let node = FakeNode::start(&world, manner).await;
         let sidecar = world.hedging_sidecar(&[&node]).await;
 

@@ -25,7 +25,7 @@ fn post(path: &str) -> String {
     )
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_socket_file_serves_its_owner_and_goes_with_the_sidecar() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
