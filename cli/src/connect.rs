@@ -43,7 +43,8 @@ pub struct ConnectArgs {
     /// Directory of `consigner dev`, instead of the five options above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
-    /// Time limit of a request from its first try on; keep it below the client's timeout (Nimbus: 3 s)
+    /// Time limit of a block or vote from its arrival, and of other requests from their first try;
+    /// keep it below the client's timeout (Nimbus: 3 s)
     #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = parse_duration)]
     deadline: Duration,
     /// How long to wait for one node before also asking another

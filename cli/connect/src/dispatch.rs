@@ -146,7 +146,6 @@ impl Dispatcher {
         let mut dispatch = Dispatch {
             dispatcher: self,
             request,
-            deadline,
             preferred: self.nodes.preferred(),
             extra_servers: Vec::new(),
             last_error_response: None,
@@ -272,9 +271,10 @@ impl Dispatcher {
 
     fn http(&self, place: Option<&Place<'_>>) -> HttpsClient {
         let pools = self.http.borrow();
-        match place.map(|place| place.class) {
-            Some(Class::Proposals | Class::Votes) | None => pools.urgent.clone(),
-            Some(Class::OtherDuties | Class::Rest) => pools.bulk.clone(),
+        if place.is_none_or(|place| place.class.is_urgent()) {
+            pools.urgent.clone()
+        } else {
+            pools.bulk.clone()
         }
     }
 }
@@ -292,7 +292,6 @@ impl Drop for AttemptCounter {
 struct Dispatch<'r> {
     dispatcher: &'r Dispatcher,
     request: &'r Request,
-    deadline: Instant,
     /// The preferred node when the request began.
     preferred: usize,
     /// Redirect targets that are not configured endpoints. Their indices continue after those of
@@ -376,15 +375,23 @@ impl Dispatch<'_> {
             AttemptResult::Failed(reason) => {
                 self.reasons.insert(node, reason);
                 if now < attempt.deadline {
+                    self.mark_down(node);
                     plan.record_miss(node, now);
                 } else {
+                    self.mark_overdue_down(plan);
                     plan.record_failure(node, now);
                 }
-                self.mark_down(node);
             }
         }
 
         None
+    }
+
+    /// A request that leaves its queue just before its deadline says nothing about its node.
+    fn mark_overdue_down(&self, plan: &Plan) {
+        for node in plan.overdue_nodes(Instant::now()) {
+            self.mark_down(node);
+        }
     }
 
     fn mark_down(&self, node: usize) {
@@ -424,12 +431,9 @@ impl Dispatch<'_> {
     }
 
     fn give_up(mut self, plan: &Plan) -> Result<Response, String> {
-        let is_past_deadline = Instant::now() >= self.deadline;
+        self.mark_overdue_down(plan);
 
         for node in plan.running_nodes() {
-            if is_past_deadline {
-                self.mark_down(node);
-            }
             self.reasons.insert(
                 node,
                 format!("{} did not answer in time", self.base_url(node)),

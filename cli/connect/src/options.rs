@@ -28,8 +28,8 @@ pub struct ConnectOptions {
     pub tls: ClientTls,
     /// Whether that certificate may be an administrator's.
     pub may_be_admin: bool,
-    /// The time allowed from a request's first attempt to its answer. Nimbus gives up after 3 s in
-    /// total.
+    /// The time allowed for an answer: from the arrival of an urgent request, and from the first
+    /// attempt of any other. Nimbus gives up after 3 s in total.
     pub deadline: Duration,
     /// After this much silence another node is asked too. A signature takes milliseconds, so a
     /// silent node is frozen, cut off, or waiting for an election.

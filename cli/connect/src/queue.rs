@@ -53,6 +53,12 @@ impl Class {
         }
     }
 
+    /// Whether a request is due within its slot, so that its deadline includes the time in the queue.
+    /// The other classes come in bulk, and are still of use after a long wait.
+    pub(crate) const fn is_urgent(self) -> bool {
+        matches!(self, Self::Proposals | Self::Votes)
+    }
+
     /// How many requests may be at the nodes.
     pub(crate) const fn places(self) -> usize {
         match self {
@@ -85,7 +91,7 @@ pub(crate) struct Queues {
 /// A request that may wait; counted until it is dropped.
 pub(crate) struct Admitted<'q> {
     queues: &'q Queues,
-    class: Class,
+    pub(crate) class: Class,
 }
 
 /// A place at the nodes; free again when it is dropped.
@@ -127,7 +133,8 @@ impl Queues {
 }
 
 impl Admitted<'_> {
-    /// Waits behind the earlier requests of the class. It is the client that ends too long a wait.
+    /// Waits behind the earlier requests of the class.
+    ///
     /// `None` if the sidecar stops: no duty is signed until it is back, so that must not wait for a
     /// backlog of registrations.
     pub(crate) async fn place(&self) -> Option<Place<'_>> {

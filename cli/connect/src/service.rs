@@ -30,7 +30,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 24 << 20;
@@ -94,7 +94,7 @@ enum Denied {
 }
 
 /// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing
-/// request, from when it leaves its queue.
+/// request.
 pub(super) fn new(
     dispatcher: CurrentDispatcher,
     queues: Queues,
@@ -179,22 +179,32 @@ impl Shared {
         self.ask(&request, &admitted, Instant::now()).await
     }
 
-    /// Waits for a place, and asks the nodes. The deadline is for their failures, so it leaves out
-    /// the time in the queue.
+    /// Waits for a place, and asks the nodes.
     async fn ask(
         &self,
         request: &Request,
         admitted: &Admitted<'_>,
         started: Instant,
     ) -> Result<Response, Denied> {
-        // Health checks skip the queue, so that they do not fail just because the client is signing
-        // a lot.
-        let place = match request.allowed.retry {
-            RetryPolicy::OneRound => None,
-            RetryPolicy::UntilDeadline => Some(admitted.place().await.ok_or(Denied::Overloaded)?),
+        let from_arrival = started + self.deadline;
+        let (place, deadline) = match request.allowed.retry {
+            // Health checks skip the queue, so that they do not fail just because the client is
+            // signing a lot.
+            RetryPolicy::OneRound => (None, from_arrival),
+            RetryPolicy::UntilDeadline if admitted.class.is_urgent() => {
+                let place = tokio::select! {
+                    biased;
+                    () = sleep_until(from_arrival) => None,
+                    place = admitted.place() => place,
+                };
+                (Some(place.ok_or(Denied::Overloaded)?), from_arrival)
+            }
+            RetryPolicy::UntilDeadline => {
+                let place = admitted.place().await.ok_or(Denied::Overloaded)?;
+                (Some(place), Instant::now() + self.deadline)
+            }
         };
 
-        let deadline = Instant::now() + self.deadline;
         let dispatcher = self.dispatcher.borrow().clone();
         let result = dispatcher.ask(request, place.as_ref(), deadline).await;
         telemetry::record_duration(started.elapsed());

@@ -1,12 +1,14 @@
 //! Many requests at once: their order, their connections and their retries.
 
-use super::harness::{FakeNode, Manner, NOT_NOW, SIGNED, World, is_signed};
+use super::harness::{FakeNode, Manner, NOT_NOW, SIGN, SIGNED, World, is_signed};
 use crate::queue::Class;
-use crate::{ConnectOptions, Sidecar};
+use crate::{ConnectOptions, Listen, Sidecar};
 use consigner_net::Response;
 use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -65,7 +67,54 @@ async fn each_class_passes_the_backlog_of_all_less_urgent_ones() {
 }
 
 #[tokio::test]
-async fn the_time_in_the_queue_does_not_count_against_the_deadline() {
+async fn the_deadline_of_blocks_and_votes_counts_from_their_arrival() {
+    let world = World::new();
+    let node = FakeNode::start(&world, Manner::Frozen).await;
+    let deadline = Duration::from_secs(3);
+    let options = world.impatient_options(&[&node.url], deadline);
+    let sidecar = Sidecar::start(options).await.unwrap();
+
+    for (kind, class) in [
+        ("BLOCK_V2", Class::Proposals),
+        ("ATTESTATION", Class::Votes),
+    ] {
+        let began = Instant::now();
+        for request in storm(&world, &sidecar, kind, class.places() + 10) {
+            assert_eq!(request.await.unwrap().status, 503);
+        }
+        let took = began.elapsed();
+        assert!((deadline..2 * deadline).contains(&took), "{kind}: {took:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_is_not_marked_down_for_a_request_that_had_no_time_left() {
+    let world = World::new();
+    let frozen = FakeNode::start(&world, Manner::Frozen).await;
+    let healthy = FakeNode::start(&world, SIGNED).await;
+    let options = world.impatient_options(&[&frozen.url, &healthy.url], Duration::from_secs(1));
+    let sidecar = Sidecar::start(options).await.unwrap();
+
+    // A late body uses up the time as the queue would.
+    let Listen::Tcp(address) = sidecar.listen else {
+        panic!("the sidecar listens on TCP");
+    };
+    let mut client = TcpStream::connect(address).await.unwrap();
+    let head = format!("POST {SIGN} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n");
+    client.write_all(head.as_bytes()).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(750)).await;
+    client.write_all(b"{}").await.unwrap();
+    let mut status = [0; 12];
+    client.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 503");
+
+    frozen.behave(SIGNED);
+    assert!(is_signed(&world.sign(&sidecar).await));
+    assert_eq!((frozen.count(), healthy.count()), (2, 0));
+}
+
+#[tokio::test]
+async fn the_time_in_the_queue_does_not_count_against_a_registration() {
     let world = World::new();
     let node = FakeNode::start(&world, Manner::Frozen).await;
     let deadline = Duration::from_secs(1);
