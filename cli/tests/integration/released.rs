@@ -15,6 +15,7 @@
 mod directory;
 mod init_directory;
 mod shares;
+mod stand_in;
 
 use crate::common;
 use crate::common::{START, STOP, deployment, output, patiently, start_dev};
@@ -35,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 5] = ["3fdeff2", "babbffb0", "fe570577", "45e3510c", "c0766c5c"];
+const RELEASES: [&str; 5] = ["3fdeff2", "babbffb0", "fe570577", "45e3510c", "57e19009"];
 
 /// The members' addresses are part of the stored data, so they lie outside the ports that other
 /// tests reserve.

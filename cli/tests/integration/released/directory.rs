@@ -13,12 +13,13 @@ use http::StatusCode;
 use serde::Deserialize;
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::process::Command;
 
 pub const GENESIS_ROOT: &str = "0x9414886b1ebf025db067a4cbd13a0903fbd9733a5372bba1b58bd72c1699b798";
 
 #[derive(Deserialize)]
 pub struct Expected {
-    genesis: u64,
+    pub genesis: u64,
     /// The deleted key is the last.
     pub keys: [PublicKey; 4],
 }
@@ -100,10 +101,14 @@ impl Directory {
     }
 
     fn start_node(&self, node: &str) -> Process {
+        let config = self.path(&format!("cluster/{node}/consigner.yaml"));
+        self.spawn(node, consigner().args(["run", "--config"]).arg(config))
+    }
+
+    /// Runs a node with this command. Its log is printed if the test fails.
+    pub fn spawn(&self, node: &str, command: &mut Command) -> Process {
         let log = File::create(self.path(&format!("{node}.log"))).unwrap();
-        let child = consigner()
-            .args(["run", "--config"])
-            .arg(self.path(&format!("cluster/{node}/consigner.yaml")))
+        let child = command
             // A full or starved machine must not fail the test.
             .env("CONSIGNER_DISK_WARN_PERCENT", "98")
             .env("CONSIGNER_DISK_STOP_PERCENT", "99")

@@ -24,7 +24,7 @@ use http::StatusCode;
 use std::fs;
 
 /// The members' addresses are part of the stored data.
-const FIRST_PORT: u16 = 19400;
+pub const FIRST_PORT: u16 = 19400;
 const HOSTS: &[&str] = &[
     "127.0.0.1:19400",
     "127.0.0.1:19410",
@@ -33,7 +33,7 @@ const HOSTS: &[&str] = &[
 ];
 
 /// The slot of a key's last block, and the source and target of its last attestation.
-type LastSigned = (Slot, Epoch, Epoch);
+pub type LastSigned = (Slot, Epoch, Epoch);
 
 /// An archive, and what the release has written into it.
 struct Kept {
@@ -46,7 +46,7 @@ struct Kept {
     deleted: LastSigned,
 }
 
-const WHOLE_KEYS: [Kept; 2] = [
+const WHOLE_KEYS: [Kept; 3] = [
     Kept {
         release: "fe570577",
         has_shares: false,
@@ -71,20 +71,46 @@ const WHOLE_KEYS: [Kept; 2] = [
         remaining: (400_044, 100_010, 100_011),
         deleted: (400_016, 100_003, 100_004),
     },
+    Kept {
+        release: "57e19009",
+        has_shares: false,
+        rules: 7,
+        floor: Floor {
+            slot: 400_067,
+            source: 100_015,
+            target: 100_016,
+        },
+        remaining: (400_069, 100_016, 100_017),
+        deleted: (400_039, 100_008, 100_009),
+    },
 ];
 
-const SHARES: Kept = Kept {
-    release: "45e3510c",
-    has_shares: true,
-    rules: 7,
-    floor: Floor {
-        slot: 400_044,
-        source: 100_010,
-        target: 100_011,
+const SHARES: [Kept; 2] = [
+    Kept {
+        release: "45e3510c",
+        has_shares: true,
+        rules: 7,
+        floor: Floor {
+            slot: 400_044,
+            source: 100_010,
+            target: 100_011,
+        },
+        remaining: (400_048, 100_011, 100_012),
+        deleted: (400_017, 100_003, 100_004),
     },
-    remaining: (400_048, 100_011, 100_012),
-    deleted: (400_017, 100_003, 100_004),
-};
+    Kept {
+        release: "57e19009",
+        has_shares: true,
+        rules: 7,
+        floor: Floor {
+            slot: 400_063,
+            source: 100_014,
+            target: 100_015,
+        },
+        remaining: (400_067, 100_015, 100_016),
+        deleted: (400_034, 100_007, 100_008),
+    },
+];
 
 impl Kept {
     fn unpack(&self) -> Directory {
@@ -123,16 +149,22 @@ async fn the_cluster_of_init_opens_whole_pauses_and_resumes() {
 async fn the_holders_of_init_keep_their_watermarks_and_sign_without_an_import() {
     wait_for_room();
     let _ports = Reservation::wait_for(FIRST_PORT, 4);
-    let directory = SHARES.unpack();
-    let mut nodes = opens_pauses_and_resumes(&SHARES, &directory).await;
+    for kept in &SHARES {
+        holders_keep_their_watermarks_and_sign(kept).await;
+    }
+}
+
+async fn holders_keep_their_watermarks_and_sign(kept: &Kept) {
+    let directory = kept.unpack();
+    let mut nodes = opens_pauses_and_resumes(kept, &directory).await;
     holders_remember_the_deletion(&directory).await;
 
-    let metrics = fs::read_to_string(fixture(SHARES.release, ".shares.metrics")).unwrap();
+    let metrics = fs::read_to_string(fixture(kept.release, ".shares.metrics")).unwrap();
     let url = format!("http://127.0.0.1:{}/metrics", FIRST_PORT + 2);
     metrics_are_shown(&directory.identity("admin"), &[&url], &metrics).await;
 
     let member = dishonest_member(&directory, &mut nodes).await;
-    let (slot, ..) = SHARES.remaining;
+    let (slot, ..) = kept.remaining;
     for key in directory.remaining_keys() {
         holders_refuse_rivals(&directory, &member, *key, slot).await;
     }
@@ -149,7 +181,7 @@ async fn opens_pauses_and_resumes(kept: &Kept, directory: &Directory) -> Vec<Pro
     let nodes = directory.start();
     for host in directory.hosts {
         is_paused(directory, host).await;
-        has_histories(kept, directory, host).await;
+        has_histories(directory, host, |key| kept.last_signed(directory, key)).await;
     }
 
     let cluster = directory.text("cluster");
@@ -162,7 +194,7 @@ async fn opens_pauses_and_resumes(kept: &Kept, directory: &Directory) -> Vec<Pro
     nodes
 }
 
-fn audit_logs_verify(directory: &Directory) {
+pub fn audit_logs_verify(directory: &Directory) {
     for node in directory.nodes() {
         let data = directory.text(&format!("cluster/{node}/data"));
         succeeds(&["audit", "verify", "--data-dir", &data]);
@@ -211,7 +243,11 @@ async fn is_paused(directory: &Directory, host: &str) {
 }
 
 /// Compares what is recorded below the new floor, because that floor would hide a lost history.
-async fn has_histories(kept: &Kept, directory: &Directory, host: &str) {
+pub async fn has_histories(
+    directory: &Directory,
+    host: &str,
+    last_signed: impl Fn(PublicKey) -> LastSigned,
+) {
     let admin = directory.client("admin", host);
     let mut shown = Vec::new();
     until("the watermarks", async || {
@@ -227,7 +263,7 @@ async fn has_histories(kept: &Kept, directory: &Directory, host: &str) {
     let mut keys = directory.expected.keys;
     keys.sort();
     let expected = keys.map(|key| {
-        let (slot, source, target) = kept.last_signed(directory, key);
+        let (slot, source, target) = last_signed(key);
         let recorded = Marks {
             slot: Some(slot.to_string()),
             source_epoch: Some(source.to_string()),
@@ -292,7 +328,9 @@ async fn keyholders_keep_their_watermarks(kept: &Kept) {
     let nodes = cluster.nodes.iter();
     let signers: Vec<_> = nodes.map(|node| signer_at(&cluster, node)).collect();
 
-    let (slot, _, target) = kept.remaining;
+    // A keyholder knows only the blocks of its own node, and each node has signed one in this epoch.
+    let (.., target) = kept.remaining;
+    let slot = directory.chain.first_slot(target);
     for key in directory.remaining_keys() {
         for rival in directory.duties(*key, slot, 1) {
             for signer in &signers {
