@@ -1,7 +1,7 @@
 //! Randomly damages real bodies. Parsing must never panic and must be deterministic.
 
 use crate::message_support;
-use crate::message_support::{PUBLIC_KEY, kats};
+use crate::message_support::{PUBLIC_KEY, own_kats};
 use consigner_rules::{Network, SignRequest};
 use consigner_testkit::seed;
 use proptest::prelude::*;
@@ -63,9 +63,9 @@ fn networks() -> [Network; 4] {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
+#[ignore = "slow"]
 fn damaged_bodies_are_answered() {
-    let kats = kats();
+    let kats = own_kats();
     let networks = networks();
     let bodies: Vec<Vec<u8>> = kats
         .iter()
@@ -116,9 +116,9 @@ fn damaged_bodies_are_answered() {
 
 /// Well-formed JSON with misplaced values, which byte damage rarely produces.
 #[test]
-#[ignore = "needs the test vectors"]
+#[ignore = "slow"]
 fn bodies_with_values_of_other_bodies_are_answered() {
-    let kats = kats();
+    let kats = own_kats();
     let networks = networks();
     let places: Vec<Vec<String>> = kats
         .iter()

@@ -1,6 +1,6 @@
 //! Tests that errors name the offending field, and that clients' variations are accepted.
 //!
-//! Most bodies come from the known-answer vectors; those tests are in the full suite.
+//! The bodies come from `tests/known-roots`. The full suite repeats some tests with the vectors.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -12,9 +12,8 @@
 )]
 
 use crate::message_support;
-use crate::message_support::{Kat, PUBLIC_KEY, field, kats, known_roots, parse, places};
+use crate::message_support::{Kat, PUBLIC_KEY, field, kats, own_kats, parse, places};
 use consigner_rules::{Moment, Network, ParseError, SignRequest, SigningType};
-use consigner_testkit::need;
 use serde_json::{Value, json};
 
 fn mainnet() -> Network {
@@ -22,10 +21,10 @@ fn mainnet() -> Network {
 }
 
 fn kat(name: &str) -> Kat {
-    kats()
+    own_kats()
         .into_iter()
         .find(|kat| kat.name == name)
-        .unwrap_or_else(|| panic!("no vector {name}"))
+        .unwrap_or_else(|| panic!("no known root {name}"))
 }
 
 /// The path of a JSON pointer as error messages write it: `a.b[0].c`.
@@ -43,17 +42,8 @@ fn path_of(pointer: &str) -> String {
 /// One body of every type and shape, from the repository and the vectors; the other known answers
 /// differ in fork only.
 fn one_of_each(vectors: Vec<Kat>) -> Vec<Kat> {
-    let known = known_roots().into_iter().map(|(name, mut known)| {
-        let request = known["request"].take();
-        Kat {
-            name,
-            signing_root: field(&request, "signingRoot"),
-            request,
-        }
-    });
-
     let mut seen = std::collections::BTreeSet::new();
-    let all = known.chain(vectors);
+    let all = own_kats().into_iter().chain(vectors);
     all.filter(|kat| seen.insert((field(&kat.request, "type"), places(&kat.request))))
         .collect()
 }
@@ -264,11 +254,19 @@ const MOMENTS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The future-slot bound and the fee recipient list must see the values in the body.
+#[test]
+fn the_particulars_of_a_request_are_those_of_its_body() {
+    check_particulars(own_kats());
+}
+
 #[test]
 #[ignore = "needs the test vectors"]
-fn the_particulars_of_a_request_are_those_of_its_body() {
-    let kats = kats();
+fn the_particulars_of_a_request_are_those_of_its_body_in_every_fork() {
+    check_particulars(kats());
+}
+
+/// The future-slot bound and the fee recipient list must see the values in the body.
+fn check_particulars(kats: Vec<Kat>) {
     let network = mainnet();
     let slots = network.slots_per_epoch();
     let mut seen = std::collections::BTreeSet::new();
@@ -302,7 +300,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
             }
             "RANDAO_REVEAL" => at_epoch(number("/randao_reveal/epoch").unwrap()),
             "VOLUNTARY_EXIT" => at_epoch(number("/voluntary_exit/epoch").unwrap()),
-            "DEPOSIT" | "VALIDATOR_REGISTRATION" => None,
+            "COMMIT_BOOST" | "DEPOSIT" | "VALIDATOR_REGISTRATION" => None,
             _ => {
                 let (_, places) = MOMENTS
                     .iter()
@@ -338,14 +336,9 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
 
 /// An attestation cannot hide a future slot or epoch behind its other fields.
 #[test]
-#[ignore = "needs the test vectors"]
 fn the_furthest_number_of_an_attestation_counts() {
-    let kats = kats();
     let network = mainnet();
-    let kat = kats
-        .iter()
-        .find(|kat| field(&kat.request, "type") == "ATTESTATION")
-        .unwrap();
+    let kat = kat("attestation");
 
     for (place, value, slot) in [
         ("/attestation/target/epoch", "9000000", 9_000_000 * 32),
@@ -435,37 +428,36 @@ fn unknown_types_and_the_withdrawal_keys_type_are_refused() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
     let network = mainnet();
     for (name, key, alias) in [
         (
-            "gloas_payload_attestation_message",
+            "payload_attestation_message",
             "payload_attestation_message",
             "payload_attestation_data",
         ),
         (
-            "gloas_builder_request_auth",
+            "builder_request_auth",
             "builder_request_auth",
             "request_auth",
         ),
         (
-            "gloas_proposer_preferences",
             "proposer_preferences",
             "proposer_preferences",
+            "proposer_preferences",
         ),
         (
-            "gloas_execution_payload_envelope",
             "execution_payload_envelope",
             "execution_payload_envelope",
+            "execution_payload_envelope",
         ),
         (
-            "gloas_execution_payload_bid",
+            "execution_payload_bid",
             "execution_payload_bid",
             "execution_payload_bid",
         ),
         (
-            "heze_execution_payload_bid",
+            "execution_payload_bid_heze",
             "execution_payload_bid",
             "execution_payload_bid",
         ),
@@ -486,9 +478,8 @@ fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
-    let mut block = kat("fulu_block_v2");
+    let mut block = kat("block_v2");
     block.request["beacon_block"]["version"] = json!("fulu");
     let error = parse(&block.request, &mainnet()).unwrap_err().to_string();
     assert!(
@@ -496,17 +487,14 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
         "{error}"
     );
 
-    for name in [
-        "fulu_aggregate_and_proof_v2",
-        "deneb_aggregate_and_proof_v2",
-    ] {
+    for name in ["aggregate_and_proof_v2", "aggregate_and_proof_v2_deneb"] {
         let mut aggregate = kat(name);
         let version = field(&aggregate.request["aggregate_and_proof"], "version").to_lowercase();
         aggregate.request["aggregate_and_proof"]["version"] = json!(version);
         assert!(parse(&aggregate.request, &mainnet()).is_ok());
     }
 
-    let mut bid = kat("gloas_execution_payload_bid");
+    let mut bid = kat("execution_payload_bid");
     bid.request["execution_payload_bid"]["version"] = json!("FULU");
     let error = parse(&bid.request, &mainnet()).unwrap_err().to_string();
     assert!(
@@ -516,9 +504,8 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says() {
-    let electra = kat("electra_aggregate_and_proof_v2");
+    let electra = kat("aggregate_and_proof_v2_electra");
     let mut wrong = electra.request.clone();
     wrong["aggregate_and_proof"]["version"] = json!("DENEB");
     let error = parse(&wrong, &mainnet()).unwrap_err().to_string();
@@ -541,9 +528,9 @@ fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says
     // In the first calendar the date of Gloas was withdrawn; in the last it was brought forward.
     for network in [411_392, 500_000, 500_008].map(mainnet_with_gloas) {
         for name in [
-            "gloas_aggregate_and_proof_v2",
-            "gloas_aggregate_and_proof_legacy",
-            "fulu_aggregate_and_proof_v2",
+            "aggregate_and_proof_v2_gloas",
+            "aggregate_and_proof_gloas",
+            "aggregate_and_proof_v2",
         ] {
             let known = kat(name);
             assert_eq!(
@@ -559,19 +546,26 @@ fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says
 }
 
 fn mainnet_with_gloas(epoch: u64) -> Network {
-    let text = std::fs::read_to_string(need::vectors("networks/mainnet.yaml")).unwrap();
-    let text = text.replace(
-        &format!("GLOAS_FORK_EPOCH: {}", u64::MAX),
-        &format!("GLOAS_FORK_EPOCH: {epoch}"),
-    );
+    let mut text = "SECONDS_PER_SLOT: 12\nGENESIS_FORK_VERSION: 0x00000000\n".to_owned();
+    let forks = [
+        ("ALTAIR", 74_240),
+        ("BELLATRIX", 144_896),
+        ("CAPELLA", 194_048),
+        ("DENEB", 269_568),
+        ("ELECTRA", 364_032),
+        ("FULU", 411_392),
+        ("GLOAS", epoch),
+    ];
+    for (number, (fork, epoch)) in (1..).zip(forks) {
+        text += &format!("{fork}_FORK_VERSION: 0x0{number}000000\n{fork}_FORK_EPOCH: {epoch}\n");
+    }
     Network::from_yaml(&text, "mainnet").unwrap()
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
-    let altair = kat("altair_block_v2");
-    let fulu = kat("fulu_block_v2");
+    let altair = kat("block_v2_altair");
+    let fulu = kat("block_v2");
 
     let mut header_of_altair = fulu.request.clone();
     header_of_altair["beacon_block"]["version"] = json!("ALTAIR");
@@ -594,13 +588,8 @@ fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
-    for name in [
-        "validator_registration",
-        "deposit",
-        "gloas_builder_request_auth",
-    ] {
+    for name in ["validator_registration", "deposit", "builder_request_auth"] {
         let mut kat = kat(name);
         for fork_info in [
             Value::Null,
@@ -614,7 +603,7 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
         }
     }
 
-    let mut attestation = kat("fulu_attestation");
+    let mut attestation = kat("attestation");
     attestation.request["fork_info"]["fork"] = Value::Null;
     assert_eq!(
         parse(&attestation.request, &mainnet())
@@ -626,9 +615,8 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
 
 /// EIP-7044: an exit may name an epoch before Deneb on a chain that is past it.
 #[test]
-#[ignore = "needs the test vectors"]
 fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
-    let mut kat = kat("fulu_voluntary_exit_current_fork_info");
+    let mut kat = kat("voluntary_exit");
     let exit = json!({ "epoch": "100", "validator_index": "99" });
     let request = |mut body: Value| {
         body.as_object_mut().unwrap().remove("signingRoot");
@@ -644,9 +632,8 @@ fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
-    let kat = kat("fulu_attestation");
+    let kat = kat("attestation");
     let mut body = kat.request.clone();
     for pointer in [
         "/attestation/slot",
@@ -675,9 +662,8 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
 /// Parsers disagree on which duplicate field wins, so what was checked and what is signed could
 /// differ.
 #[test]
-#[ignore = "needs the test vectors"]
 fn a_field_given_twice_is_refused_wherever_it_stands() {
-    let kat = kat("fulu_attestation");
+    let kat = kat("attestation");
     let text = kat.request.to_string();
 
     for (once, twice) in [
@@ -713,9 +699,8 @@ fn a_registration_for_another_network_is_refused_with_the_name_of_ours() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn both_spellings_of_the_signing_root_must_be_right() {
-    let mut kat = kat("fulu_attestation");
+    let mut kat = kat("attestation");
     kat.request["signing_root"] = json!(kat.signing_root);
     assert!(parse(&kat.request, &mainnet()).is_ok());
 
@@ -747,9 +732,8 @@ fn bodies_made_to_exhaust_are_refused_early() {
 }
 
 #[test]
-#[ignore = "needs the test vectors"]
 fn lists_longer_than_their_limit_are_refused() {
-    let mut kat = kat("phase0_block_v2");
+    let mut kat = kat("block_v2_phase0");
     let slashing = kat.request["beacon_block"]["block"]["body"]["proposer_slashings"][0].clone();
     kat.request["beacon_block"]["block"]["body"]["proposer_slashings"] = json!(vec![slashing; 17]);
     let error = parse(&kat.request, &mainnet()).unwrap_err().to_string();
@@ -758,7 +742,7 @@ fn lists_longer_than_their_limit_are_refused() {
         "beacon_block.block.body.proposer_slashings: expected at most 16 elements, found 17"
     );
 
-    let mut aggregate = self::kat("deneb_aggregate_and_proof_v2");
+    let mut aggregate = self::kat("aggregate_and_proof_v2_deneb");
     let bits = aggregate
         .request
         .pointer_mut("/aggregate_and_proof/data/aggregate/aggregation_bits")

@@ -28,6 +28,19 @@ pub fn known_roots() -> Vec<(String, Value)> {
     json_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/known-roots"))
 }
 
+/// The requests of [`known_roots`]: one of every type and shape.
+pub fn own_kats() -> Vec<Kat> {
+    let kat = |(name, mut known): (String, Value)| {
+        let request = known["request"].take();
+        Kat {
+            name,
+            signing_root: field(&request, "signingRoot"),
+            request,
+        }
+    };
+    known_roots().into_iter().map(kat).collect()
+}
+
 fn json_files(folder: &Path) -> Vec<(String, Value)> {
     let mut paths: Vec<_> = std::fs::read_dir(folder)
         .unwrap()
