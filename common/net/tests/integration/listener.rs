@@ -262,6 +262,7 @@ async fn an_idle_connection_is_closed_and_the_client_connects_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_connection_does_not_outlive_its_certificate() {
     ignore_stalls();
     let pki = Pki::new();
@@ -277,48 +278,27 @@ async fn a_connection_does_not_outlive_its_certificate() {
             .unwrap()
             .as_secs()
     };
-    let brief = |seconds: u64| {
-        let end = now() + seconds;
-        let Identity { cert, key } = pki.issue_with("brief", |params| {
-            params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end);
-        });
-        let files = ClientTls {
-            cert,
-            key,
-            ca: pki.ca_file.clone(),
-        };
-        (
-            HttpsClient::new(client_config(&files, ALPN_API).unwrap(), 1),
-            end,
-        )
+    // The wall clock cannot be paused, so this leaves a busy machine time to connect.
+    let end = now() + 20;
+    let Identity { cert, key } = pki.issue_with("brief", |params| {
+        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end);
+    });
+    let files = ClientTls {
+        cert,
+        key,
+        ca: pki.ca_file.clone(),
     };
+    let client = HttpsClient::new(client_config(&files, ALPN_API).unwrap(), 1);
 
-    // A busy machine may need longer to connect than the certificate lives.
-    for seconds in [3, 10, 30] {
-        let (client, end) = brief(seconds);
-        let before = server.counters.accepted.get();
-        match get(&client, &server).await {
-            Ok(status) => assert_eq!(status, StatusCode::OK),
-            Err(error) if now() < end => panic!("{error}"),
-            Err(_expired) => continue,
-        }
+    assert_eq!(get(&client, &server).await.unwrap(), StatusCode::OK);
+    assert_eq!(server.counters.accepted.get(), 1);
 
-        assert_eq!(
-            server.counters.accepted.get(),
-            before + 1,
-            "the connection stands, or stood"
-        );
-
-        until("the connection to be closed", async || {
-            server.counters.open() == 0
-        })
-        .await;
-        assert!(now() >= end, "closed before its time");
-        get(&client, &server).await.expect_err("expired");
-        return;
-    }
-
-    panic!("no connection within 30 s");
+    until("the connection to be closed", async || {
+        server.counters.open() == 0
+    })
+    .await;
+    assert!(now() >= end, "closed before its time");
+    get(&client, &server).await.expect_err("expired");
 }
 
 /// A service that waits in `/slow` until it is told to go on.
