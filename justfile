@@ -33,7 +33,7 @@ cluster *ARGS:
 tour *ARGS:
     cargo run -- dev --tour {{ARGS}}
 
-# What CI does for this change.
+# What CI does for every change.
 ci *ARGS:
     .ci/run {{ARGS}}
 

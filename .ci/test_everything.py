@@ -21,7 +21,7 @@ class Everything(unittest.TestCase):
         self.state = self.enterContext(tempfile.TemporaryDirectory())
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.root / ".ci").mkdir()
-        for name in ["everything", "tiers.py"]:
+        for name in ["everything", "tiers.py", "tiers.toml"]:
             shutil.copy(Path(__file__).with_name(name), self.root / ".ci")
         for name, text in [("run", "#!/bin/sh\necho ran run\n"), ("scheduled", SCHEDULED)]:
             (self.root / ".ci" / name).write_text(text)
@@ -39,6 +39,11 @@ class Everything(unittest.TestCase):
         command = [self.root / ".ci/everything", *arguments]
         result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return result.returncode, [line[4:] for line in result.stdout.splitlines() if line.startswith("ran ")]
+
+    def test_a_result_names_the_vectors_that_it_lacked(self):
+        environment = {"PATH": os.environ["PATH"], "XDG_STATE_HOME": self.state, "CONSIGNER_VECTORS": self.state}
+        printed = subprocess.check_output([self.root / ".ci/everything", "run"], env=environment, text=True)
+        self.assertIn("allowed to lack unpublished-vectors", printed)
 
     def test_it_goes_on_where_it_was_killed(self):
         self.assertEqual(self.everything(in_a1="kill -9 $PPID"), (-9, ALL[:2]))

@@ -1,4 +1,4 @@
-"""No test drops out of CI unnoticed, and a change chooses the groups that it can break."""
+"""No test drops out of CI unnoticed, and a change is reminded of its scheduled tests."""
 
 import re
 import runpy
@@ -13,25 +13,23 @@ HERE = Path(__file__).resolve().parent
 plan = runpy.run_path(str(HERE / "plan"))
 
 EXAMPLE = """
-shared = ["Cargo.lock"]
-plain = ["docs/*"]
 reminders = { ".ci/everything" = ["raft/*"] }
 
 [groups]
 always = { tier = "commit", tests = ["raft::disk::*"], checks = [".ci/check-docs --all"] }
-raft = { tier = "changed", tests = ["raft::disk::full::*"], paths = ["raft/*"] }
-api = { tier = "changed", tests = ["api::page::*"], paths = ["api/*", "docs/page.md"] }
+raft = { tier = "changed", tests = ["raft::disk::full::*"] }
+api = { tier = "changed", tests = ["api::page::*"] }
 long = { tier = "scheduled", tests = ["raft::disk::full::x"] }
 platform = { tier = "scheduled", checks = [".ci/check-systemd"] }
 """
 TABLE = tiers.parse(EXAMPLE)
 TESTS = ["raft::disk::a", "raft::disk::full::x", "raft::disk::full::y", "api::page::a"]
-FILES = ["Cargo.lock", "docs/page.md", "raft/lib.rs", "api/lib.rs", ".ci/check-docs", ".ci/check-systemd"]
+FILES = ["raft/lib.rs", ".ci/check-docs", ".ci/check-systemd"]
 SCHEDULED = "part_systemd() { .ci/check-systemd; }"
 
 
-def chosen(changed, up_to=None, table=TABLE):
-    return [group.name for group in table.groups if plan["reason_for"](group, table, changed, up_to)]
+def chosen(up_to):
+    return [group.name for group in plan["groups_up_to"](TABLE, up_to)]
 
 
 class Faults(unittest.TestCase):
@@ -65,14 +63,14 @@ class Faults(unittest.TestCase):
             ("api::page::*", "api::p*", "write api::p* as"),
             ("api::page::*", "raft::disk::*", "stands 2 times"),
             ('"commit"', '"weekly"', "one of the tiers"),
-            (', paths = ["raft/*"]', "", "both `paths` and the tier"),
+            ("[groups]", 'excuses = [{ groups = ["gone"], lacks = "", when = "" }]\n[groups]', "names the group gone"),
             (', tests = ["raft::disk::full::x"]', "", "runs nothing"),
         ]:
             with self.subTest(wrong):
                 self.assert_one(tiers.faults_of_form(tiers.parse(EXAMPLE.replace(right, wrong))), text)
 
     def test_a_path_or_check_that_is_gone(self):
-        for gone, text in [("api/lib.rs", "api/* matches no file"), (".ci/check-docs", "is not there")]:
+        for gone, text in [("raft/lib.rs", "raft/* matches no file"), (".ci/check-docs", "is not there")]:
             files = [file for file in FILES if file != gone]
             self.assert_one(tiers.faults_against_files(TABLE, files, SCHEDULED), text)
 
@@ -82,20 +80,10 @@ class Faults(unittest.TestCase):
 
 
 class Choice(unittest.TestCase):
-    def test_a_file_chooses_the_groups_that_name_it(self):
-        self.assertEqual(chosen([]), ["always"])
-        self.assertEqual(chosen(["docs/other.md"]), ["always"])
-        self.assertEqual(chosen(["docs/page.md"]), ["always", "api"])
-        self.assertEqual(chosen(["raft/src/disk/mod.rs", "docs/other.md"]), ["always", "raft"])
-
-    def test_in_doubt_the_whole_second_tier_runs(self):
-        for changed in [None, ["Cargo.lock"], ["docs/other.md", "signer/lib.rs"]]:
-            self.assertEqual(chosen(changed), ["always", "raft", "api"])
-
     def test_tiers_can_be_asked_for(self):
-        self.assertEqual(chosen(None, "commit"), ["always"])
-        self.assertEqual(chosen([], "changed"), ["always", "raft", "api"])
-        self.assertEqual(chosen([], "scheduled"), ["always", "raft", "api", "long"])
+        self.assertEqual(chosen("commit"), ["always"])
+        self.assertEqual(chosen("changed"), ["always", "raft", "api"])
+        self.assertEqual(chosen("scheduled"), ["always", "raft", "api", "long"])
 
     def test_run_gets_groups_and_checks_by_tier(self):
         with tempfile.TemporaryDirectory() as directory:
@@ -124,19 +112,19 @@ class Base(unittest.TestCase):
         self.git(directory, "commit", "--message", name)
 
     def changed(self, given=""):
-        return plan["find_change"](self.clone, given).files
+        return plan["changed_files"](self.clone, given)
 
-    def test_it_is_unknown_in_a_fresh_clone_and_without_an_upstream(self):
-        self.assertIsNone(self.changed())
+    def test_nothing_has_changed_in_a_fresh_clone_and_without_an_upstream(self):
+        self.assertEqual(self.changed(), [])
         self.git(self.clone, "checkout", "--detach")
         self.commit(self.clone, "d")
-        self.assertIsNone(self.changed())
+        self.assertEqual(self.changed(), [])
 
     def test_one_that_is_given_counts_if_it_is_there(self):
         self.commit(self.clone, "d")
         self.assertEqual(self.changed("HEAD~2"), ["c", "d"])
         self.assertEqual(self.changed("HEAD"), [])
-        self.assertIsNone(self.changed("0" * 40))
+        self.assertEqual(self.changed("0" * 40), [])
 
     def test_commits_edits_and_new_files_count_but_not_those_of_the_upstream(self):
         self.commit(self.origin, "theirs")
@@ -169,9 +157,26 @@ class ProjectTable(unittest.TestCase):
         groups = [group.name for group in tiers.read().groups if group.tier == "scheduled" and group.tests]
         self.assertCountEqual([*suites, "last-release"], ["quick", "commit", "changed", *groups])
 
-    def test_a_change_to_the_core_asks_for_everything(self):
+    def test_only_vectors_that_cannot_be_had_are_excused(self):
+        for folder, variable, expected in [
+            ("", "", {"vectors", "unpublished-vectors"}),
+            ("target/vectors", "", {"unpublished-vectors"}),
+            ("downloaded", "downloaded", {"unpublished-vectors"}),
+            ("complete/signing-kat", "complete", set()),
+            ("../shared/vectors", "", set()),
+        ]:
+            with self.subTest(folder), tempfile.TemporaryDirectory() as directory:
+                clone = Path(directory, "clone")
+                (clone / folder).mkdir(parents=True)
+                excused = set()
+                for excuse in tiers.read().excuses:
+                    if subprocess.call(["bash", "-c", excuse.when], cwd=clone, env={"CONSIGNER_VECTORS": variable}) == 0:
+                        excused.update(excuse.groups)
+                self.assertEqual(excused, expected)
+
+    def test_a_change_to_the_core_asks_for_its_long_runs(self):
         for file in ["safety/src/lib.rs", "raft/src/lib.rs", "storage/src/log/mod.rs"]:
-            self.assertIn("`.ci/everything`", "".join(plan["reminders"](tiers.read(), [file])))
+            self.assertIn("`.ci/scheduled model simulation partitions`", "".join(plan["reminders"](tiers.read(), [file])))
         self.assertEqual(plan["reminders"](tiers.read(), ["api/src/lib.rs"]), [])
 
 

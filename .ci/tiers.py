@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 import sys
 import tomllib
 from collections import Counter
@@ -27,21 +28,22 @@ class Group:
     tier: str
     tests: list[str] = field(default_factory=list)
     checks: list[str] = field(default_factory=list)
-    paths: list[str] = field(default_factory=list)
     needs: list[str] = field(default_factory=list)
 
 
 @dataclass(frozen=True)
 class Excuse:
-    tests: list[str]
     lacks: str
     when: str
+    tests: list[str] = field(default_factory=list)
+    groups: list[str] = field(default_factory=list)
+
+    def holds(self) -> bool:
+        return subprocess.call(["bash", "-c", self.when]) == 0
 
 
 @dataclass(frozen=True)
 class Table:
-    shared: list[str]
-    plain: list[str]
     reminders: dict[str, list[str]]
     groups: list[Group]
     excuses: list[Excuse]
@@ -50,6 +52,10 @@ class Table:
         """The group of a test, and the pattern that puts it there: its name, else its innermost module."""
         found = [(group, pattern) for group in self.groups for pattern in group.tests if fnmatchcase(test, pattern)]
         return max(found, key=lambda pair: len(pair[1].removesuffix("*")), default=None)
+
+    def is_in(self, test: str, groups: list[str]) -> bool:
+        placed = self.place(test)
+        return placed is not None and placed[0].name in groups
 
 
 def parse(text: str) -> Table:
@@ -83,10 +89,12 @@ def faults_of_form(table: Table) -> Iterator[str]:
     for group in table.groups:
         if group.tier not in TIERS:
             yield f"give the group {group.name} one of the tiers {', '.join(TIERS)}"
-        if bool(group.paths) != (group.tier == "changed"):
-            yield f'give the group {group.name} both `paths` and the tier "changed", or neither'
         if not group.tests and not group.checks:
             yield f"the group {group.name} runs nothing; remove it"
+
+    for name in (name for excuse in table.excuses for name in excuse.groups):
+        if not any(group.name == name for group in table.groups):
+            yield f"an excuse names the group {name}, which is not there; correct or remove it"
 
     for pattern, count in Counter(pattern for group in table.groups for pattern in group.tests).items():
         if not TEST_PATTERN.fullmatch(pattern):
@@ -116,8 +124,7 @@ def faults_against_tests(table: Table, tests: list[str]) -> Iterator[str]:
 
 def faults_against_files(table: Table, files: list[str], scheduled_script: str) -> Iterator[str]:
     """`files` are all of the checkout, and `scheduled_script` is the text of .ci/scheduled."""
-    lists = [table.shared, table.plain, *table.reminders.values(), *(group.paths for group in table.groups)]
-    for pattern in sorted({pattern for patterns in lists for pattern in patterns}):
+    for pattern in sorted({pattern for patterns in table.reminders.values() for pattern in patterns}):
         if not any(fnmatchcase(file, pattern) for file in files):
             yield f"the path {pattern} matches no file; correct or remove it"
 

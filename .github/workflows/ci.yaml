@@ -18,7 +18,7 @@ on:
 permissions:
   contents: read
 
-# A push is tested for what it changed, so no later push may take its place in the queue.
+# Each push gets its own result, so no later push may take its place in the queue.
 concurrency:
   group: ci-${{ github.event_name }}-${{ github.ref }}-${{ github.event_name == 'push' && github.sha || '' }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
@@ -29,18 +29,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # With platforms.yaml and devnet.yaml, the first list is .ci/everything, but for the virtual machine.
+        # With the job `dependencies`, platforms.yaml and devnet.yaml, the first list is .ci/everything, but for the
+        # virtual machine.
         script: >-
           ${{ fromJSON((inputs.everything || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
-          && '["run --up-to changed", "scheduled fuzz mutants", "scheduled planted",
-          "scheduled --except fuzz mutants planted systemd kubernetes"]'
+          && '["run", "scheduled fuzz mutants", "scheduled planted",
+          "scheduled --except advisories fuzz mutants planted systemd kubernetes"]'
           || '["run"]') }}
     timeout-minutes: ${{ startsWith(matrix.script, 'run') && 90 || 300 }}
     env:
       CONSIGNER_CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
-      # No public repository holds these vectors; .ci/install downloads all others at their pinned commits. The job
-      # `manifests` has Helm and Compose.
-      CONSIGNER_ALLOW_MISSING: unpublished-vectors helm Compose actionlint
     steps:
       - uses: actions/checkout@v5
         with:
@@ -49,13 +47,14 @@ jobs:
           persist-credentials: false
       - name: Make room, as nodes stop signing on a disk that is 95 % full
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-      # Privileged, because tests make namespaces, loop devices and a Docker engine of their own.
+      # Privileged, because tests make namespaces, loop devices and a Docker engine of their own. The vectors come
+      # first, because .ci/run would go on without them.
       - name: Run .ci/${{ matrix.script }} on Debian
         run: >-
           docker run --rm --init --privileged --cgroupns=host --volume /dev:/dev --volume /tmp
-          --env CONSIGNER_ALLOW_MISSING --env CONSIGNER_CI_BASE
+          --env CONSIGNER_CI_BASE
           --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
-          sh -c 'git config --global safe.directory /source && .ci/${{ matrix.script }}'
+          sh -c 'git config --global safe.directory /source && .ci/install vectors && .ci/${{ matrix.script }}'
 
   # The README's two commands, as an ordinary user with nothing installed.
   aarch64:
@@ -102,5 +101,4 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: cargo install cargo-deny --version 0.20.2 --locked
-      - run: cargo deny --locked check advisories
+      - run: .ci/scheduled advisories

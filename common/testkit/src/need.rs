@@ -107,7 +107,9 @@ pub fn vectors(relative: &str) -> PathBuf {
             .read_dir()
             .is_ok_and(|mut entries| entries.next().is_some());
     let advice = format!(
-        "{} is not there; run `.ci/fetch-vectors target/vectors` or set {VECTORS}",
+        "{} is not there; set {VECTORS}, or remove any older target/vectors and run `.ci/install \
+         vectors`. That gets only the public vectors, so `.ci/full-suite` leaves out the tests of \
+         the others",
         path.display()
     );
     require(
