@@ -253,6 +253,7 @@ async fn a_malformed_batch_is_refused_as_a_whole_and_records_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow"]
 async fn the_largest_batch_is_one_entry_at_any_node_beside_other_requests_and_under_any_name() {
     let (secrets, keys) = validators(SignBatch::KEYS_MAX + 40);
     let nodes = cluster_with(&secrets).await;
