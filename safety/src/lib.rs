@@ -7,6 +7,7 @@ pub mod admission;
 pub mod append;
 pub mod clock;
 pub mod drift;
+pub mod hosts;
 pub mod lineage;
 pub mod primitives;
 pub mod proposal;

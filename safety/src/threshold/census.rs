@@ -135,17 +135,26 @@ pub fn is_signer(reports: &[Option<Report>]) -> bool {
 /// How many more holders may fail before the key stops attesting; `None` if too few can sign now.
 /// `vouched_for` counts further holders, which could not be asked.
 pub fn spare_holders(reports: &[Option<Report>], vouched_for: usize) -> Option<usize> {
+    let (positions, needed) = best_dealing(reports)?;
+    (positions.len() + vouched_for).checked_sub(needed)
+}
+
+/// The positions of the holders that attest with shares of one dealing, and its threshold. Of
+/// several dealings, it is the one with most holders to spare.
+pub fn best_dealing(reports: &[Option<Report>]) -> Option<(Vec<usize>, usize)> {
     let shares = || {
-        let able = reports.iter().flatten();
-        able.filter(|report| !is_floor_stuck(report, reports))
-            .filter_map(|report| report.record.share_of(report.holder.id))
+        reports.iter().enumerate().filter_map(|(position, report)| {
+            let report = report.as_ref().filter(|it| !is_floor_stuck(it, reports))?;
+            Some((position, report.record.share_of(report.holder.id)?))
+        })
     };
-    let spares = shares().filter_map(|share| {
+    let dealings = shares().map(|(_, share)| {
         let alike =
-            shares().filter(|it| (it.dealing, it.holders) == (share.dealing, share.holders));
-        (alike.count() + vouched_for).checked_sub(threshold(share.holders.into()))
+            shares().filter(|(_, it)| (it.dealing, it.holders) == (share.dealing, share.holders));
+        let positions = Vec::from_iter(alike.map(|(position, _)| position));
+        (positions, threshold(share.holders.into()))
     });
-    spares.max()
+    dealings.max_by_key(|(positions, needed)| positions.len().cast_signed() - needed.cast_signed())
 }
 
 /// Whether a holder's floor waits for the operator: it lies in the future, or it refuses the votes

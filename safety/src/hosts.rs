@@ -1,0 +1,214 @@
+//! What an operator's command may do to the hosts: stop a node, install one, or form a cluster.
+//!
+//! A host that does not answer is never taken for stopped or empty.
+
+use crate::quorum::majority;
+use std::collections::BTreeSet;
+
+/// What the members can do at present, by node id.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Capacity {
+    pub voters: BTreeSet<u64>,
+    /// The members that are known to serve.
+    pub ready: BTreeSet<u64>,
+    /// One entry for all threshold keys that have the same holders.
+    pub splits: BTreeSet<Split>,
+}
+
+/// The holders of a threshold key.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Split {
+    /// The members that are known to sign with a share of one dealing.
+    pub holders: BTreeSet<u64>,
+    pub needed: usize,
+}
+
+/// Why some key would stop signing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Shortfall {
+    #[error("a quorum takes {needed} of the voters, and {left} would be ready")]
+    Voters { left: usize, needed: usize },
+    #[error("a key takes {needed} of its holders, and {left} would sign")]
+    Holders { left: usize, needed: usize },
+}
+
+impl Capacity {
+    /// Whether the other members sign with every key while these are stopped.
+    pub fn may_stop(&self, stopping: &[u64]) -> Result<(), Shortfall> {
+        let stays = |id: &&u64| !stopping.contains(id);
+
+        let left = self.voters.intersection(&self.ready).filter(stays).count();
+        let needed = majority(self.voters.len());
+        if left < needed {
+            return Err(Shortfall::Voters { left, needed });
+        }
+
+        for split in &self.splits {
+            let left = split.holders.iter().filter(stays).count();
+            let needed = split.needed;
+            if left < needed {
+                return Err(Shortfall::Holders { left, needed });
+            }
+        }
+        Ok(())
+    }
+
+    /// What remains once a member has left for good, if that still signs with every key.
+    pub fn without(&self, leaving: u64) -> Result<Self, Shortfall> {
+        let mut rest = self.clone();
+        rest.voters.remove(&leaving);
+        rest.ready.remove(&leaving);
+        let splits = rest.splits.into_iter().map(|mut split| {
+            split.holders.remove(&leaving);
+            split
+        });
+        rest.splits = splits.collect();
+
+        rest.may_stop(&[])?;
+        Ok(rest)
+    }
+
+    /// Whether all voters serve, and yet are too few to spare one.
+    pub fn is_too_small(&self) -> bool {
+        self.voters.len() == majority(self.voters.len()) && self.voters.is_subset(&self.ready)
+    }
+}
+
+/// What a node's host has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Occupant {
+    /// The host has not answered.
+    Unknown,
+    Nobody,
+    /// A node's data without its configuration.
+    Remains,
+    /// A node of this cluster.
+    Node(u64),
+    /// A node of another cluster, or one that cannot be identified.
+    Stranger,
+}
+
+/// How a node that is no member yet gets its host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Placement {
+    Install,
+    /// The former node must stop first, and its files be moved away.
+    SetAside,
+    Refuse,
+}
+
+/// `dismissed` are the nodes that the operator has ordered to be replaced or removed.
+pub fn place(id: u64, occupant: Occupant, dismissed: &BTreeSet<u64>) -> Placement {
+    match occupant {
+        Occupant::Nobody => Placement::Install,
+        Occupant::Node(other) if other == id => Placement::Install,
+        Occupant::Node(other) if dismissed.contains(&other) => Placement::SetAside,
+        // An interrupted run leaves these, because it moves the configuration first.
+        Occupant::Remains => Placement::SetAside,
+        Occupant::Node(_) | Occupant::Stranger | Occupant::Unknown => Placement::Refuse,
+    }
+}
+
+/// How far a directory has come in forming its cluster. Each stage is recorded before it begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Formation {
+    /// A copy, or a directory of an earlier release. It may have had a cluster.
+    Unknown,
+    /// Writing the directory was the order to form a cluster.
+    New,
+    Installing,
+    /// All nodes were installed, and the cluster may exist.
+    Forming,
+    Formed,
+}
+
+/// The host of one of a cluster's first members, while no node reports a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Founder {
+    Empty,
+    /// Its node runs, and says that it is in no cluster.
+    Waiting,
+    /// It has its node, which says nothing.
+    Silent,
+    /// It does not answer, or has something else.
+    Doubtful,
+}
+
+impl Founder {
+    pub fn of(id: u64, occupant: Occupant, says_no_cluster: bool) -> Self {
+        match occupant {
+            Occupant::Nobody => Self::Empty,
+            Occupant::Node(own) if own == id && says_no_cluster => Self::Waiting,
+            Occupant::Node(own) if own == id => Self::Silent,
+            Occupant::Node(_) | Occupant::Remains | Occupant::Stranger | Occupant::Unknown => {
+                Self::Doubtful
+            }
+        }
+    }
+}
+
+/// A second cluster would lack the slashing history of the first. `is_ordered` is the operator's
+/// word that there never was one; it counts only where nothing says otherwise.
+pub fn may_form(formation: Formation, is_ordered: bool, founders: &[Founder]) -> bool {
+    let has = |founder| founders.contains(&founder);
+    if has(Founder::Doubtful) {
+        return false;
+    }
+
+    match formation {
+        // Whoever has installed nodes by other means may have formed them too.
+        Formation::New => !has(Founder::Silent) && (is_ordered || !has(Founder::Waiting)),
+        Formation::Unknown => !has(Founder::Silent) && is_ordered,
+        Formation::Installing => true,
+        Formation::Forming => !has(Founder::Empty),
+        Formation::Formed => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_stops_only_if_quorum_and_holders_remain() {
+        let mut five = Capacity {
+            voters: (1..=5).collect(),
+            ready: (2..=6).collect(),
+            splits: BTreeSet::new(),
+        };
+        assert_eq!(five.may_stop(&[2]), Ok(()));
+        assert_eq!(
+            five.may_stop(&[2, 3]),
+            Err(Shortfall::Voters { left: 2, needed: 3 })
+        );
+
+        five.splits.insert(Split {
+            holders: (2..=5).collect(),
+            needed: 4,
+        });
+        let too_few = Shortfall::Holders { left: 3, needed: 4 };
+        assert_eq!(five.may_stop(&[1]), Ok(()));
+        assert_eq!(five.may_stop(&[2]), Err(too_few));
+        assert_eq!(five.without(2), Err(too_few));
+        assert!(Capacity::default().may_stop(&[]).is_err());
+    }
+
+    #[test]
+    fn empty_hosts_are_no_reason_to_form() {
+        use Founder::{Doubtful, Empty, Silent, Waiting};
+
+        for (formation, founder, unasked, ordered) in [
+            (Formation::New, Empty, true, true),
+            (Formation::New, Waiting, false, true),
+            (Formation::New, Silent, false, false),
+            (Formation::Unknown, Empty, false, true),
+            (Formation::Unknown, Silent, false, false),
+            (Formation::Installing, Doubtful, false, false),
+            (Formation::Forming, Waiting, false, false),
+            (Formation::Formed, Empty, false, false),
+        ] {
+            let verdicts = [false, true].map(|it| may_form(formation, it, &[Empty, founder]));
+            assert_eq!(verdicts, [unasked, ordered], "{formation:?}, {founder:?}");
+        }
+    }
+}
