@@ -7,7 +7,23 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use std::net::IpAddr;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
+use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer as _;
+use x509_parser::revocation_list::CertificateRevocationList;
+
+/// When the newest certificate or revocation list of a PEM file was issued, in seconds since 1970.
+#[must_use]
+pub fn last_issued(pem: &[u8]) -> Option<i64> {
+    let issued = |section: Pem| {
+        let der = &section.contents;
+        match CertificateRevocationList::from_der(der) {
+            Ok((_, list)) => Some(list.last_update().timestamp()),
+            Err(_) => Some(CertificateInfo::parse(der)?.not_before),
+        }
+    };
+    let sections = Pem::iter_from_buffer(pem).map_while(Result::ok);
+    sections.filter_map(issued).max()
+}
 
 /// Names and validity of a certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -39,7 +39,7 @@ pub use config::{LoadedClient, anonymous_client, client_config};
 pub use error::TlsError;
 pub use expiry::{Expiry, ExpiryKind};
 pub use incoming::ReloadableTls;
-pub use info::CertificateInfo;
+pub use info::{CertificateInfo, last_issued};
 pub use outgoing::ReloadableClientTls;
 pub use own::OwnCertificate;
 pub use protocol::{CipherSuites, TlsVersion, TlsVersions};
