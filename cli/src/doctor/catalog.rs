@@ -47,12 +47,16 @@ pub struct Check {
     pub title: &'static str,
     /// What is wrong: the title of a WARN or FAIL.
     pub problem: &'static str,
+    /// The title of a FAIL, where that is another fault than a WARN.
+    pub failure: Option<&'static str>,
 }
 
 /// Declares a constant for each check, and [`CHECKS`], which lists them all.
 macro_rules! checks {
-    ($($name:ident: $id:literal, $group:ident, $title:literal, $problem:literal;)*) => {
-        $(pub const $name: Check = Check { id: $id, group: Group::$group, title: $title, problem: $problem };)*
+    ($($name:ident: $id:literal, $group:ident, $title:literal, $problem:literal $(, $failure:literal)?;)*) => {
+        $(pub const $name: Check = Check {
+            id: $id, group: Group::$group, title: $title, problem: $problem, failure: [$(Some($failure),)? None][0],
+        };)*
 
         /// The checks in the order of the report.
         pub const CHECKS: &[Check] = &[$($name),*];
@@ -119,7 +123,7 @@ checks! {
     AUDIT: "access.audit", Access, "Audit record",
         "The audit record is off";
     AUDIT_VERIFIED: "access.audit-verified", Access, "The audit record is verified",
-        "The audit record is damaged or not fully verified";
+        "The audit record is not fully verified", "The audit record is damaged";
     CONFIG_FILE: "files.config", Files, "Permissions of the configuration",
         "The configuration is unreadable, or open to others";
     SECRET_FILES: "files.secrets", Files, "Permissions of keys, tokens, passwords",
@@ -131,7 +135,7 @@ checks! {
     OWNERS: "files.owners", Files, "Owners of files",
         "A file belongs to another user";
     VOLUME: "host.volume", Host, "Volume encryption",
-        "The volume is in memory, or may be unencrypted";
+        "The volume may be unencrypted", "The volume is in memory";
     CORE_DUMPS: "host.core-dumps", Host, "Core dumps off",
         "A core dump could expose keys";
     MEMORY_LOCK: "host.memory-lock", Host, "Memory locking",

@@ -143,7 +143,11 @@ impl CheckResult {
             group,
             title,
             problem,
+            failure,
         } = *check;
+        let problem = failure
+            .filter(|_| status == Status::Fail)
+            .unwrap_or(problem);
         Finding {
             id,
             group,
@@ -327,5 +331,14 @@ mod tests {
         });
 
         assert_eq!(json, expected);
+    }
+
+    #[test]
+    fn the_title_names_the_fault_that_was_found() {
+        let results = [CheckResult::warn("r", "f"), CheckResult::fail("r", "f")];
+        assert_eq!(
+            results.map(|it| it.into_finding(&catalog::VOLUME, "n").problem.unwrap()),
+            ["The volume may be unencrypted", "The volume is in memory"]
+        );
     }
 }

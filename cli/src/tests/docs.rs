@@ -115,7 +115,7 @@ fn the_reference_of_the_doctor_is_current() {
             check.id,
             check.group.title(),
             check.title,
-            check.problem
+            Vec::from_iter([check.problem].into_iter().chain(check.failure)).join(". ")
         )
         .unwrap();
     }
