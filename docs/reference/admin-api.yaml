@@ -1282,6 +1282,7 @@ components:
       properties:
         id: {type: integer, description: Node id.}
         name: {type: string, description: Its name.}
+        host: {type: [string, "null"], description: "The name or address at which the other members reach it; older versions do not say."}
         votes: {type: boolean, description: Whether it has a vote.}
         role: {anyOf: [{$ref: "#/components/schemas/Role"}, {type: "null"}], description: null if it does not answer.}
         trouble: {type: [string, "null"], description: "Why it does not sign; null while it does."}

@@ -27,6 +27,7 @@ pub(super) fn members(health: &ClusterHealth<'_>, known: &BTreeMap<u64, Member>)
         rows.push(MemberRow {
             id,
             name: advertised.map_or_else(|| format!("node {id}"), |member| member.name.clone()),
+            host: advertised.map(|member| consigner_base::host::of(&member.peer_addr).to_owned()),
             votes: member.is_voter,
             role: member.report.map(|node| node.role),
             trouble: member.readiness.reason().map(str::to_owned),

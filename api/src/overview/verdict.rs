@@ -227,9 +227,9 @@ impl Facts<'_> {
         let own_name = self.overview.name_of(self.health.node);
         if quorum.voters == 0 {
             let cause = format!("{own_name} is new, or has lost its data");
-            let advice = "If your cluster exists, bring this node in with `consigner cluster add` or \
-                 `replace`. Only if no cluster exists yet, form one by running `consigner cluster \
-                 init` once, against one node.";
+            let advice = "If your cluster exists, bring this host in with `consigner init node` and \
+                 `consigner apply`, or with `consigner cluster add`. Only if no cluster exists yet, \
+                 form one with `consigner apply`, or by running `consigner cluster init` once.";
             return Some(finding(
                 Level::Critical,
                 "this node is in no cluster",
@@ -264,7 +264,8 @@ impl Facts<'_> {
                 unreachable.join(", ")
             );
             let advice = "Start the missing nodes, or repair the network to their peer ports. If only this node is cut \
-                        off, the others still sign: ask one of them. Never start a node from a copy of its disk.";
+                        off, the others still sign: ask one of them. Never start a node from a copy of its disk. If \
+                        their disks are lost, restore the cluster (docs/runbooks/restore.md).";
             return Some(finding(Level::Critical, "no quorum", cause, advice));
         }
 
@@ -322,11 +323,12 @@ impl Facts<'_> {
         Some(match member.readiness {
             Readiness::Unreachable(error) => {
                 let mut advice = format!(
-                    "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
-                     `consigner cluster replace --id {id} --with NEW_ID`."
+                    "Start it, or repair the network to it. If its disk is lost, run `consigner init node \
+                     HOST --replaces {id}` and `consigner apply`; on Kubernetes, follow \
+                     docs/runbooks/members.md."
                 );
                 if self.health.holders.is_some() {
-                    advice.push_str(" Then run `consigner keys repair` with the keystores.");
+                    advice.push_str(" Give `apply` the keystores, for its `keys repair`.");
                 }
                 finding(
                     Level::Warning,
@@ -571,7 +573,8 @@ impl Facts<'_> {
                 "a certificate {verb} {}",
                 format_relative(soonest.not_after_ms, *time_ms)
             );
-            let advice = "Renew it. Nodes read new files without a restart.";
+            let advice = "Renew it, as `consigner init renew` and `consigner apply` do. Nodes read new \
+                 files without a restart.";
             findings.push(finding(
                 soonest.level,
                 problem,

@@ -70,6 +70,7 @@ fn member(row: &MemberRow, status: Option<&NodeStatus>, now_ms: u64) -> Markup {
                 span.tag.leader[row.role == Some(Role::Leader) && row.trouble.is_none()] { (role) }
                 (status_line(level, label))
             }
+            @if let Some(host) = &row.host { p.note { "on " bdi { (host) } } }
             @if let Some(status) = status {
                 dl {
                     (fact("Id", Some(row.id.to_string())))

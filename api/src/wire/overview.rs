@@ -116,6 +116,9 @@ pub struct Finding {
 pub struct MemberRow {
     pub id: u64,
     pub name: String,
+    /// The name or address at which the other members reach it; older versions do not report this.
+    #[serde(default)]
+    pub host: Option<String>,
     /// Whether the member is a voter.
     pub votes: bool,
     /// `None` if the member does not answer.
