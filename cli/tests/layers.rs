@@ -52,6 +52,13 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "api",
         ],
     ),
+    (
+        "apply",
+        7,
+        &[
+            "base", "safety", "rules", "net", "raft", "api", "client", "node",
+        ],
+    ),
     ("connect", 3, &["base", "rules", "net"]),
     (
         "dev",
@@ -85,6 +92,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "api",
             "client",
             "node",
+            "apply",
             "connect",
             "dev",
         ],

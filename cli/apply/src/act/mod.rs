@@ -1,0 +1,400 @@
+//! Carries out one step. A plan may be minutes old by then, so a step that stops a node asks the
+//! cluster again.
+
+mod restart;
+
+use crate::cluster::Cluster;
+use crate::facts::{Facts, Found, State};
+use crate::formation::{self, Formation};
+use crate::goal::{
+    BALANCER_SETTINGS, Goal, MASTER_KEY, NODE_SETTINGS, Orders, PROFILE, STARTED_FOR, Service,
+};
+use crate::plan::{Action, Delivery, Step};
+use crate::remote::{LONG_TASK_TIMEOUT, Login, OLD_FILES, TASK_TIMEOUT};
+use crate::settings::exits;
+use crate::survey::{POLL_INTERVAL, look_at};
+use crate::tools::Tools;
+use crate::{checksum, revisions};
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::{bail, file, time};
+use consigner_node::batch;
+use consigner_safety::clock::SlotClock;
+use consigner_safety::hosts::Capacity;
+use std::ffi::OsString;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use zeroize::Zeroizing;
+
+const PACKAGE_BYTES_MAX: u64 = 1 << 30;
+const JOIN_TOKEN: &str = "join-token";
+const NOT_SPARE: &str = "the cluster cannot spare it now";
+
+pub(crate) struct Actor<'a> {
+    pub tools: &'a Tools,
+    pub goal: &'a Goal,
+    pub orders: &'a Orders,
+    pub facts: &'a Facts,
+    /// What the steps have left for the operator.
+    pub notes: &'a mut Vec<String>,
+}
+
+type Files<'a> = Vec<(&'a str, &'a [u8])>;
+
+impl Actor<'_> {
+    pub async fn take(&mut self, step: &Step) -> Result<()> {
+        let host = step.host.as_deref().unwrap_or_default();
+        match &step.action {
+            Action::Record(service) => self.put(service, "put", Vec::new()).await,
+            Action::Package(service) => self.install_package(host, service).await,
+            Action::Copy(service, delivery) => self.copy(service, delivery).await,
+            Action::Restart {
+                id,
+                delivery,
+                has_new_program,
+                waiver,
+            } => self.restart(*id, delivery, *has_new_program, *waiver).await,
+            Action::SetAside { id, former } => self.set_aside(*id, *former).await,
+            Action::Install(id) => self.install(*id).await,
+            Action::Form => {
+                formation::advance(&self.goal.dir, Formation::Forming)?;
+                let wait = self.tools.wait.as_secs();
+                self.order(&format!("cluster init --wait {wait}s"), &[])
+                    .await
+            }
+            Action::Add(id) => {
+                self.admit(*id, &format!("add --id {id} --no-promote"))
+                    .await
+            }
+            Action::Promote(ids) => {
+                let ids = Vec::from_iter(ids.iter().map(u64::to_string)).join(",");
+                self.order(&format!("cluster promote --id {ids}"), &[])
+                    .await
+            }
+            Action::Replace { old, new } => {
+                let verb = format!("replace --id {old} --with {new} {}", self.holder_flag());
+                self.admit(*new, &verb).await
+            }
+            Action::Remove(id) => {
+                self.await_cluster(|it| {
+                    self.relevant(it)
+                        .without(*id)
+                        .map(drop)
+                        .map_err(Error::from)
+                })
+                .await?;
+                let line = format!("cluster remove --id {id} {}", self.holder_flag());
+                self.order(&line, &[]).await
+            }
+            Action::Dismiss(id) => {
+                self.dismiss(*id, host).await;
+                Ok(())
+            }
+            Action::Repair => self.order("keys repair", &self.tools.repair_flags).await,
+            Action::StartSidecar {
+                service,
+                is_running,
+            } => self.start_sidecar(service, *is_running).await,
+            Action::ConfigureBalancer { is_new } => self.configure_balancer(*is_new).await,
+        }
+    }
+
+    async fn install_package(&self, host: &str, service: &Service) -> Result<()> {
+        let package = self.orders.package.as_ref().context("add --package FILE")?;
+        let content = file::read(&package.file, PACKAGE_BYTES_MAX)?;
+        let checksum = checksum(&content);
+        let mut task = vec!["package", &checksum];
+        task.extend(package.may_downgrade.then_some("--allow-downgrades"));
+        self.tools
+            .login
+            .task(host, service, &task, &content, LONG_TASK_TIMEOUT)
+            .await?;
+        Ok(())
+    }
+
+    async fn copy(&self, service: &Service, delivery: &Delivery) -> Result<()> {
+        let found = self.found(service)?;
+        let mut files = self.contents(service, &delivery.files);
+        let merged;
+        if let Some((_, settings)) = files.iter_mut().find(|(name, _)| *name == NODE_SETTINGS) {
+            let wanted = self.goal.targets[service].text(NODE_SETTINGS);
+            merged = exits::merge(found.text(NODE_SETTINGS), &wanted)?;
+            *settings = merged.as_bytes();
+        }
+
+        // A node watches its files, and the timer reads them for each backup.
+        let needs_signal = found.state == State::Running
+            && matches!(service, Service::Sidecar(_) | Service::Balancer);
+        self.put(
+            service,
+            if needs_signal {
+                "put-and-reload"
+            } else {
+                "put"
+            },
+            files,
+        )
+        .await
+    }
+
+    async fn set_aside(&mut self, id: u64, former: Option<u64>) -> Result<()> {
+        // If the cluster refuses the new id, the old node must still run.
+        self.make_token(id).await?;
+        self.await_cluster(|it| {
+            self.relevant(it)
+                .may_stop(former.as_slice())
+                .context(NOT_SPARE)
+        })
+        .await?;
+
+        let host = self.goal.host_of(id);
+        self.tools
+            .login
+            .data_task(self.goal, host, "set-aside")
+            .await?;
+        self.notes
+            .push(format!("Erase {OLD_FILES} on {host} once node {id} serves"));
+        Ok(())
+    }
+
+    async fn install(&self, id: u64) -> Result<()> {
+        let node = &Service::Node(id);
+        let token = if self.goal.node(id).is_some_and(|it| it.joins) {
+            Some(self.make_token(id).await?)
+        } else {
+            formation::advance(&self.goal.dir, Formation::Installing)?;
+            None
+        };
+
+        let mut files = self.contents(node, self.goal.targets[node].files.keys());
+        files.extend(token.as_ref().map(|token| (JOIN_TOKEN, token.as_slice())));
+        self.put(node, "put", files).await?;
+        for task in ["check-node", "enable", "restart"] {
+            self.task(node, &[task]).await?;
+        }
+        self.tools
+            .login
+            .data_task(self.goal, self.goal.host_of(id), "date-old-files")
+            .await
+    }
+
+    /// The file also tells `init update --cancel` that the node may have joined.
+    async fn make_token(&self, id: u64) -> Result<Zeroizing<Vec<u8>>> {
+        let file = self.goal.dir.join(format!("node{id}/{JOIN_TOKEN}"));
+        if file.exists() {
+            std::fs::remove_file(&file)?;
+        }
+        let flags = ["--to".into(), file.clone().into()];
+        if let Err(error) = self
+            .order(&format!("cluster join-token --id {id}"), &flags)
+            .await
+        {
+            bail!("{error}. If that id is used up, run `consigner init node HOST --replaces {id}`");
+        }
+        batch::read_bytes(&file)
+    }
+
+    async fn admit(&self, id: u64, verb: &str) -> Result<()> {
+        let peer = &self.goal.node(id).context("no such node")?.peer_addr;
+        let wait = self.tools.wait.as_secs();
+        let line = format!("cluster {verb} --peer-addr {peer} --wait {wait}s");
+        if let Err(error) = self.order(&line, &[]).await {
+            let host = self.goal.host_of(id);
+            bail!("{error}. See `journalctl -u consigner` on {host}; the others must reach {peer}");
+        }
+        Ok(())
+    }
+
+    /// Its host is often lost, so this is tried only once.
+    async fn dismiss(&mut self, id: u64, host: &str) {
+        // Without any password, because somebody may have broken into that host.
+        let login = Login {
+            user: self.tools.login.user.clone(),
+            ..Login::default()
+        };
+        let stop = async {
+            let found = look_at(&login, self.goal, host, &Service::Node(id)).await?;
+            // The machine may have another node by now, under another name.
+            if found.node() != Some((self.goal.cluster.clone(), id)) {
+                return Ok(());
+            }
+            login.data_task(self.goal, host, "stop").await
+        };
+        if stop.await.is_err() {
+            self.notes.push(format!(
+                "Node {id} could not be stopped. If {host} runs, or ever returns, run `systemctl disable --now \
+                 consigner` there"
+            ));
+        }
+    }
+
+    async fn start_sidecar(&self, sidecar: &Service, is_running: bool) -> Result<()> {
+        self.task(sidecar, &["enable"]).await?;
+        if let Some(clock) = self.tools.clock.filter(|_| is_running) {
+            sleep(until_lull(clock, time::now_ms())).await;
+        }
+        self.task(sidecar, &["restart"]).await?;
+        if self.task(sidecar, &["stays-up"]).await.is_err() {
+            bail!(
+                "it does not stay up: see `journalctl -u consigner-connect` there. If its port is \
+                 taken, stop the other program, or put OPTIONS=--listen 127.0.0.1:PORT into \
+                 /etc/consigner-connect/environment"
+            );
+        }
+
+        let profile = self.goal.targets[sidecar].text(PROFILE);
+        let identity = format!("{}\n", profile.lines().next().unwrap_or_default());
+        self.put(sidecar, "put", vec![(STARTED_FOR, identity.as_bytes())])
+            .await
+    }
+
+    async fn configure_balancer(&self, is_new: bool) -> Result<()> {
+        let balancer = &Service::Balancer;
+        let names = [BALANCER_SETTINGS.to_owned()];
+        self.put(balancer, "try", self.contents(balancer, &names))
+            .await?;
+
+        let loaded = async {
+            self.task(balancer, &["check-balancer"]).await?;
+            if !is_new {
+                return self.task(balancer, &["reload"]).await;
+            }
+            self.task(balancer, &["enable"]).await?;
+            self.task(balancer, &["restart"]).await
+        };
+        let loaded = loaded.await;
+        if loaded.is_err() {
+            self.task(balancer, &["revert"]).await?;
+        }
+        self.task(balancer, &["confirm"]).await?;
+        loaded
+    }
+
+    /// Polls until `check` passes, and fails with its last error.
+    async fn await_cluster(&self, check: impl Fn(&Cluster) -> Result<()>) -> Result<Cluster> {
+        let deadline = Instant::now() + self.tools.wait;
+        loop {
+            let cluster = Cluster::ask(&self.tools.client).await;
+            match check(&cluster) {
+                Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                result => return result.map(|()| cluster),
+            }
+        }
+    }
+
+    /// What a change of members must preserve.
+    fn relevant(&self, cluster: &Cluster) -> Capacity {
+        let mut capacity = cluster.capacity.clone();
+        if self.orders.allow_too_few_holders {
+            capacity.splits.clear();
+        }
+        capacity
+    }
+
+    const fn holder_flag(&self) -> &'static str {
+        if self.orders.allow_too_few_holders {
+            "--allow-too-few-holders"
+        } else {
+            ""
+        }
+    }
+
+    /// Standard output is kept for the plan and the result.
+    async fn order(&self, line: &str, flags: &[OsString]) -> Result<()> {
+        let mut command = self.tools.command(self.goal, line);
+        if !command
+            .args(flags)
+            .stdout(std::io::stderr())
+            .status()
+            .await?
+            .success()
+        {
+            bail!(
+                "`consigner {}` has failed for the reason above",
+                line.trim()
+            );
+        }
+        Ok(())
+    }
+
+    fn found(&self, service: &Service) -> Result<&Found> {
+        self.facts.services[service].as_ref().map_err(Error::clone)
+    }
+
+    fn contents<'a>(
+        &'a self,
+        service: &Service,
+        names: impl IntoIterator<Item = &'a String>,
+    ) -> Files<'a> {
+        let files = &self.goal.targets[service].files;
+        let with_content = |name: &'a String| (name.as_str(), files[name].content.as_slice());
+        names.into_iter().map(with_content).collect()
+    }
+
+    async fn task(&self, service: &Service, task: &[&str]) -> Result<()> {
+        self.task_with(service, task, &[]).await
+    }
+
+    async fn task_with(&self, service: &Service, task: &[&str], input: &[u8]) -> Result<()> {
+        let host = &self.goal.targets[service].host;
+        self.tools
+            .login
+            .task(host, service, task, input, TASK_TIMEOUT)
+            .await?;
+        Ok(())
+    }
+
+    async fn put(&self, service: &Service, task: &str, files: Files<'_>) -> Result<()> {
+        let name = service.own_file(revisions::FILE);
+        let revisions = self.goal.revisions.to_string();
+        // No file arrives before its revision, and going back to former settings keeps that.
+        let mut all =
+            Vec::from_iter((task != "try").then_some((name.as_str(), revisions.as_bytes())));
+        all.extend(files);
+        // A host counts as installed once it has its settings.
+        all.sort_by_key(|(name, _)| *name == NODE_SETTINGS);
+
+        // The names are for the log of `sudo`.
+        let words = Vec::from_iter([task].into_iter().chain(all.iter().map(|(name, _)| *name)));
+        self.task_with(service, &words, &pack(service, &all)).await
+    }
+}
+
+/// The time until the last quarter of a slot, between its aggregates and the next block.
+fn until_lull(clock: SlotClock, now_ms: u64) -> Duration {
+    let slot_ms = clock.slot_duration_ms();
+    let lull_ms = clock.slot_start_ms(clock.slot_at(now_ms)) + slot_ms * 3 / 4;
+    Duration::from_millis((lull_ms + slot_ms - now_ms) % slot_ms)
+}
+
+/// The input of the script's `receive`.
+fn pack(service: &Service, files: &[(&str, &[u8])]) -> Zeroizing<Vec<u8>> {
+    let user = service.unit();
+    let heads = Vec::from_iter(files.iter().map(|(name, content)| {
+        let (owner, mode) = match service {
+            Service::Node(_) if *name == MASTER_KEY => (user, "0400"),
+            Service::BackupTimer(_) => (user, "0600"),
+            Service::Node(_) | Service::Sidecar(_) | Service::Balancer => ("root", "0640"),
+        };
+        format!("{owner} {user} {mode} {} {name}\n", content.len())
+    }));
+
+    let mut parts = Vec::new();
+    for (head, (_, content)) in heads.iter().zip(files) {
+        parts.extend([head.as_bytes(), content]);
+    }
+    parts.push(b"end\n");
+    // `concat` allocates once, so no copy of a key is left behind.
+    Zeroizing::new(parts.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sidecar_restarts_nine_seconds_into_a_slot() {
+        let clock = SlotClock::new(100, 12_000, 32).unwrap();
+        let waits = [112, 121, 122, 0].map(|now| until_lull(clock, now * 1000).as_secs());
+        assert_eq!(waits, [9, 0, 11, 1]);
+    }
+}

@@ -1,0 +1,144 @@
+//! Restarts one node, and gives it its former settings again if it does not come back.
+
+use super::{Actor, NOT_SPARE};
+use crate::cluster::Cluster;
+use crate::facts::State;
+use crate::goal::Service;
+use crate::plan::{Delivery, Waiver};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, Result};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long a restarted node must serve before the next one stops. HAProxy and the sidecars use it
+/// again only after their own checks.
+const STEADY_TIME: Duration = Duration::from_secs(2);
+
+/// What has worked before a restart, and must work after it.
+struct Before<'a> {
+    cluster: Cluster,
+    /// The sidecars that the node has served. A setting can shut out these alone.
+    callers: Vec<&'a Service>,
+}
+
+impl Actor<'_> {
+    pub(super) async fn restart(
+        &self,
+        id: u64,
+        delivery: &Delivery,
+        has_new_program: bool,
+        waiver: Option<Waiver>,
+    ) -> Result<()> {
+        let node = &Service::Node(id);
+        // After an interrupted run, the process may have other settings than the files.
+        let was_unconfirmed = self.found(node)?.is_unconfirmed;
+        let has_new_settings = was_unconfirmed || !delivery.files.is_empty();
+        self.put(node, "try", self.contents(node, &delivery.files))
+            .await?;
+
+        let mut report = match self.prepare(id, waiver).await {
+            Err(error) => {
+                self.task(node, &["revert"]).await?;
+                if !was_unconfirmed {
+                    self.task(node, &["confirm"]).await?;
+                }
+                format!("{error}. The node keeps its former settings, and was not restarted")
+            }
+            Ok(before) => {
+                let Err(error) = self.restart_and_wait(id, has_new_program, &before).await else {
+                    return self.task(node, &["confirm"]).await;
+                };
+                let mut report =
+                    format!("it has not come back: {error}. See `journalctl -u consigner` there");
+                if has_new_settings {
+                    report += &match self.revert(id, &before).await {
+                        Ok(()) => ". It runs with its former settings again".to_owned(),
+                        Err(error) => format!(". Its former settings have not helped: {error}"),
+                    };
+                }
+                report
+            }
+        };
+        if has_new_program {
+            report +=
+                ". The new program stays installed; `--package OLD --allow-downgrades` goes back";
+        }
+        Err(Error::new(report))
+    }
+
+    /// The cluster is asked last, so that its answer is fresh when the node stops.
+    async fn prepare(&self, id: u64, waiver: Option<Waiver>) -> Result<Before<'_>> {
+        self.task(&Service::Node(id), &["check-node"]).await?;
+
+        let mut callers = Vec::new();
+        for (service, found) in &self.facts.services {
+            let runs = found.as_ref().is_ok_and(|it| it.state == State::Running);
+            if matches!(service, Service::Sidecar(_)) && runs && self.is_admitted(service, id).await
+            {
+                callers.push(service);
+            }
+        }
+
+        let may_stop = |cluster: &Cluster| match waiver {
+            Some(Waiver::PauseAccepted) => Ok(()),
+            Some(Waiver::IsDown) if !cluster.is_ready(id) => Ok(()),
+            Some(Waiver::IsDown) | None => cluster.may_stop(&[id]).context(NOT_SPARE),
+        };
+        let cluster = self.await_cluster(may_stop).await?;
+        Ok(Before { cluster, callers })
+    }
+
+    /// If an interrupted run may have given the node its new settings already, the others are asked too.
+    async fn is_admitted(&self, sidecar: &Service, id: u64) -> bool {
+        let is_unconfirmed = self
+            .found(&Service::Node(id))
+            .is_ok_and(|it| it.is_unconfirmed);
+        for node in self
+            .goal
+            .nodes
+            .iter()
+            .filter(|it| it.id == id || is_unconfirmed)
+        {
+            if self.task(sidecar, &["call", &node.url, "0"]).await.is_ok() {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn revert(&self, id: u64, before: &Before<'_>) -> Result<()> {
+        let node = &Service::Node(id);
+        self.task(node, &["revert"]).await?;
+        let result = self.restart_and_wait(id, false, before).await;
+        self.task(node, &["confirm"]).await?;
+        result
+    }
+
+    async fn restart_and_wait(
+        &self,
+        id: u64,
+        with_keyholder: bool,
+        before: &Before<'_>,
+    ) -> Result<()> {
+        let mut task = vec!["restart"];
+        task.extend(with_keyholder.then_some("consigner-keyholder"));
+        self.task(&Service::Node(id), &task).await?;
+
+        let is_back = |now: &Cluster| {
+            if !now.has_back(id, &before.cluster) {
+                bail!("{}", now.trouble(id));
+            }
+            Ok(())
+        };
+        self.await_cluster(is_back).await?;
+        sleep(STEADY_TIME).await;
+        self.await_cluster(is_back).await?;
+
+        let url = &self.goal.node(id).context("no such node")?.url;
+        for sidecar in &before.callers {
+            let answer = self.task(sidecar, &["call", url, "2"]).await;
+            answer.with_context(|| format!("it no longer serves {sidecar}"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! Asks the nodes and the holders what the cluster can do at present.
+
+use consigner_api::cluster_health::{ClusterHealth, Readiness};
+use consigner_api::holder_health::HolderHealth;
+use consigner_api::wire::{ClusterStatus, path};
+use consigner_base::error::{Error, Result, one_line};
+use consigner_client::{CallError, ClusterClient, admin, keys};
+use consigner_safety::hosts::{Capacity, Split};
+use consigner_safety::threshold::census::best_dealing;
+use consigner_safety::threshold::command::is_dealt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A node waits a moment for each silent member.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Without an answer it is empty, and so permits nothing.
+#[derive(Debug, Clone, Default)]
+pub struct Cluster {
+    /// The ids of the clusters that answer.
+    pub(crate) ids: BTreeSet<String>,
+    pub(crate) is_divided: bool,
+    /// The nodes that answer this administrator themselves.
+    pub(crate) answering: BTreeSet<u64>,
+    /// Those of them that are in no cluster.
+    pub(crate) waiting: BTreeSet<u64>,
+    /// Each member, with the reason if it does not serve.
+    pub(crate) members: BTreeMap<u64, Option<String>>,
+    pub(crate) leader: Option<u64>,
+    pub(crate) capacity: Capacity,
+    /// Whether the shares of some key are not with exactly the directory's nodes.
+    pub(crate) needs_repair: bool,
+    /// Why a question has failed.
+    pub(crate) error: Option<String>,
+}
+
+impl Cluster {
+    pub async fn ask(client: &ClusterClient) -> Self {
+        let endpoints = admin::endpoints(client).await;
+        let ids = endpoints.iter().flat_map(|it| &it.cluster);
+        let mut cluster = Self {
+            ids: ids
+                .map(|id| id.trim_start_matches("0x").to_owned())
+                .collect(),
+            is_divided: !admin::are_one_cluster(&endpoints),
+            ..Self::default()
+        };
+
+        let mut statuses = Vec::new();
+        for (url, answer) in client.ask_each(ask_node).await {
+            match answer {
+                Ok((status, is_empty)) => {
+                    cluster.answering.insert(status.node);
+                    if is_empty {
+                        cluster.waiting.insert(status.node);
+                    } else {
+                        statuses.push((url, status));
+                    }
+                }
+                Err(error) => cluster.error = cluster.error.or(Some(one_line(&error))),
+            }
+        }
+
+        // A node that is cut off, or was removed, knows only an old membership.
+        let newest = statuses.iter().max_by_key(|(_, status)| {
+            let own = status.reports().find(|it| it.id == status.node);
+            own.map(|it| (it.ready, it.applied_index, it.leader == Some(it.id)))
+        });
+        if let Some((url, status)) = newest.filter(|_| !cluster.is_divided) {
+            cluster.read(&client.only(url), status).await;
+        }
+        cluster
+    }
+
+    /// Fails with the reason unless the other members sign with every key.
+    pub fn may_stop(&self, nodes: &[u64]) -> Result<()> {
+        self.capacity.may_stop(nodes).map_err(|shortfall| {
+            let troubles = self
+                .members
+                .iter()
+                .filter_map(|(id, trouble)| Some(format!("; node {id}: {}", trouble.as_ref()?)));
+            let troubles = String::from_iter(troubles);
+            Error::new(format!(
+                "{shortfall}{troubles}. See `consigner cluster status`"
+            ))
+        })
+    }
+
+    pub(crate) fn is_ready(&self, id: u64) -> bool {
+        self.capacity.ready.contains(&id)
+    }
+
+    /// Whether a node does all that can be expected of it after a restart.
+    pub(crate) fn has_back(&self, id: u64, before: &Self) -> bool {
+        let answers = self.answering.contains(&id);
+        if before.leader.is_none() && self.leader.is_none() {
+            return answers;
+        }
+        // A new setting can shut the administrator out of a node that serves.
+        self.is_ready(id) && (answers || !before.answering.contains(&id))
+    }
+
+    /// Why a node does not serve.
+    pub(crate) fn trouble(&self, id: u64) -> &str {
+        let reason = self.members.get(&id).and_then(Option::as_deref);
+        reason
+            .or(self.error.as_deref())
+            .unwrap_or("it is in no cluster")
+    }
+
+    async fn read(&mut self, client: &ClusterClient, status: &ClusterStatus) {
+        let health = ClusterHealth::of(status);
+        self.leader = health.leader;
+        for member in &health.members {
+            let id = member.id;
+            let trouble = match (member.readiness, member.report) {
+                (Readiness::Ready, Some(report)) => report.why_not_running(),
+                (readiness, _) => readiness.reason(),
+            };
+            self.members.insert(id, trouble.map(str::to_owned));
+            self.capacity.voters.extend(member.is_voter.then_some(id));
+            self.capacity.ready.extend(trouble.is_none().then_some(id));
+        }
+
+        if let Some(holders) = &health.holders
+            && let Err(error) = self.ask_holders(client, status, holders).await
+        {
+            self.error = Some(error.to_string());
+            self.capacity.splits.insert(Split {
+                holders: BTreeSet::new(),
+                needed: holders.needed,
+            });
+        }
+    }
+
+    /// The nodes count shares, but only the holders know whether those of each key fit together.
+    async fn ask_holders(
+        &mut self,
+        client: &ClusterClient,
+        status: &ClusterStatus,
+        health: &HolderHealth,
+    ) -> Result<()> {
+        let signers = status
+            .reports()
+            .filter(|it| health.signers.contains(&it.member.name));
+        let signers = BTreeSet::from_iter(signers.map(|it| it.id));
+        self.capacity.splits.insert(Split {
+            holders: signers.clone(),
+            needed: health.needed,
+        });
+
+        let Some(holders) = client.holders()? else {
+            return Ok(());
+        };
+        let logged = match keys::list(client).await {
+            Err(error) if error.is_forbidden() => return Ok(()),
+            logged => logged?,
+        };
+        let census = holders.census(&logged, &[]).await;
+        let node_at = |position: usize| Some(census.holders.0[position].1.as_ref().ok()?.node);
+        // A holder learns of a new administrator only by a restart, and one that leaves is not listed.
+        let asked = BTreeSet::from_iter(census.holders.received().map(|it| it.node));
+        let vouched_for = &signers - &asked;
+
+        for key in census.keys.values().filter(|key| key.standing.is_logged()) {
+            let (positions, needed) = best_dealing(&key.reports).unwrap_or((vec![], health.needed));
+            let mut holders = vouched_for.clone();
+            holders.extend(positions.into_iter().filter_map(node_at));
+            self.capacity.splits.insert(Split { holders, needed });
+            self.needs_repair |= !key.reports.contains(&None) && !is_dealt(&key.reports);
+        }
+        Ok(())
+    }
+}
+
+/// A node's status, and whether the node is in no cluster.
+async fn ask_node(node: &ClusterClient) -> std::result::Result<(ClusterStatus, bool), CallError> {
+    let answer = node.get_json(path::CLUSTER_STATUS, STATUS_TIMEOUT).await?;
+    Ok((answer.json()?, answer.is_from_empty_node()))
+}

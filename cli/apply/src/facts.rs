@@ -1,0 +1,159 @@
+//! What the machines and the cluster have reported.
+
+use crate::checksum;
+use crate::cluster::Cluster;
+use crate::goal::{NODE_SETTINGS, Service, text_of};
+use crate::package::Build;
+use crate::revisions::{self, Revision};
+use crate::settings;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use consigner_base::bail;
+use consigner_base::error::Result;
+use consigner_safety::hosts::Occupant;
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+
+#[derive(Clone)]
+pub(crate) struct Facts {
+    /// An entry for each target. An error says why nothing is known.
+    pub services: BTreeMap<Service, Result<Found>>,
+    pub cluster: Cluster,
+}
+
+/// A service as its machine has it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Found {
+    /// The path of its program, if that and the service's user exist.
+    pub program: Option<String>,
+    /// What `consigner --version` prints.
+    pub version: String,
+    pub build: Option<Build>,
+    pub state: State,
+    /// Whether the program was replaced after the service had started.
+    pub runs_old_program: bool,
+    pub has_data: bool,
+    /// Whether a run has changed its settings, and has not seen it come back.
+    pub is_unconfirmed: bool,
+    /// Whether it has got files, and has failed to load them.
+    pub awaits_reload: bool,
+    pub checksums: BTreeMap<String, String>,
+    /// The content of the settings and of the certificates.
+    pub texts: BTreeMap<String, Zeroizing<String>>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum State {
+    Running,
+    /// It is meant to run, but cannot.
+    Failing,
+    /// Somebody has stopped it, or it has never been started.
+    #[default]
+    Stopped,
+}
+
+impl Found {
+    /// Reads the output of the task `survey`. Other lines come from the login's shell.
+    pub fn parse(output: &str) -> Result<Self> {
+        let mut found = Self::default();
+        let (mut state, mut is_enabled) = ("", false);
+        for line in output.lines().filter_map(|line| line.strip_prefix("fact ")) {
+            let (name, value) = line.split_once(' ').unwrap_or((line, ""));
+            let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
+            match name {
+                "program" if !value.is_empty() => found.program = Some(value.to_owned()),
+                "version" => rest.clone_into(&mut found.version),
+                "package" if first == "installed" => {
+                    found.build = rest.split_once(' ').map(|(version, files)| Build {
+                        version: version.to_owned(),
+                        files: files.to_owned(),
+                    });
+                }
+                "runs" => found.runs_old_program = value.ends_with(" (deleted)"),
+                "state" => state = value,
+                "enabled" => is_enabled = true,
+                "data" => found.has_data = true,
+                "unconfirmed" => found.is_unconfirmed = true,
+                "not-reloaded" => found.awaits_reload = state == "active",
+                "file" => drop(found.checksums.insert(rest.to_owned(), first.to_owned())),
+                "text" => {
+                    let text = text_of(&STANDARD.decode(first)?);
+                    found.texts.insert(rest.to_owned(), text);
+                }
+                "end" => {
+                    found.state = match state {
+                        "active" => State::Running,
+                        "activating" => State::Failing,
+                        // A unit stays failed when it is disabled.
+                        "failed" if is_enabled => State::Failing,
+                        _ => State::Stopped,
+                    };
+                    return Ok(found);
+                }
+                _ => {}
+            }
+        }
+        bail!("its answer is incomplete. Check that this user gets a shell there")
+    }
+
+    /// Empty if the file is missing.
+    pub fn text(&self, name: &str) -> &str {
+        self.texts.get(name).map_or("", |text| text)
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.checksums.contains_key(name)
+    }
+
+    pub fn has_content(&self, name: &str, content: &[u8]) -> bool {
+        self.checksums.get(name) == Some(&checksum(content))
+    }
+
+    /// The revision of the directory from which it has last got files.
+    pub fn revision(&self, service: &Service) -> Option<Revision> {
+        let list = self.text(&service.own_file(revisions::FILE));
+        list.lines().rev().find_map(Revision::parse)
+    }
+
+    /// The cluster and the id that a node's configuration names.
+    pub fn node(&self) -> Option<(String, u64)> {
+        settings::identity(self.text(NODE_SETTINGS))
+    }
+
+    /// What is on the host on which node `id` of `cluster` is expected.
+    pub fn occupant(&self, cluster: &str, id: u64) -> Occupant {
+        if let Some((own_cluster, own_id)) = self.node() {
+            let is_ours = own_cluster == cluster;
+            return if is_ours {
+                Occupant::Node(own_id)
+            } else {
+                Occupant::Stranger
+            };
+        }
+
+        // A damaged configuration can be replaced, because a node refuses the data of any other.
+        if self.has(NODE_SETTINGS) && self.has(&format!("tls/node{id}-peer.key")) {
+            Occupant::Node(id)
+        } else if self.has(NODE_SETTINGS) || self.state == State::Running {
+            Occupant::Stranger
+        } else if self.has_data {
+            Occupant::Remains
+        } else {
+            Occupant::Nobody
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_an_answer_is_no_empty_host() {
+        for output in ["", "Please log in as admin.\n", "fact state inactive\n"] {
+            assert!(Found::parse(output).is_err(), "{output}");
+        }
+        let empty = Found::parse("Welcome!\nfact program \nfact state failed\nfact end\n");
+        assert!(empty == Ok(Found::default()));
+    }
+}

@@ -1,0 +1,196 @@
+//! What the directory wants on each machine, and what the operator has ordered for this run.
+
+use crate::package::Package;
+use crate::revisions::Revisions;
+use consigner_safety::hosts::Formation;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use zeroize::Zeroizing;
+
+/// The machine that runs the command. It is reached without SSH.
+pub const LOCALHOST: &str = "localhost";
+
+pub const NODE_SETTINGS: &str = "consigner.yaml";
+pub const BALANCER_SETTINGS: &str = "haproxy.cfg";
+pub const MASTER_KEY: &str = "sealing.key";
+
+/// Marks the folder of a node that has left the cluster. A restore looks for all other nodes.
+pub const NO_MEMBER: &str = "no-member";
+
+pub(crate) const PROFILE: &str = "profile.yaml";
+
+/// On a sidecar's machine: the first line of the profile with which the sidecar was started.
+pub(crate) const STARTED_FOR: &str = "started-for";
+
+#[derive(Clone)]
+pub struct Goal {
+    pub dir: PathBuf,
+    pub cluster: String,
+    /// The clusters whose place this one has taken by a restore.
+    pub former_clusters: Vec<String>,
+    pub is_restore_unfinished: bool,
+    pub formation: Formation,
+    pub revisions: Revisions,
+    /// The checksum of the directory, from which its last revision was made.
+    pub content: String,
+    /// The directory, and those of its folders that have a copy of the revisions.
+    pub revision_folders: Vec<PathBuf>,
+    pub data_dir: String,
+    pub nodes: Vec<Node>,
+    /// The nodes that the operator has replaced or removed, each with its host for as long as it may
+    /// still run there.
+    pub dismissed: BTreeMap<u64, Option<String>>,
+    pub targets: BTreeMap<Service, Target>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Node {
+    pub id: u64,
+    pub url: String,
+    pub peer_addr: String,
+    /// The address from which it calls the other nodes, if that is known.
+    pub source_ip: Option<IpAddr>,
+    /// Whether it joins a cluster instead of being one of the first members.
+    pub joins: bool,
+    /// The nodes whose place it takes, the oldest first.
+    pub replaces: Vec<u64>,
+}
+
+/// Something that gets a folder of the directory.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Service {
+    Node(u64),
+    /// The sidecar of this client.
+    Sidecar(String),
+    Balancer,
+    /// The backup timer, if it uses the certificate of this administrator.
+    BackupTimer(String),
+}
+
+/// The machine of a service, and its files by their paths within [`Service::folder`].
+#[derive(Clone)]
+pub struct Target {
+    pub host: String,
+    pub files: BTreeMap<String, File>,
+    /// The directory does not say that the service runs there, so it is never installed, and is
+    /// updated only if it is found to be this cluster's.
+    pub is_optional: bool,
+}
+
+#[derive(Clone)]
+pub struct File {
+    pub content: Zeroizing<Vec<u8>>,
+    pub kind: FileKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileKind {
+    /// The running service takes it.
+    Reloaded,
+    /// The service reads it when it starts.
+    ReadAtStart,
+    /// After the installation it is the operator's, who may renew a token or move a key elsewhere.
+    InstalledOnce,
+}
+
+/// The flags of one run.
+#[derive(Debug, Clone, Default)]
+pub struct Orders {
+    pub scope: Scope,
+    pub package: Option<Package>,
+    /// The nodes to restart even if nothing differs.
+    pub restart: BTreeSet<u64>,
+    pub repair: Repair,
+    pub form: bool,
+    pub overwrite: bool,
+    pub allow_pause: bool,
+    pub allow_too_few_holders: bool,
+}
+
+/// Which differences a run mends. Each scope includes the files that need no restart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Scope {
+    #[default]
+    All,
+    Files,
+    Settings,
+    Joins,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Repair {
+    #[default]
+    NoKeystores,
+    IfNeeded,
+    Always,
+}
+
+impl Goal {
+    pub(crate) fn host_of(&self, id: u64) -> &str {
+        &self.targets[&Service::Node(id)].host
+    }
+
+    pub(crate) fn node(&self, id: u64) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+}
+
+impl Scope {
+    pub const fn has_restarts(self) -> bool {
+        matches!(self, Self::All | Self::Settings)
+    }
+
+    pub const fn has_joins(self) -> bool {
+        matches!(self, Self::All | Self::Joins)
+    }
+}
+
+impl Service {
+    /// The name of its systemd unit, and of its user.
+    pub(crate) const fn unit(&self) -> &'static str {
+        match self {
+            Self::Node(_) => "consigner",
+            Self::Sidecar(_) => "consigner-connect",
+            Self::Balancer => "haproxy",
+            Self::BackupTimer(_) => "consigner-backup",
+        }
+    }
+
+    pub fn folder(&self) -> String {
+        format!("/etc/{}", self.unit())
+    }
+
+    /// The path of a certificate, a key or the revisions within [`Self::folder`].
+    pub(crate) fn own_file(&self, name: &str) -> String {
+        match self {
+            Self::Balancer => format!("consigner/{name}"),
+            Self::Node(_) | Self::Sidecar(_) | Self::BackupTimer(_) => name.to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(id) => write!(formatter, "node {id}"),
+            Self::Sidecar(client) => write!(formatter, "the sidecar of {client}"),
+            Self::Balancer => formatter.write_str("HAProxy"),
+            Self::BackupTimer(_) => formatter.write_str("the backup timer"),
+        }
+    }
+}
+
+impl Target {
+    /// Empty if the file is missing, or is no text.
+    pub(crate) fn text(&self, name: &str) -> Zeroizing<String> {
+        text_of(self.files.get(name).map_or(&[], |file| &file.content))
+    }
+}
+
+/// Decodes a file as a node would. Empty if it is no text.
+pub(crate) fn text_of(bytes: &[u8]) -> Zeroizing<String> {
+    let text = consigner_base::text::decode(bytes).map(|text| text.to_string());
+    Zeroizing::new(text.unwrap_or_default())
+}

@@ -1,0 +1,48 @@
+//! The Debian package that a run installs.
+
+use crate::checksum;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+#[derive(Debug, Clone)]
+pub struct Package {
+    pub file: PathBuf,
+    /// `None` if it is only for the machines that have no Consigner.
+    pub build: Option<Build>,
+    pub may_downgrade: bool,
+}
+
+/// Two builds can have the same version, so their files are compared too.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Build {
+    pub(crate) version: String,
+    /// The checksum of the package's list of checksums.
+    pub(crate) files: String,
+}
+
+impl Build {
+    pub fn of(package: &Path) -> Result<Self> {
+        let ask = |option: &str, name: &str| {
+            let mut command = Command::new("dpkg-deb");
+            command.args([option, "--"]).arg(package).arg(name);
+            let output = command
+                .output()
+                .context("install dpkg on this machine, because dpkg-deb cannot be run")?;
+            if !output.status.success() {
+                bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
+            }
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        };
+
+        let name = ask("--field", "Package")?;
+        if name.trim() != "consigner" {
+            bail!("this is the package {:?}, not consigner", name.trim());
+        }
+        Ok(Self {
+            version: ask("--field", "Version")?.trim().to_owned(),
+            files: checksum(ask("--info", "md5sums")?),
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! The steps for what calls the nodes: sidecars, HAProxy and the backup timer.
+
+use super::files::Differences;
+use super::{Action, Planner};
+use crate::facts::{Found, State};
+use crate::goal::{BALANCER_SETTINGS, PROFILE, STARTED_FOR, Scope, Service, Target};
+
+impl Planner<'_> {
+    pub(super) fn update_clients(&mut self) {
+        if !self.has_nodes() {
+            return;
+        }
+        for (service, target, found) in self.reached() {
+            match service {
+                Service::Node(_) => {}
+                Service::Sidecar(_) => self.update_sidecar(service, target, found),
+                Service::Balancer => self.update_balancer(target, found),
+                Service::BackupTimer(_) => self.copy_files(service, found),
+            }
+        }
+    }
+
+    /// Until a node of the directory is found or installed, its clients are left alone: they may be
+    /// signing through other nodes.
+    pub(super) fn has_nodes(&self) -> bool {
+        self.facts.cluster.leader.is_some()
+            || !self.settled.is_empty()
+            || !self.unsettled_nodes().is_empty()
+    }
+
+    /// They come last, and keep their program while a node has not got the new one.
+    pub(super) fn upgrade_sidecars(&mut self) {
+        if self.orders.scope != Scope::All || self.plan.misses_settings {
+            return;
+        }
+        for (service, target, found) in self.reached() {
+            if !matches!(service, Service::Sidecar(_)) {
+                continue;
+            }
+            self.install_package(service, found);
+
+            let restart = Action::StartSidecar {
+                service: service.clone(),
+                is_running: true,
+            };
+            let runs = found.state == State::Running;
+            let is_old = found.runs_old_program || self.needs_package(found);
+            if runs && is_old && !self.has_step(|it| *it == restart) {
+                self.on(&target.host, restart);
+            }
+        }
+    }
+
+    pub(super) fn copy_files(&mut self, service: &Service, found: &Found) {
+        let target = &self.goal.targets[service];
+        let delivery = Differences::between(target, found).at_once;
+        let is_needed = !delivery.files.is_empty();
+        let copy = Action::Copy(service.clone(), delivery);
+        if is_needed && !self.has_step(|it| *it == copy) {
+            self.on(&target.host, copy);
+        }
+    }
+
+    fn update_sidecar(&mut self, service: &Service, target: &Target, found: &Found) {
+        let host = &target.host;
+        if found.program.is_none() && self.orders.package.is_none() {
+            self.plan.misses_files = true;
+            let text = format!("{service} needs Consigner on {host}: add --package FILE");
+            return self.plan.left.push(text);
+        }
+
+        // A sidecar keeps to its first cluster for as long as it runs.
+        let is_current =
+            found.text(STARTED_FOR).lines().next() == target.text(PROFILE).lines().next();
+        let was_stopped = found.state == State::Stopped && found.has(STARTED_FOR);
+        let needs_start = !was_stopped && (!is_current || found.state == State::Failing);
+        if needs_start || found.program.is_none() {
+            self.install_package(service, found);
+        }
+        self.copy_files(service, found);
+
+        if needs_start {
+            let (service, is_running) = (service.clone(), found.state == State::Running);
+            self.on(
+                host,
+                Action::StartSidecar {
+                    service,
+                    is_running,
+                },
+            );
+        } else if was_stopped {
+            self.plan.notes.push(format!(
+                "{service} does not run: `systemctl start consigner-connect` on {host} starts it"
+            ));
+        }
+    }
+
+    fn update_balancer(&mut self, target: &Target, found: &Found) {
+        let host = &target.host;
+        if found.program.is_none() {
+            return self.plan.left.push(format!(
+                "{host} has no HAProxy: install it there. For another balancer, add --skip {host}"
+            ));
+        }
+        self.copy_files(&Service::Balancer, found);
+
+        let settings = target.files.get(BALANCER_SETTINGS);
+        let is_current =
+            settings.is_none_or(|it| found.has_content(BALANCER_SETTINGS, &it.content));
+        if self.orders.scope.has_joins() && (!is_current || found.is_unconfirmed) {
+            let is_new = !found.has(&Service::Balancer.own_file("cert.pem"));
+            self.on(host, Action::ConfigureBalancer { is_new });
+        } else if found.state != State::Running {
+            self.plan.notes.push(format!(
+                "HAProxy does not run: `systemctl enable --now haproxy` on {host} starts it"
+            ));
+        }
+    }
+}

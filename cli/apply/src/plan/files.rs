@@ -1,0 +1,58 @@
+//! Which files of a service differ from the directory's, and whether they take a restart.
+
+use super::Delivery;
+use crate::facts::Found;
+use crate::goal::{FileKind, NODE_SETTINGS, Target};
+use crate::settings::{self, exits};
+
+#[derive(Default)]
+pub(super) struct Differences {
+    pub at_once: Delivery,
+    pub with_restart: Delivery,
+}
+
+impl Differences {
+    pub fn between(target: &Target, found: &Found) -> Self {
+        let mut differences = Self::default();
+        for (name, file) in &target.files {
+            let awaits_reload = found.awaits_reload && file.kind == FileKind::Reloaded;
+            if found.has_content(name, &file.content) && !awaits_reload {
+                continue;
+            }
+            if name == NODE_SETTINGS {
+                differences.compare_settings(&target.text(name), found);
+                continue;
+            }
+
+            let delivery = match file.kind {
+                FileKind::ReadAtStart if found.has(name) => &mut differences.with_restart,
+                // A power cut after the installer of 0.4.0 has left such files empty.
+                FileKind::InstalledOnce if !found.has_content(name, b"") => continue,
+                FileKind::Reloaded | FileKind::ReadAtStart | FileKind::InstalledOnce => {
+                    &mut differences.at_once
+                }
+            };
+            delivery.files.push(name.clone());
+        }
+        differences
+    }
+
+    fn compare_settings(&mut self, wanted: &str, found: &Found) {
+        let installed = found.text(NODE_SETTINGS);
+        let reloads_exits = !found.version.starts_with("0.3.") && !found.runs_old_program;
+
+        for change in settings::changes(installed, wanted) {
+            let is_reloaded =
+                change.is_of_exits() && reloads_exits && exits::merge(installed, wanted).is_ok();
+            let delivery = if is_reloaded {
+                &mut self.at_once
+            } else {
+                &mut self.with_restart
+            };
+            if delivery.changes.is_empty() {
+                delivery.files.push(NODE_SETTINGS.to_owned());
+            }
+            delivery.changes.push(change);
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Turns the directory and the facts into steps, or into a refusal. Nothing here does any I/O.
+
+mod clients;
+mod files;
+mod guards;
+mod members;
+mod nodes;
+mod step;
+#[cfg(test)]
+mod tests;
+
+pub use step::Step;
+pub(crate) use step::{Action, Delivery, Waiver};
+
+use crate::facts::{Facts, Found};
+use crate::goal::{Goal, Orders, Scope, Service, Target};
+use consigner_base::output::shell_path;
+use consigner_safety::hosts::{Capacity, Occupant};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, Default)]
+pub struct Plan {
+    /// In the order in which they are taken.
+    pub steps: Vec<Step>,
+    /// What cannot be done now, each with its remedy.
+    pub left: Vec<String>,
+    /// What the operator should know, but is not this run's job.
+    pub notes: Vec<String>,
+    /// Whether, after the steps, some machine may lack files that need no restart.
+    pub misses_files: bool,
+    /// Whether some node may then run with other settings than the directory's.
+    pub misses_settings: bool,
+}
+
+/// Why no step may be taken, and the way out.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("{0}")]
+    Facts(String),
+    #[error(
+        "new holders get their shares from your keystores: add --from DIR --password-file FILE"
+    )]
+    NoKeystores,
+}
+
+type Verdict = Result<(), Refusal>;
+
+fn refuse<T>(reason: String) -> Result<T, Refusal> {
+    Err(Refusal::Facts(reason))
+}
+
+/// A change of members that has to wait must not hold up a revocation.
+fn offer_files(refusal: Refusal) -> Refusal {
+    match refusal {
+        Refusal::Facts(reason) => Refusal::Facts(
+            reason + "\nMeanwhile, `consigner apply --only files` hands out certificates and lists",
+        ),
+        Refusal::NoKeystores => refusal,
+    }
+}
+
+pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal> {
+    let mut planner = Planner {
+        goal,
+        orders,
+        facts,
+        dir: shell_path(&goal.dir),
+        capacity: facts.cluster.capacity.clone(),
+        settled: BTreeSet::new(),
+        plan: Plan::default(),
+    };
+    planner.check_machines()?;
+    // First, so that an outdated copy is refused even if this run is killed.
+    planner.record_revisions();
+
+    if !planner.form_cluster()? {
+        planner.mend_failing_nodes();
+        planner.admit_nodes().map_err(offer_files)?;
+    }
+    // The clients learn of new nodes before the old ones go, and a node leaves before it is revoked.
+    planner.update_clients();
+    planner.remove_nodes().map_err(offer_files)?;
+    planner.update_nodes();
+    planner.repair_keys().map_err(offer_files)?;
+    planner.restart_nodes();
+    planner.upgrade_sidecars();
+    planner.report_the_rest();
+    Ok(planner.plan)
+}
+
+struct Planner<'a> {
+    goal: &'a Goal,
+    orders: &'a Orders,
+    facts: &'a Facts,
+    /// The directory as a word of a command.
+    dir: String,
+    /// What the cluster can do after the steps so far.
+    capacity: Capacity,
+    /// The nodes that those steps have started with all their files.
+    settled: BTreeSet<u64>,
+    plan: Plan,
+}
+
+impl<'a> Planner<'a> {
+    fn found(&self, id: u64) -> Option<&'a Found> {
+        self.facts.services[&Service::Node(id)].as_ref().ok()
+    }
+
+    fn occupant(&self, id: u64) -> Occupant {
+        self.found(id)
+            .map_or(Occupant::Unknown, |it| it.occupant(&self.goal.cluster, id))
+    }
+
+    /// The services whose machines have answered, without the optional ones of others.
+    fn reached(&self) -> Vec<(&'a Service, &'a Target, &'a Found)> {
+        let reached = self.goal.targets.iter().filter_map(|(service, target)| {
+            let found = self.facts.services[service].as_ref().ok()?;
+            let is_wanted = !target.is_optional || self.is_ours(service, target, found);
+            is_wanted.then_some((service, target, found))
+        });
+        reached.collect()
+    }
+
+    fn on(&mut self, host: &str, action: Action) {
+        let host = Some(host.to_owned());
+        self.plan.steps.push(Step { host, action });
+    }
+
+    fn order(&mut self, action: Action) {
+        self.plan.steps.push(Step { host: None, action });
+    }
+
+    fn has_step(&self, matches: impl Fn(&Action) -> bool) -> bool {
+        self.plan.steps.iter().any(|step| matches(&step.action))
+    }
+
+    fn record_revisions(&mut self) {
+        for (service, target, found) in self.reached() {
+            let is_installed = if let Service::Node(id) = service {
+                self.occupant(*id) == Occupant::Node(*id)
+            } else {
+                self.has_nodes() && found.has(&service.own_file("cert.pem"))
+            };
+            let is_current = found.revision(service).as_ref() == self.goal.revisions.last();
+            if is_installed && found.program.is_some() && !is_current {
+                self.on(&target.host, Action::Record(service.clone()));
+            }
+        }
+    }
+
+    fn needs_package(&self, found: &Found) -> bool {
+        self.orders.package.as_ref().is_some_and(|package| {
+            found.program.is_none() || (package.build.is_some() && package.build != found.build)
+        })
+    }
+
+    /// Several services can share a machine.
+    fn install_package(&mut self, service: &Service, found: &Found) {
+        let host = &self.goal.targets[service].host;
+        let is_planned = self.plan.steps.iter().any(|step| {
+            step.host.as_ref() == Some(host) && matches!(step.action, Action::Package(_))
+        });
+        if self.needs_package(found) && !is_planned {
+            self.on(host, Action::Package(service.clone()));
+        }
+    }
+
+    fn report_the_rest(&mut self) {
+        for (service, target) in &self.goal.targets {
+            let Err(error) = &self.facts.services[service] else {
+                continue;
+            };
+            let text = format!("{service} on {} is left as it is: {error}", target.host);
+            // The scripts of 0.4.0 needed no rights for the timer.
+            if matches!(service, Service::BackupTimer(_)) && self.orders.scope != Scope::All {
+                self.plan.notes.push(text);
+                continue;
+            }
+            self.plan.left.push(text);
+            self.plan.misses_files = true;
+            self.plan.misses_settings |= matches!(service, Service::Node(_));
+        }
+        // There is a target for each administrator that the timer might use.
+        self.plan.left.dedup();
+        self.plan.notes.dedup();
+
+        if self.orders.scope != Scope::Files {
+            self.report_health();
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The steps of a plan, and how they read.
+
+use crate::goal::Service;
+use crate::remote::OLD_FILES;
+use crate::settings::Change;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+use std::fmt;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    /// `None` for an order to the cluster.
+    pub host: Option<String>,
+    pub(crate) action: Action,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Gives the machine the directory's revisions.
+    Record(Service),
+    Package(Service),
+    /// Files that need no restart. Of a node's configuration, only the list of exits is copied.
+    Copy(Service, Delivery),
+    Restart {
+        id: u64,
+        delivery: Delivery,
+        has_new_program: bool,
+        /// Why the others need not be able to sign meanwhile.
+        waiver: Option<Waiver>,
+    },
+    /// Clears the host of node `id`.
+    SetAside {
+        id: u64,
+        former: Option<u64>,
+    },
+    Install(u64),
+    Form,
+    Add(u64),
+    Promote(Vec<u64>),
+    Replace {
+        old: u64,
+        new: u64,
+    },
+    Remove(u64),
+    /// Stops a node that is no member any more.
+    Dismiss(u64),
+    Repair,
+    StartSidecar {
+        service: Service,
+        is_running: bool,
+    },
+    ConfigureBalancer {
+        is_new: bool,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Waiver {
+    IsDown,
+    PauseAccepted,
+}
+
+/// The names of files to write, and the settings that they change.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Delivery {
+    pub files: Vec<String>,
+    pub changes: Vec<Change>,
+}
+
+impl Step {
+    pub fn place(&self) -> &str {
+        self.host.as_deref().unwrap_or("the cluster")
+    }
+
+    pub fn changes(&self) -> &[Change] {
+        self.delivery().map_or(&[], |it| &it.changes)
+    }
+
+    const fn delivery(&self) -> Option<&Delivery> {
+        let (Action::Copy(_, delivery) | Action::Restart { delivery, .. }) = &self.action else {
+            return None;
+        };
+        Some(delivery)
+    }
+
+    /// The service that the run can go on without, should this step fail.
+    pub(crate) fn dispensable_service(&self) -> Option<Service> {
+        match &self.action {
+            Action::Restart {
+                id,
+                waiver: Some(Waiver::IsDown),
+                ..
+            } => Some(Service::Node(*id)),
+            Action::Package(Service::Node(_))
+            | Action::Restart { .. }
+            | Action::SetAside { .. }
+            | Action::Install(_)
+            | Action::Form
+            | Action::Add(_)
+            | Action::Promote(_)
+            | Action::Replace { .. }
+            | Action::Remove(_)
+            | Action::Dismiss(_)
+            | Action::Repair => None,
+            Action::Record(service)
+            | Action::Package(service)
+            | Action::Copy(service, _)
+            | Action::StartSidecar { service, .. } => Some(service.clone()),
+            Action::ConfigureBalancer { .. } => Some(Service::Balancer),
+        }
+    }
+
+    /// Its name for scripts, and its sentence.
+    fn describe(&self) -> (&'static str, String) {
+        match &self.action {
+            Action::Record(service) => ("record", format!("note the directory's revision for {service}")),
+            Action::Package(_) => ("package", "install the package".to_owned()),
+            Action::Copy(service, delivery) => ("copy", format!("give {service} {}", delivery.files.join(", "))),
+            Action::Restart { id, delivery, has_new_program, waiver } => {
+                let mut news = delivery.files.clone();
+                news.extend(has_new_program.then(|| "program".to_owned()));
+                let mut text = format!("restart node {id}");
+                if !news.is_empty() {
+                    text += &format!(" with the new {}", news.join(", "));
+                }
+                if *waiver == Some(Waiver::PauseAccepted) {
+                    text += "; SIGNING PAUSES meanwhile";
+                }
+                ("restart", text)
+            }
+            Action::SetAside { former, .. } => {
+                let node = former.map_or_else(|| "the former node".to_owned(), |id| format!("node {id}"));
+                ("set-aside", format!("stop {node} for good, and move its files to {OLD_FILES}"))
+            }
+            Action::Install(id) => ("install", format!("install and start node {id}")),
+            Action::Form => ("form", "form a new cluster".to_owned()),
+            Action::Add(id) => ("add", format!("let node {id} join")),
+            Action::Promote(ids) => {
+                let nodes = Vec::from_iter(ids.iter().map(|id| format!("node {id}")));
+                ("promote", format!("let {} vote", nodes.join(" and ")))
+            }
+            Action::Replace { old, new } => ("replace", format!("let node {new} join in the place of node {old}")),
+            Action::Remove(id) => ("remove", format!("remove node {id} for good")),
+            Action::Dismiss(id) => ("stop", format!("stop node {id} for good, if it is found there")),
+            Action::Repair => (
+                "repair",
+                "repair the keys; each that gets new shares misses about an epoch. Any other signer \
+                 of these keys must have been stopped for two epochs"
+                    .to_owned(),
+            ),
+            Action::StartSidecar { service, is_running: false } => ("start", format!("start {service}")),
+            Action::StartSidecar { service, is_running: true } => {
+                ("restart", format!("restart {service} between two duties; its port closes for a moment"))
+            }
+            Action::ConfigureBalancer { .. } => {
+                ("configure", "replace haproxy.cfg, and let HAProxy load it".to_owned())
+            }
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.describe().1)
+    }
+}
+
+impl Serialize for Step {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (action, description) = self.describe();
+        let step = json!({
+            "host": self.host,
+            "action": action,
+            "description": description,
+            "files": self.delivery().map_or(&[][..], |it| &it.files),
+            "settings": self.changes(),
+        });
+        step.serialize(serializer)
+    }
+}

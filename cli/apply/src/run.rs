@@ -1,0 +1,306 @@
+//! Surveys, plans and acts until no step is left, so the result is what the last survey has seen.
+
+use crate::act::Actor;
+use crate::facts::Facts;
+use crate::formation::{self, Formation};
+use crate::goal::{Goal, NO_MEMBER, Orders, Repair, Scope, Service};
+use crate::plan::{self, Action, Plan, Refusal, Step};
+use crate::remote::Lock;
+use crate::survey::{SETTLE_TIME, survey};
+use crate::tools::Tools;
+use consigner_base::durable::{self, PUBLIC};
+use consigner_base::error::{Context as _, Error};
+use consigner_node::batch::write_error_context;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The nodes look for new files twice a second, and the operator's next command may rely on them.
+const RELOAD_TIME: Duration = Duration::from_secs(2);
+
+pub trait Operator {
+    /// Shows a plan, and returns whether to carry it out.
+    fn approves(&mut self, plan: &Plan) -> bool;
+    /// Announces a step, which is the `number`th of `total`.
+    fn begins(&mut self, step: &Step, number: usize, total: usize);
+}
+
+#[derive(Default)]
+pub struct Outcome {
+    pub done: Vec<Step>,
+    /// The last plan, without the steps that are done.
+    pub rest: Plan,
+    pub stop: Option<Stop>,
+}
+
+/// Why a run has ended early.
+pub enum Stop {
+    NotApproved,
+    Usage(String),
+    Refused(String),
+    Failed(String),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Facts(reason) => Self::Refused(reason),
+            Refusal::NoKeystores => Self::Usage(refusal.to_string()),
+        }
+    }
+}
+
+/// A dry run ends after the first plan, and writes nothing, not even to the directory.
+pub async fn run(
+    tools: &Tools,
+    goal: Goal,
+    orders: Orders,
+    is_dry: bool,
+    operator: &mut impl Operator,
+) -> Outcome {
+    let mut run = Run {
+        tools,
+        goal,
+        orders,
+        failed: BTreeMap::new(),
+        locks: None,
+        notes: Vec::new(),
+        outcome: Outcome::default(),
+    };
+    let result = if is_dry {
+        run.look(SETTLE_TIME).await.map(drop)
+    } else {
+        run.converge(operator).await
+    };
+    run.outcome.stop = result.err();
+    run.outcome.rest.notes.extend(run.notes);
+    run.outcome
+}
+
+struct Run<'a> {
+    tools: &'a Tools,
+    goal: Goal,
+    orders: Orders,
+    /// The services that this run goes on without.
+    failed: BTreeMap<Service, Error>,
+    locks: Option<BTreeMap<Service, Lock>>,
+    notes: Vec<String>,
+    outcome: Outcome,
+}
+
+impl Run<'_> {
+    async fn converge(&mut self, operator: &mut impl Operator) -> Result<(), Stop> {
+        let mut approved = Vec::new();
+        let mut settle_time = SETTLE_TIME;
+        loop {
+            let facts = self.look(settle_time).await?;
+            if !facts.cluster.members.is_empty() && self.goal.formation != Formation::Forming {
+                formation::advance(&self.goal.dir, Formation::Formed)?;
+            }
+
+            let Outcome { done, rest, .. } = &self.outcome;
+            if rest.steps.is_empty() {
+                return self.conclude(&facts).await;
+            }
+            if let Some(step) = rest.steps.iter().find(|step| done.contains(step)) {
+                return Err(failure(
+                    step,
+                    "it was done, and is due again. Does another tool manage these machines?",
+                ));
+            }
+
+            if rest.steps.iter().all(|step| approved.contains(step)) {
+                self.act(&facts, operator).await?;
+                settle_time = SETTLE_TIME;
+                continue;
+            }
+            if !operator.approves(rest) {
+                return Err(Stop::NotApproved);
+            }
+            // The answer may have taken long, so the steps are planned again, under the locks.
+            approved.extend_from_slice(&rest.steps);
+            self.lock().await?;
+            settle_time = Duration::ZERO;
+        }
+    }
+
+    async fn look(&mut self, settle_time: Duration) -> Result<Facts, Stop> {
+        let goal = &mut self.goal;
+        let facts = survey(
+            self.tools,
+            goal,
+            self.orders.scope,
+            &self.failed,
+            settle_time,
+        )
+        .await;
+        for (service, found) in &facts.services {
+            match found {
+                Ok(found) if self.orders.overwrite => {
+                    if let Some(other) = found
+                        .revision(service)
+                        .filter(|it| it.cluster == goal.cluster)
+                    {
+                        goal.revisions.supersede(&other, &goal.content);
+                    }
+                }
+                Ok(_) => {}
+                Err(error) => drop(self.failed.insert(service.clone(), error.clone())),
+            }
+        }
+
+        self.outcome.rest = Plan::default();
+        self.outcome.rest = plan::plan(goal, &self.orders, &facts)?;
+        Ok(facts)
+    }
+
+    /// All runs lock in the order of the nodes' ids, so one of two gets through.
+    async fn lock(&mut self) -> Result<(), Stop> {
+        if self.locks.is_some() {
+            return Ok(());
+        }
+
+        let mut locks = BTreeMap::new();
+        for (service, target) in &self.goal.targets {
+            if !matches!(service, Service::Node(_)) || self.failed.contains_key(service) {
+                continue;
+            }
+            match self.tools.login.lock(&target.host).await {
+                Ok(Some(lock)) => drop(locks.insert(service.clone(), lock)),
+                Ok(None) => {
+                    return Err(Stop::Refused(format!(
+                        "another `consigner apply` is at work on {}. Wait for it, and then use its \
+                         copy of the directory. The lock of a run that was cut off ends within a minute",
+                        target.host
+                    )));
+                }
+                Err(error) => drop(self.failed.insert(service.clone(), error)),
+            }
+        }
+        self.locks = Some(locks);
+        Ok(())
+    }
+
+    /// Returns early if a machine drops out, so that the rest is planned without it.
+    async fn act(&mut self, facts: &Facts, operator: &mut impl Operator) -> Result<(), Stop> {
+        self.goal.revisions.write(&self.goal.revision_folders)?;
+
+        while let Some(step) = self.outcome.rest.steps.first().cloned() {
+            if self.has_lost_a_lock() {
+                return Ok(());
+            }
+            let done = self.outcome.done.len();
+            operator.begins(&step, done + 1, done + self.outcome.rest.steps.len());
+
+            let mut actor = Actor {
+                tools: self.tools,
+                goal: &self.goal,
+                orders: &self.orders,
+                facts,
+                notes: &mut self.notes,
+            };
+            if let Err(error) = actor.take(&step).await {
+                let service = step
+                    .dispensable_service()
+                    .ok_or_else(|| failure(&step, &error))?;
+                self.failed.insert(service, error);
+                return Ok(());
+            }
+            self.tick_off(&step.action)?;
+            self.outcome.done.push(self.outcome.rest.steps.remove(0));
+        }
+
+        if self
+            .outcome
+            .done
+            .iter()
+            .any(|it| matches!(it.action, Action::Copy(..)))
+        {
+            tokio::time::sleep(RELOAD_TIME).await;
+        }
+        Ok(())
+    }
+
+    fn has_lost_a_lock(&mut self) -> bool {
+        let known = self.failed.len();
+        for (service, lock) in self.locks.iter_mut().flatten() {
+            if !lock.is_held() {
+                let error = Error::new("the connection was lost. Repeat this");
+                self.failed.entry(service.clone()).or_insert(error);
+            }
+        }
+        self.failed.len() > known
+    }
+
+    /// Withdraws the orders whose effect no survey shows.
+    fn tick_off(&mut self, action: &Action) -> Result<(), Error> {
+        if let Action::Restart { id, .. } | Action::Install(id) = action {
+            self.orders.restart.remove(id);
+        } else if let Action::Dismiss(id) = action {
+            self.mark_as_gone(*id)?;
+        } else if *action == Action::Repair {
+            self.orders.repair = Repair::IfNeeded;
+        } else if *action == Action::Form {
+            formation::advance(&self.goal.dir, Formation::Formed)?;
+        }
+        self.goal.formation = self.goal.formation.max(formation::read(&self.goal.dir)?);
+        Ok(())
+    }
+
+    fn mark_as_gone(&mut self, id: u64) -> Result<(), Error> {
+        self.goal.dismissed.insert(id, None);
+        let folder = self.goal.dir.join(format!("node{id}"));
+        let mark = folder.join(NO_MEMBER);
+        if !folder.exists() || mark.exists() {
+            return Ok(());
+        }
+
+        self.notes.push(format!(
+            "Node {id} must never run again: erase its data, and discard older snapshots of all \
+             hosts. Revoke its access to KMS or Vault, and its certificates with `consigner init \
+             update --revoke node{id}`"
+        ));
+        durable::create(&mark, b"", PUBLIC).with_context(|| write_error_context(&mark))
+    }
+
+    /// The status has the last word, because it knows of more than a plan mends, such as a floor.
+    async fn conclude(&mut self, facts: &Facts) -> Result<(), Stop> {
+        self.goal.revisions.write(&self.goal.revision_folders)?;
+        if self.orders.scope.has_joins() && facts.cluster.leader.is_some() {
+            for id in self.goal.dismissed.clone().into_keys() {
+                if !facts.cluster.members.contains_key(&id) {
+                    self.mark_as_gone(id)?;
+                }
+            }
+        }
+
+        let left = &mut self.outcome.rest.left;
+        if self.orders.scope == Scope::Files || !left.is_empty() {
+            return Ok(());
+        }
+        let line = format!("cluster status --wait {}s", SETTLE_TIME.as_secs());
+        let status = self.tools.command(&self.goal, &line).output().await;
+        let status = status.context("`consigner cluster status` cannot be run")?;
+        if !status.status.success() {
+            let said = [status.stdout, status.stderr].concat();
+            let said = String::from_utf8_lossy(&said);
+            let verdict = said.lines().next().unwrap_or_default();
+            left.push(format!(
+                "see `consigner cluster status`, which says: {verdict}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn failure(step: &Step, reason: impl std::fmt::Display) -> Stop {
+    let place = step.place();
+    Stop::Failed(format!(
+        "stopped at this step for {place}: {step}\n{reason}"
+    ))
+}

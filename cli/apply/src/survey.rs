@@ -1,0 +1,80 @@
+//! Gathers the facts. It changes nothing.
+
+use crate::cluster::Cluster;
+use crate::facts::{Facts, Found, State};
+use crate::goal::{Goal, Scope, Service};
+use crate::remote::{ANSWER_TIMEOUT, Login};
+use crate::tools::Tools;
+use consigner_base::error::{Error, Result};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a node that runs may take to serve, as after the restart by a run that was killed.
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(20);
+
+/// The services that have `failed` in this run are not asked again.
+pub(crate) async fn survey(
+    tools: &Tools,
+    goal: &Goal,
+    scope: Scope,
+    failed: &BTreeMap<Service, Error>,
+    settle_time: Duration,
+) -> Facts {
+    let mut answers: BTreeMap<_, Result<Found>> = BTreeMap::new();
+    let mut services = BTreeMap::new();
+    // One at a time, because `ssh` may ask about a host key.
+    for (service, target) in &goal.targets {
+        let place = (&target.host, service.unit());
+        let found = match (failed.get(service), answers.get(&place)) {
+            (Some(error), _) => Err(error.clone()),
+            (None, Some(answer)) => answer.clone(),
+            (None, None) => look_at(&tools.login, goal, &target.host, service).await,
+        };
+        answers.insert(place, found.clone());
+        services.insert(service.clone(), found);
+    }
+
+    let mut facts = Facts {
+        services,
+        cluster: Cluster::default(),
+    };
+    if scope == Scope::Files {
+        return facts;
+    }
+
+    let deadline = Instant::now() + settle_time;
+    loop {
+        facts.cluster = Cluster::ask(&tools.client).await;
+        if is_settled(goal, &facts) || Instant::now() >= deadline {
+            return facts;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(crate) async fn look_at(
+    login: &Login,
+    goal: &Goal,
+    host: &str,
+    service: &Service,
+) -> Result<Found> {
+    let task = ["survey", &goal.data_dir];
+    Found::parse(
+        &login
+            .task(host, service, &task, &[], ANSWER_TIMEOUT)
+            .await?,
+    )
+}
+
+fn is_settled(goal: &Goal, Facts { services, cluster }: &Facts) -> bool {
+    goal.nodes.iter().all(|node| {
+        let runs = services[&Service::Node(node.id)].as_ref().is_ok_and(|it| {
+            it.state == State::Running && it.node() == Some((goal.cluster.clone(), node.id))
+        });
+        let serves = cluster.is_ready(node.id) && cluster.leader.is_some();
+        !runs || serves || cluster.waiting.contains(&node.id)
+    })
+}
