@@ -1,6 +1,7 @@
 //! `consigner cluster status`, once or with `--watch`.
 
 mod holders;
+mod may_stop;
 mod tables;
 
 use crate::access::AccessArgs;
@@ -10,11 +11,12 @@ use clap::Args;
 use consigner_api::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
 use consigner_api::wire::{ClusterStatus, Finding, Level, Overview};
 use consigner_base::error::one_line;
-use consigner_base::time;
+use consigner_base::{host, time};
 use consigner_client::admin::{self, Endpoint};
 use consigner_client::{CallError, ClusterClient};
 use http::StatusCode;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
@@ -31,6 +33,15 @@ pub(super) struct StatusArgs {
     /// stop, for example between the steps of a rolling restart
     #[arg(long, value_name = "TIME", value_parser = durations::parse_seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
+    /// Say only whether these hosts (or nodes, by name or id) may stop now, as for a reboot;
+    /// comma-separated. With --wait, wait until they may
+    #[arg(
+        long,
+        value_name = "HOST",
+        value_delimiter = ',',
+        conflicts_with = "watch"
+    )]
+    may_stop: Vec<String>,
     /// At a terminal, show every column and break no line, as in a pipe
     #[arg(long)]
     wide: bool,
@@ -40,6 +51,7 @@ const EXAMPLES: &str = "Examples:
   consigner cluster status --dir cluster
   consigner cluster status --dir cluster --watch
   consigner cluster status --dir cluster --wide
+  consigner cluster status --dir cluster --may-stop 10.0.0.2 --wait 10min
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 The first line is the verdict of the status page. A terminal gets one table, within 100 columns;
@@ -52,7 +64,7 @@ timeout for an append or a vote; LEASE is raft.lease. Below the tables are the r
 is not ready, and warnings about links and disks.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member
 is not ready, a floor needs `cluster resume`, threshold keys have no holder to spare or are missing
-from the log, or the endpoints belong to different clusters.";
+from the log, or the endpoints belong to different clusters. With --may-stop: 0 yes, 3 no.";
 
 /// The interval of `--watch` and `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -111,6 +123,27 @@ struct Status {
 }
 
 impl Status {
+    /// The name and the host of each member. For a silent one, only the overview has them.
+    fn hosts(&self) -> BTreeMap<u64, [&str; 2]> {
+        let rows = self.overview.iter().flat_map(|it| &it.members);
+        let known = rows.filter_map(|it| Some((it.id, [it.name.as_str(), it.host.as_ref()?])));
+        let reported = self.cluster.reports();
+        let reported = reported.map(|it| {
+            (
+                it.id,
+                [it.member.name.as_str(), host::of(&it.member.peer_addr)],
+            )
+        });
+        known.chain(reported).collect()
+    }
+
+    /// A line of its own, because scripts count the columns of the tables.
+    fn describe_hosts(&self) -> String {
+        let hosts = self.hosts().into_iter();
+        let hosts = Vec::from_iter(hosts.map(|(id, [_, host])| format!("node {id} on {host}")));
+        overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
+    }
+
     fn add_holder_findings(&mut self, findings: Vec<Finding>) {
         if let Some(overview) = &mut self.overview {
             if let Some(worst) = findings.first().filter(|it| it.level > Level::Notice) {
@@ -137,6 +170,10 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     let client = args.access.admin_client()?;
     if args.watch {
         return watch(args, &client).await;
+    }
+
+    if !args.may_stop.is_empty() {
+        return may_stop::main(args, &client).await;
     }
 
     let layout = Layout::of(args);
@@ -348,6 +385,7 @@ fn render_tables(status: &Status, layout: Layout, now: i64) -> String {
             parts.push(format!("node {}: {error}", member.id));
         }
     }
+    parts.push(status.describe_hosts());
     parts.extend(cluster_id_lines(&status.endpoints));
 
     parts.join("\n")

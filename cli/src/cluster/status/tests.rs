@@ -9,6 +9,7 @@ fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
         id,
         member: Member {
             name: format!("node{id}"),
+            peer_addr: format!("n{id}:9001"),
             ..Member::default()
         },
         role: if id == 1 { Role::Leader } else { Role::Learner },
@@ -91,7 +92,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
     let text = render_tables(&all, Layout::Wide, 0);
 
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
+    assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 6, "{text}");
     let words = |line: &str| {
         line.split_whitespace()
             .map(str::to_owned)
@@ -132,6 +133,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
     assert_eq!(lines[15], "warning: node 2: node 3 is far");
     assert!(lines[16].contains("the leases differ"), "{text}");
     assert_eq!(lines[17], "node 3: refused");
+    assert_eq!(lines[18], "hosts: node 1 on n1, node 2 on n2");
 }
 
 #[test]

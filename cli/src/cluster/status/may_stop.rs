@@ -1,0 +1,58 @@
+//! `consigner cluster status --may-stop`: whether the others sign every key without some hosts.
+
+use super::{POLL_INTERVAL, Status, StatusArgs, fetch_with_verdict};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
+use crate::overview::join_escaped;
+use consigner_apply::cluster::Cluster;
+use consigner_base::host;
+use consigner_client::{CallError, ClusterClient, retry};
+use serde_json::json;
+use std::time::Instant;
+
+pub(super) async fn main(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
+    let wait = args.wait.unwrap_or_default();
+    let deadline = Instant::now() + wait;
+    let status = retry(wait, CallError::is_transient, || fetch_with_verdict(client)).await?;
+    let mut nodes = Vec::new();
+    for name in &args.may_stop {
+        nodes.extend(find_nodes(&status, name)?);
+    }
+
+    let obstacle = loop {
+        let obstacle = Cluster::ask(client).await.may_stop(&nodes).err();
+        if obstacle.is_none() || Instant::now() >= deadline {
+            break obstacle.map(|it| it.to_string());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+
+    let names = args.may_stop.join(" and ");
+    let answer = json!({"may_stop": obstacle.is_none(), "nodes": nodes, "reason": obstacle});
+    if !args.access.print_if_json(&answer) {
+        output::line(&match &obstacle {
+            None => format!("{names} may stop now: the other nodes sign with every key"),
+            Some(reason) => join_escaped(&[format!("{names} must not stop now: {reason}")]),
+        });
+    }
+    Ok(obstacle.map_or(Exit::Done, |_| Exit::Partly))
+}
+
+/// An unknown name may be another one for a member's host, so it never gets a yes.
+fn find_nodes(status: &Status, wanted: &str) -> CommandResult<Vec<u64>> {
+    let wanted = host::unbracketed(wanted.trim()).trim_end_matches('.');
+    let hosts = status.hosts();
+    let mut ids = Vec::from_iter(status.cluster.nodes.iter().map(|node| node.id));
+    ids.retain(|id| {
+        let mut names = hosts.get(id).into_iter().flatten();
+        id.to_string() == wanted || names.any(|name| name.eq_ignore_ascii_case(wanted))
+    });
+
+    if ids.is_empty() {
+        return Err(usage(format!(
+            "--may-stop {wanted}: give the host, name or id of a member; {}",
+            status.describe_hosts()
+        )));
+    }
+    Ok(ids)
+}
