@@ -15,12 +15,20 @@ fail() {
 [ "$(id -u)" = 0 ] || fail "run this as root"
 getent group consigner >/dev/null || fail "there is no user consigner: install the package first"
 
-differs() { [ -e "$1" ] && [ -e "$to/$1" ] && ! cmp -s "$1" "$to/$1"; }
+# An empty file is what a power cut has left.
+differs() { [ -e "$1" ] && [ -s "$to/$1" ] && ! cmp -s "$1" "$to/$1"; }
 
 # The name of the peer certificate tells the node, and the first long number of a configuration is the cluster's id.
 is_same_node() {
     cluster=$(grep -oE '[0-9a-f]{32}' consigner.yaml | head -n 1)
-    [ -e "$to/$(echo tls/*-peer.key)" ] && grep -q "$cluster" "$to/consigner.yaml"
+    [ -e "$to/$(echo tls/*-peer.key)" ] && { [ ! -s "$to/consigner.yaml" ] || grep -q "$cluster" "$to/consigner.yaml"; }
+}
+
+# put FILE TARGET: a power cut leaves the old file or the new one.
+put() {
+    install -m 0640 -o root -g consigner "$1" "$2.new"
+    sync "$2.new"
+    mv -T "$2.new" "$2"
 }
 
 case $* in
@@ -33,6 +41,9 @@ replace="To replace that node, stop it and move $to away"
 if differs sealing.key; then
     fail "$to/sealing.key differs from this folder's, so nothing is changed. $replace"
 fi
+if is_same_node && [ -s $to/revisions ] && ! grep -qsF "$(tail -n 1 $to/revisions)" revisions; then
+    fail "this folder is outdated, so nothing is changed. Use the newest copy; if that is lost, delete $to/revisions"
+fi
 if $is_update; then
     is_same_node || fail "$to does not hold this node of this cluster, so nothing is changed"
     cp -p "$to/consigner.yaml" "$to/consigner.yaml.old"
@@ -42,8 +53,8 @@ elif differs consigner.yaml; then
 fi
 
 set --
-for file in consigner.yaml credentials.conf install.sh sealing.key network.yaml join-token vault-token vault-ca.pem \
-    tls/*.key tls/*.pem shared/*; do
+for file in revisions consigner.yaml credentials.conf install.sh sealing.key network.yaml join-token vault-token \
+    vault-ca.pem tls/*.key tls/*.pem shared/*; do
     if [ -e "$file" ]; then set -- "$@" "$file"; fi
 done
 install -d -m 0750 -o root -g consigner "$to" "$to/tls" "$to/shared"
@@ -54,12 +65,15 @@ else
     for file; do
         case $is_update:$file in
         # `init` never changes these, but the operator may have renewed the token or bound the sealing key to the machine.
-        true:sealing.key | true:credentials.conf | true:vault-* | true:network.yaml) continue ;;
+        true:sealing.key | true:credentials.conf | true:vault-* | true:network.yaml)
+            if [ -s "$to/$file" ] || [ ! -e "$to/$file" ]; then continue; fi
+            ;;
         # It may be the last copy of a master key.
         true:shared/*) if differs "$file"; then cp -p --backup=numbered "$to/$file" "$to/$file.old"; fi ;;
         esac
-        install -m 0640 -o root -g consigner "$file" "$to/$file"
+        put "$file" "$to/$file"
     done
+    sync -f "$to"
     # No second copy of the keys stays on a node. The directory of `consigner init` keeps its own, for renewals.
     if [ ! -e ../plan.json ]; then
         rm "$@"
@@ -84,7 +98,7 @@ fi
 # Only systemd reads the variables in the file "environment", and the check would miss them.
 if [ ! -e environment ] && ! consigner config check --config "$to/consigner.yaml" --user consigner; then
     $is_update || exit 2
-    cp -p consigner.yaml.old consigner.yaml
+    put consigner.yaml.old consigner.yaml
     fail "the node keeps its former settings, and was not restarted"
 fi
 
@@ -94,3 +108,4 @@ if $is_update; then
 else
     systemctl enable --now consigner
 fi
+sync -f /etc

@@ -28,11 +28,18 @@ if [ -e $to/profile.yaml ] && [ "$(head -n 1 $to/profile.yaml)" != "$identity" ]
     fail "$to belongs to another client or cluster, so nothing is changed. To replace that sidecar, move $to away"
 fi
 
+if grep -qs "^${identity##* } " $to/revisions && ! grep -qsF "$(tail -n 1 $to/revisions)" revisions; then
+    fail "this folder is outdated, so nothing is changed. Use the newest copy; if that is lost, delete $to/revisions"
+fi
+
 install -d -m 0750 -o root -g $unit $to
-for file in ca.pem key.pem cert.pem profile.yaml; do
+for file in revisions ca.pem key.pem cert.pem profile.yaml; do
+    [ -e $file ] || [ $file != revisions ] || continue
     install -m 0640 -o root -g $unit $file $to/$file.new
+    sync $to/$file.new
     mv $to/$file.new $to/$file
 done
+sync -f $to
 
 start() {
     systemctl enable $unit
@@ -58,6 +65,6 @@ fi
 
 # No second copy of the key stays here. The directory of `consigner init` keeps its own, for renewals.
 if [ ! -e ../../plan.json ] && [ "$(pwd -P)" != "$(cd $to && pwd -P)" ]; then
-    rm -f ca.pem key.pem cert.pem profile.yaml identity.p12 identity.password install.sh
+    rm -f revisions ca.pem key.pem cert.pem profile.yaml identity.p12 identity.password install.sh
     rmdir --ignore-fail-on-non-empty "$PWD"
 fi
