@@ -2,6 +2,7 @@
 #![allow(rustdoc::bare_urls, reason = "clap prints the doc comments as help")]
 
 pub mod access;
+pub mod apply;
 pub mod archive;
 pub mod audit;
 mod beacon;
@@ -57,6 +58,7 @@ const EXAMPLES: &str = "Examples:
   consigner dev                          a cluster of three nodes on this machine
   consigner dev --tour                   the same with a guided demonstration, then stop
   consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
+  consigner apply --dir cluster          bring the hosts in line with that directory
   consigner run --config consigner.yaml  one node
   consigner config from-web3signer --to DIR -- web3signer .. eth2 ..
   consigner cluster status --dir cluster
@@ -81,6 +83,8 @@ pub enum Command {
     /// Write the configuration, certificates and keys for a production cluster, and renew or extend
     /// them later.
     Init(Box<init::InitArgs>),
+    /// Bring the hosts in line with the directory of `init`: install, change, replace and upgrade.
+    Apply(Box<apply::ApplyArgs>),
     /// Run one node.
     Run(run::RunArgs),
     /// Run a whole development cluster on loopback.
@@ -170,6 +174,7 @@ pub fn main() -> ! {
 
     let result = match cli.command {
         Command::Init(args) => init::main(&args),
+        Command::Apply(args) => run_async(apply::main(*args)),
         Command::Run(args) => match stand_in::Mode::read() {
             Ok(Some(mode)) => stand_in::main(&mode, &args),
             Ok(None) => run::main(&args),

@@ -93,6 +93,9 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     if let Some(policy) = policy {
         policy.apply(&client, is_in_use).await?;
     }
+    if let Ok((_, tls)) = args.access.endpoints_and_tls(true) {
+        crate::init::note_formed(&tls.cert, &cluster.cluster_id);
+    }
 
     if !args.access.print_if_json(&cluster) {
         output::line(&format!(

@@ -12,6 +12,7 @@ use super::steps::Steps;
 use super::{derive, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
+use consigner_apply::formation::{self, Formation};
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::one_line;
 use consigner_keys::generate;
@@ -43,7 +44,7 @@ const PRIVATE_IPV6: &str = "fc00::/7";
 pub(super) struct CreateArgs {
     /// Output directory; it must be new or empty
     #[arg(long, value_name = "DIR", required = true)]
-    to: Option<PathBuf>,
+    pub to: Option<PathBuf>,
     /// Name of the network, such as mainnet, hoodi or sepolia, or its configuration file
     #[arg(long, value_name = "NAME|FILE", required = true)]
     network: Option<String>,
@@ -58,7 +59,7 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     threshold: bool,
     /// Names of the validator clients, comma-separated; each gets a certificate. With HOST, the
-    /// client's machine, the scripts install its sidecar there and keep it current
+    /// client's machine, `apply` installs its sidecar there and keeps it current
     #[arg(
         long = "client",
         alias = "clients",
@@ -189,6 +190,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         has_threshold_keys: args.threshold,
         client_hosts: BTreeMap::new(),
         restores: None,
+        removed: BTreeMap::new(),
+        checksums: BTreeMap::new(),
     };
     sidecar::set_hosts(&mut plan, &args.clients)?;
     threshold::check_size(&plan)?;
@@ -228,6 +231,9 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     }
 
     batch.write()?;
+    if !plan.is_trial() {
+        formation::advance(dir, Formation::New)?;
+    }
 
     let steps = Steps { plan: &plan, dir };
     steps.print_overview(issuers.as_ref().map(Issuers::earliest_expiry));

@@ -2,10 +2,10 @@
 //! operator has edited.
 
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
-use super::steps::HAND_OUT_SCRIPT;
-use super::{hand_out, released, revoke, scripts, shared, sidecar, texts, threshold};
+use super::{released, revoke, scripts, shared, sidecar, texts, threshold};
 use crate::exit::{CommandResult, usage};
 use crate::output;
+use consigner_apply::checksum;
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_node::batch::{self, Batch};
@@ -101,7 +101,9 @@ pub(super) fn regenerate_files(
     former.check_same_meaning(plan, batch)?;
 
     let mut edited = 0;
+    let mut checksums = BTreeMap::new();
     for (file, new_text) in derived_texts(plan, batch)? {
+        checksums.insert(file.clone(), checksum(&new_text));
         let text = batch.read(&file);
         // Any command of `init` may be the one that replaces it.
         if text
@@ -140,6 +142,10 @@ pub(super) fn regenerate_files(
 
     // Write the plan last, so that after an interruption the old plan is still there to tell which
     // files were edited.
+    let plan = Plan {
+        checksums,
+        ..plan.clone()
+    };
     batch.replace(PLAN_FILE, plan.to_json()?, PUBLIC);
     Ok(edited)
 }
@@ -150,15 +156,20 @@ pub(super) struct Generated {
     current: BTreeMap<String, String>,
     released: BTreeMap<String, String>,
     released_balancers: Vec<String>,
+    /// Pairs of a file and a checksum.
+    checksums: Vec<(String, String)>,
 }
 
 impl Generated {
     pub(super) fn new(plan: &Plan, batch: &Batch) -> Result<Self> {
-        let mut released = released::node_configs(plan)?;
-        released.extend(hand_out::released_script(plan).map(|it| (HAND_OUT_SCRIPT.to_owned(), it)));
+        let mut checksums = Vec::from_iter(plan.checksums.clone());
+        if checksums.is_empty() {
+            checksums = released::checksums(plan)?;
+        }
         Ok(Self {
             current: derived_texts(plan, batch)?,
-            released,
+            released: released::node_configs(plan)?,
+            checksums,
             released_balancers: released::haproxy_configs(plan, batch.dir()),
         })
     }
@@ -191,6 +202,7 @@ impl Generated {
             .into_iter()
             .any(|texts| texts.get(file).is_some_and(|known| known == text))
             || self.is_released_balancer(file, text)
+            || self.checksums.contains(&(file.to_owned(), checksum(text)))
     }
 
     fn is_released_balancer(&self, file: &str, text: &str) -> bool {
@@ -208,7 +220,7 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
             .read(&file)
             .is_ok_and(|text| text.starts_with(&released::expanded_head(node)));
         let config = if is_expanded {
-            released::expanded_config(plan, node, shared::overlay(plan)?.tree)?
+            released::expanded_config(plan, node, shared::node_overlay(plan, node)?.tree)?
         } else {
             shared::node_config(plan, node)?
         };
@@ -240,7 +252,12 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
         texts::HAPROXY_FILE.to_owned(),
         texts::haproxy_config(plan, batch.dir()),
     );
-    derived.extend(hand_out::script(plan).map(|script| (HAND_OUT_SCRIPT.to_owned(), script)));
+    if !plan.is_trial() {
+        derived.insert(
+            scripts::HAND_OUT.to_owned(),
+            scripts::HAND_OUT_TEXT.to_owned(),
+        );
+    }
     Ok(derived)
 }
 

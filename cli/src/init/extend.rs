@@ -7,9 +7,10 @@ use super::host::Host;
 use super::plan::{Node, OPERATOR, Plan, parse_holder_name};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, revoke, shared, threshold};
+use super::{derive, lockout, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
+use consigner_apply::goal::NO_MEMBER;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
 use std::net::IpAddr;
@@ -20,7 +21,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct ClientArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// Name of the client, the common name of its certificate; and its machine, as for `init --client`
     #[arg(value_name = "NAME[=HOST]", value_parser = Client::parse)]
     client: Client,
@@ -33,7 +34,7 @@ pub(super) struct ClientArgs {
 pub(super) struct AdminArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// Name of the administrator, the common name of the certificate
     #[arg(value_name = "NAME", value_parser = parse_holder_name)]
     name: String,
@@ -48,12 +49,12 @@ pub(super) struct AdminArgs {
   consigner init node --dir cluster 10.0.0.4
   consigner init node --dir cluster 10.0.0.2 --replaces 2
 
-It changes no running cluster. The script join.sh in that directory then does. Until then, `consigner init
-update --cancel ID` takes this command back.")]
+It changes no running cluster. `consigner apply` then does. Until then, `consigner init update --cancel ID`
+takes this command back.")]
 pub(super) struct NodeArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// The new node's host, as for `init --host`
     #[arg(value_name = "HOST[:PORT][=IP]", value_parser = Host::parse_node)]
     host: Host,
@@ -97,7 +98,7 @@ pub(super) fn add_admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandRes
     let mut batch = batch_for_new_holders(&plan, dir, &holders)?;
     let needs_restart = plan.threshold_admins() != old_plan.threshold_admins();
     if needs_restart {
-        hand_out::mark_restart_needed(&plan, &mut batch);
+        pending::mark_restart_needed(&plan, &mut batch);
     }
 
     let steps = write_changes(&old_plan, &plan, dir, &holders, batch)?;
@@ -137,8 +138,21 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Takes back the `init node` of a node that has not begun to join.
+/// Takes back the `init node` of a node that has not begun to join, or the removal of one that has
+/// not left.
 pub(super) fn cancel_node(plan: &mut Plan, id: u64, dir: &Path) -> CommandResult<()> {
+    if let Some(Some(node)) = plan.removed.remove(&id) {
+        let folder = dir.join(node.name());
+        if !folder.exists() || folder.join(NO_MEMBER).exists() {
+            return Err(usage(format!(
+                "--cancel {id}: that node has left for good. Add its host again with `consigner init node`"
+            )));
+        }
+        plan.nodes.push(node);
+        plan.nodes.sort_by_key(|node| node.id);
+        return plan.check().map_err(usage);
+    }
+
     let position = plan.nodes.iter().position(|it| it.id == id && it.joins);
     let Some(position) = position else {
         return Err(usage(format!(
@@ -180,7 +194,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     if let Some(unknown) = args.replaces.filter(|id| !ids.contains(id)) {
         return Err(usage(format!(
             "--replaces {unknown}: the nodes of {} are {ids:?}. If you have run this command \
-             before, go on with the steps that it printed, such as join.sh",
+             before, go on with the steps that it printed, such as `consigner apply`",
             args.dir.display()
         )));
     }
@@ -237,7 +251,7 @@ fn write_changes<'a>(
     holders: &[Holder],
     mut batch: Batch,
 ) -> CommandResult<Steps<'a>> {
-    hand_out::mark_changes(old_plan, plan, &mut batch)?;
+    pending::mark_changes(old_plan, plan, &mut batch)?;
     derive::regenerate_files(Some(old_plan), plan, &mut batch)?;
     batch.write()?;
 

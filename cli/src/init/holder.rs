@@ -163,7 +163,7 @@ impl Holder {
         }
     }
 
-    fn balancer() -> Self {
+    pub fn balancer() -> Self {
         Self {
             stem: BALANCER_NAME.to_owned(),
             subject: Subject::client(BALANCER_NAME),

@@ -1,5 +1,6 @@
 //! Hosts as operators write them: a DNS name or an IP address, with or without a port.
 
+use consigner_apply::goal::LOCALHOST;
 use consigner_base::host;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -94,6 +95,15 @@ impl Host {
     pub fn is_loopback(&self) -> bool {
         self.listen_ip()
             .is_some_and(|address| address.is_loopback())
+    }
+
+    /// The name by which SSH reaches it, or [`LOCALHOST`].
+    pub fn machine(&self) -> &str {
+        if self.is_loopback() {
+            LOCALHOST
+        } else {
+            &self.name
+        }
     }
 
     /// Whether the two hosts share their ports, so that they cannot both bind the same one.

@@ -4,9 +4,8 @@
 use super::derive;
 use super::host::Host;
 use super::plan::Plan;
-use super::scripts::JOIN;
+use super::scripts::{HAND_OUT, JOIN};
 use super::shared;
-use super::steps::HAND_OUT_SCRIPT;
 use crate::exit::{CommandResult, usage};
 use consigner_net::IpAllowlist;
 use consigner_node::batch::{self, Batch};
@@ -76,7 +75,7 @@ fn remove_scripts(dir: &Path) -> CommandResult<()> {
     for name in batch::list(dir)? {
         if name == "scripts" {
             std::fs::remove_dir_all(dir.join(name))?;
-        } else if [HAND_OUT_SCRIPT, JOIN].contains(&name.as_str()) {
+        } else if [HAND_OUT, JOIN].contains(&name.as_str()) {
             std::fs::remove_file(dir.join(name))?;
         }
     }

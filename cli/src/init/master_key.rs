@@ -105,17 +105,9 @@ pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()
         return Ok(());
     }
 
-    let prefix = format!("{}/{NUMBERED_KEY_PREFIX}", shared::FOLDER);
-    let is_numbered = |file: &String| {
-        let number = file
-            .strip_prefix(&prefix)
-            .and_then(|rest| rest.strip_suffix(".key"));
-        number.is_some_and(|number| number.parse::<u32>().is_ok())
-    };
-
     for file in shared::list_files(dir)?
         .into_iter()
-        .filter(is_numbered)
+        .filter(|file| is_numbered(file))
         .chain([SEALING_KEY.to_owned()])
     {
         if dir.join(&file).exists() && !plan.master_keys.contains(&file) {
@@ -123,6 +115,14 @@ pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()
         }
     }
     Ok(())
+}
+
+/// Whether `--new-master-key` has named this file.
+pub(super) fn is_numbered(file: &str) -> bool {
+    let number = file
+        .strip_prefix(&format!("{}/{NUMBERED_KEY_PREFIX}", shared::FOLDER))
+        .and_then(|rest| rest.strip_suffix(".key"));
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 fn check_is_managed(plan: &Plan) -> CommandResult<()> {

@@ -11,13 +11,13 @@ mod create;
 mod derive;
 mod exits;
 mod extend;
-mod hand_out;
+mod goal;
 mod holder;
 mod host;
 mod in_place;
 mod lockout;
 mod master_key;
-mod overlay;
+pub(crate) mod pending;
 mod plan;
 mod released;
 mod renew;
@@ -33,10 +33,13 @@ mod texts;
 mod threshold;
 mod update;
 
+pub(crate) use goal::Directory;
 pub(crate) use in_place::{ContainerHost, place_first_node};
 
 use crate::exit::{CommandResult, run_async};
+use crate::output;
 use clap::{Args, Subcommand};
+use consigner_apply::formation::{self, Formation};
 use plan::{PLAN_FILE, Plan};
 use std::path::{Path, PathBuf};
 
@@ -57,7 +60,7 @@ const EXAMPLES: &str = "Examples:
   consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4
   consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120
 
-It contacts no host, overwrites nothing, and prints the commands that start the cluster.";
+It contacts no host and overwrites nothing. `consigner apply` then installs the cluster.";
 
 #[derive(Debug, Subcommand)]
 enum InitCommand {
@@ -89,19 +92,38 @@ pub(crate) fn admin_profile(dir: &Path) -> CommandResult<PathBuf> {
     Ok(dir.join(texts::profile_file(&plan, plan.first_admin())))
 }
 
+/// Tells the directory in which an administrator's certificate lies that its cluster exists.
+pub(crate) fn note_formed(certificate: &Path, cluster: &str) {
+    let certificate = std::path::absolute(certificate).unwrap_or_default();
+    let is_its_directory =
+        |dir: &&Path| Plan::read(dir).is_ok_and(|it| it.cluster_id == cluster && !it.is_trial());
+    if let Some(dir) = certificate.ancestors().take(4).find(is_its_directory) {
+        // Compose mounts it read-only, and `apply` forms no nodes that it has not installed.
+        let _read_only = formation::advance(dir, Formation::Formed);
+    }
+}
+
 /// Runs the command.
 pub fn main(args: &InitArgs) -> CommandResult {
     // Keys must not end up in a core dump. If hardening fails, carry on: they are written to files
     // anyway.
     let _hardening = consigner_keys::harden_process();
-    match &args.command {
-        None => create::main(&args.create),
-        Some(InitCommand::Renew(args)) => renew::renew(args),
-        Some(InitCommand::Collect(args)) => renew::collect(args),
-        Some(InitCommand::Client(args)) => extend::add_client(args),
-        Some(InitCommand::Admin(args)) => extend::add_admin(args),
-        Some(InitCommand::Node(args)) => extend::add_node(args),
-        Some(InitCommand::Update(args)) => run_async(update::main(args)),
-        Some(InitCommand::Restore(args)) => restore::main(args),
+    let (exit, dir) = match &args.command {
+        None => (create::main(&args.create)?, args.create.to.as_ref()),
+        Some(InitCommand::Renew(args)) => (renew::renew(args)?, Some(&args.dir)),
+        Some(InitCommand::Collect(args)) => (renew::collect(args)?, Some(&args.dir)),
+        Some(InitCommand::Client(args)) => (extend::add_client(args)?, Some(&args.dir)),
+        Some(InitCommand::Admin(args)) => (extend::add_admin(args)?, Some(&args.dir)),
+        Some(InitCommand::Node(args)) => (extend::add_node(args)?, Some(&args.dir)),
+        Some(InitCommand::Update(args)) => (run_async(update::main(args))?, Some(&args.dir)),
+        Some(InitCommand::Restore(args)) => (restore::main(args)?, Some(&args.to)),
+    };
+
+    // The change is made by now, and `apply` records it too.
+    if let Some(dir) = dir
+        && let Err(error) = Directory::open(dir).and_then(|it| Ok(it.record_revision()?))
+    {
+        output::stderr_line(&format!("warning: {error}"));
     }
+    Ok(exit)
 }

@@ -87,11 +87,18 @@ pub(super) struct Plan {
     /// Whether each node gets only a share of each validator key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_threshold_keys: bool,
-    /// The machines of the clients whose sidecars the scripts keep current.
+    /// The machines of the clients whose sidecars `apply` keeps current.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub client_hosts: BTreeMap<String, Host>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<FormerCluster>,
+    /// The orders of `init update --remove`, by id. Each has its node if the plan still had that.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed: BTreeMap<u64, Option<Node>>,
+    /// The SHA-256 of each file as it was generated, by which a later version sees that it is not
+    /// edited. Empty up to 0.4.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub checksums: BTreeMap<String, String>,
 }
 
 /// The cluster whose place a restored one takes.
@@ -137,6 +144,11 @@ impl Node {
     /// The node's name, which is also the name of its folder.
     pub fn name(&self) -> String {
         format!("node{}", self.id)
+    }
+
+    /// The nodes whose place it takes, the latest first.
+    pub fn predecessors(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(self.replaces.as_deref(), |it| it.replaces.as_deref())
     }
 }
 

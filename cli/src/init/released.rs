@@ -1,16 +1,37 @@
 //! The generated files as released versions wrote them, where today's differ. Such a file must not
-//! be taken for one that the operator has edited.
+//! be taken for one that the operator has edited. Versions after 0.4.0 record checksums instead.
+
+mod hand_out;
 
 use super::holder::api_name;
-use super::overlay::Overlay;
 use super::plan::{Node, Plan};
-use super::shared::SETTINGS_FILE;
-use super::texts;
+use super::shared::{self, SETTINGS_FILE};
+use super::{scripts, texts};
 use crate::exit::{CommandResult, usage};
+use consigner_apply::checksum;
+use consigner_apply::settings::overlay::Overlay;
 use consigner_base::error::Result;
 use consigner_node::config::tree::{Tree, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
+
+/// What 0.3.0 and 0.4.0 would have recorded, as pairs of a file and a checksum.
+pub(super) fn checksums(plan: &Plan) -> Result<Vec<(String, String)>> {
+    let scripts = hand_out::scripts(plan).into_iter();
+    let mut checksums =
+        Vec::from_iter(scripts.map(|it| (scripts::HAND_OUT.to_owned(), checksum(it))));
+
+    // They did not add a node's name to the hosts of its metrics.
+    let overlay = shared::overlay(plan)?;
+    for node in &plan.nodes {
+        let forms = [
+            overlay.write_into(&texts::base_node_config(plan, node))?,
+            expanded_config(plan, node, overlay.tree.clone())?,
+        ];
+        checksums.extend(forms.map(|it| (texts::config_file(node), checksum(it))));
+    }
+    Ok(checksums)
+}
 
 /// The balancer's file as 0.2.0 generated it, and as 0.3.0 did for threshold keys and for whole keys.
 pub(super) fn haproxy_configs(plan: &Plan, dir: &Path) -> Vec<String> {

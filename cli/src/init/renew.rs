@@ -4,7 +4,7 @@ use super::certificates::{Issuers, install_certificate, read_certificates, repla
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
 use super::steps::Steps;
-use super::{hand_out, replace_ca, revoke};
+use super::{pending, replace_ca, revoke, scripts};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -24,12 +24,12 @@ use std::path::PathBuf;
 
 The old certificates stay valid until they expire; `init update --revoke` revokes those of a
 replaced key. Running nodes load the new files without a restart. To replace a CA, run --add-ca,
---switch-ca and --drop-ca in this order, and run the directory's hand-out.sh after each step.
+--switch-ca and --drop-ca in this order, and run `consigner apply` after each step.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (a key is missing).")]
 pub(super) struct RenewArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// How long the certificates are valid [default: the same as originally]
     #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", value_parser = crate::durations::parse_days)]
     days: Option<u16>,
@@ -58,7 +58,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (each missing or wrong cer
 pub(super) struct CollectArgs {
     /// Directory that `consigner init --requests` wrote
     #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    pub dir: PathBuf,
 }
 
 pub(super) fn renew(args: &RenewArgs) -> CommandResult {
@@ -75,9 +75,9 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
 
     let ca_step = args.ca_step();
     if let Some(step) = &ca_step {
-        hand_out::check_none_pending(dir, step)?;
+        pending::check_none_pending(dir, step)?;
     }
-    hand_out::add_script_if_missing(&plan, dir)?;
+    scripts::add_hand_out_if_missing(&plan, dir)?;
 
     let exit = if let Some(ca) = args.add_ca {
         replace_ca::add(&plan, ca, dir)?;
@@ -93,10 +93,10 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
 
     // Mark new keys as pending too, so that the old keys cannot be revoked before the hosts have
     // the new ones.
-    let new_key_step = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists())
+    let new_key_step = (!args.new_key.is_empty() && !dir.join(pending::CERTIFICATES).exists())
         .then(|| "--new-key".to_owned());
     if let Some(step) = ca_step.or(new_key_step) {
-        hand_out::mark_pending(&plan, dir, &step)?;
+        pending::mark_pending(&plan, dir, &step)?;
     }
     Ok(exit)
 }
@@ -231,8 +231,9 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         let steps = Steps { plan: &plan, dir };
         if !is_renewal && plan.nodes.iter().all(|node| !node.joins) && plan.restores.is_none() {
             steps.print_start_cluster();
+        } else {
+            steps.print_hand_out(&holders);
         }
-        steps.print_hand_out(&holders);
     }
 
     Ok(Exit::from_failures(holders.len() - placed, holders.len()))

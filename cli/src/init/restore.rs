@@ -10,10 +10,11 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{FormerCluster, Node, Plan};
 use super::steps::Steps;
-use super::{derive, hand_out, lockout, master_key, revoke, shared, threshold};
+use super::{derive, lockout, master_key, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
+use consigner_apply::goal::NO_MEMBER;
 use consigner_base::durable::SECRET;
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
@@ -23,10 +24,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The marker file that `restore.sh` writes at its end.
-const FINISHED: &str = "restore-finished";
-
-/// The marker file that `join.sh` writes into the folder of a node that it has replaced.
-const NO_MEMBER: &str = "no-member";
+pub(super) const FINISHED: &str = "restore-finished";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -41,7 +39,7 @@ pub(super) struct RestoreArgs {
     dir: PathBuf,
     /// Output directory; it must be new or empty
     #[arg(long, value_name = "DIR")]
-    to: PathBuf,
+    pub to: PathBuf,
     /// All hosts of the new cluster, as for `init --host` [default: those of the lost one]
     #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
@@ -69,6 +67,7 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
         node.joins = index > 0;
         node.replaces = None;
     }
+    plan.removed.clear();
     plan.restores = Some(former_cluster(&old, dir)?);
     master_key::readd_former_keys(&mut plan, dir)?;
 
@@ -204,7 +203,7 @@ fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
         );
     }
 
-    files.retain(|file| file != hand_out::PENDING && source.path(file).is_file());
+    files.retain(|file| file != pending::CERTIFICATES && source.path(file).is_file());
     Ok(files)
 }
 

@@ -1,14 +1,18 @@
-//! The scripts that let nodes join and restore a cluster. They are the same for every cluster, and
-//! read its hosts from one generated file.
+//! The scripts of a directory. They are the same for every cluster; `restore.sh` reads the hosts from
+//! one generated file.
 
 use super::host::Host;
 use super::plan::{Node, Plan};
 use super::{shared, texts};
 use crate::output::shell_word;
-use consigner_base::durable::Mode;
+use consigner_apply::remote::DATA_SCRIPT;
+use consigner_base::durable::{Mode, PUBLIC};
 use consigner_base::error::Result;
 use consigner_node::batch::Batch;
+use std::path::Path;
 
+pub(super) const HAND_OUT: &str = "hand-out.sh";
+pub(super) const HAND_OUT_TEXT: &str = include_str!("scripts/hand-out.sh");
 pub(super) const JOIN: &str = "join.sh";
 pub(super) const RESTORE: &str = "restore.sh";
 pub(super) const MODE: Mode = Mode::Exact(0o755);
@@ -21,11 +25,7 @@ pub(super) fn add(plan: &Plan, batch: &mut Batch) -> Result<()> {
 
     batch.replace("scripts/hosts.sh", describe_hosts(plan)?, MODE);
     batch.replace("scripts/common.sh", include_str!("scripts/common.sh"), MODE);
-    batch.replace(
-        "scripts/on-host.sh",
-        include_str!("scripts/on-host.sh"),
-        MODE,
-    );
+    batch.replace("scripts/on-host.sh", DATA_SCRIPT, MODE);
     batch.replace(JOIN, include_str!("scripts/join.sh"), MODE);
     if plan.restores.is_some() {
         batch.replace(RESTORE, include_str!("scripts/restore.sh"), MODE);
@@ -33,11 +33,19 @@ pub(super) fn add(plan: &Plan, batch: &mut Batch) -> Result<()> {
     Ok(())
 }
 
+/// For a directory that was written by an earlier release.
+pub(super) fn add_hand_out_if_missing(plan: &Plan, dir: &Path) -> Result<()> {
+    let mut batch = Batch::new(dir);
+    if !plan.is_trial() {
+        batch.ensure(HAND_OUT, HAND_OUT_TEXT, PUBLIC);
+    }
+    batch.write()
+}
+
 fn describe_hosts(plan: &Plan) -> Result<String> {
-    let data_dir = shared::settings(plan)?.texts("node.data-dir").pop();
     let sidecars = plan
         .sidecars()
-        .map(|(name, host)| format!("{name}={}", machine(host)));
+        .map(|(name, host)| format!("{name}={}", host.machine()));
     let mut former = plan.restores.clone().unwrap_or_default();
     former.hosts.retain(|host| {
         !plan
@@ -50,16 +58,16 @@ fn describe_hosts(plan: &Plan) -> Result<String> {
         ("cluster", plan.cluster_id.clone()),
         ("has_shares", plan.has_threshold_keys.to_string()),
         ("profile", texts::profile_file(plan, plan.first_admin())),
-        (
-            "data_dir",
-            data_dir.unwrap_or_else(|| "/var/lib/consigner".to_owned()),
-        ),
+        ("data_dir", shared::data_dir(plan)?),
         ("nodes", words(plan.nodes.iter().map(|node| node.id))),
         ("sidecars", words(sidecars)),
         ("other_clients", words(plan.clients_without_host())),
-        ("balancer", machine(&plan.balancer).to_owned()),
+        ("balancer", plan.balancer.machine().to_owned()),
         ("former_clusters", words(&former.ids)),
-        ("former_hosts", words(former.hosts.iter().map(machine))),
+        (
+            "former_hosts",
+            words(former.hosts.iter().map(Host::machine)),
+        ),
     ]);
     let nodes = Vec::from_iter(plan.nodes.iter().map(describe_node));
     Ok(format!(
@@ -73,27 +81,13 @@ fn describe_hosts(plan: &Plan) -> Result<String> {
 fn describe_node(node: &Node) -> String {
     let host = &node.host;
     let listen = host.listen.map(|ip| format!("={ip}")).unwrap_or_default();
-    let replaced = Vec::from_iter(std::iter::successors(node.replaces.as_deref(), |it| {
-        it.replaces.as_deref()
-    }));
     let variables = assignments(&[
-        ("host", machine(host).to_owned()),
+        ("host", host.machine().to_owned()),
         ("address", host.authority() + &listen),
         ("peer", host.peer_addr()),
-        ("allowlist_entry", words(host.source_ip())),
         ("joins", node.joins.to_string()),
-        ("replaces", words(replaced.iter().rev().map(|it| it.id))),
     ]);
     format!("    {}) {} ;;", node.id, variables.join(" "))
-}
-
-/// The scripts reach `localhost` with sudo, and any other host with SSH.
-fn machine(host: &Host) -> &str {
-    if host.is_loopback() {
-        "localhost"
-    } else {
-        &host.name
-    }
 }
 
 fn assignments(variables: &[(&str, String)]) -> Vec<String> {

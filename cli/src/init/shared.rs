@@ -1,11 +1,11 @@
 //! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`.
 
-use super::overlay::Overlay;
 use super::plan::{Node, PLAN_FILE, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use consigner_api::ClientPolicy;
+use consigner_apply::settings::overlay::Overlay;
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_node::batch;
@@ -189,7 +189,37 @@ fn config_problems(file: &Path, document: Tree) -> Vec<Problem> {
 
 /// A node's configuration with the shared settings.
 pub(super) fn node_config(plan: &Plan, node: &Node) -> Result<String> {
-    overlay(plan)?.write_into(&texts::base_node_config(plan, node))
+    node_overlay(plan, node)?.write_into(&texts::base_node_config(plan, node))
+}
+
+/// A node whose metrics the shared settings open also serves them under its own name, because a
+/// list of hosts in that file lacks those that come later.
+pub(super) fn node_overlay(plan: &Plan, node: &Node) -> Result<Overlay> {
+    const HOSTS: &str = "metrics.host-allowlist";
+    let settings = settings(plan)?;
+    let mut overlay = overlay(plan)?;
+    let mut hosts = if settings.is_set(HOSTS) {
+        settings.texts(HOSTS)
+    } else if settings.is_set("metrics.listen") && plan.metrics_from.is_empty() {
+        vec!["localhost".to_owned(), "127.0.0.1".to_owned()]
+    } else {
+        return Ok(overlay);
+    };
+
+    let name = &node.host.name;
+    if !hosts
+        .iter()
+        .any(|it| it == "*" || it == "all" || it.eq_ignore_ascii_case(name))
+    {
+        hosts.push(name.clone());
+        overlay.tree.set(HOSTS, Tree::list(hosts));
+    }
+    Ok(overlay)
+}
+
+pub(super) fn data_dir(plan: &Plan) -> Result<String> {
+    let dir = settings(plan)?.texts("node.data-dir").pop();
+    Ok(dir.unwrap_or_else(|| "/var/lib/consigner".to_owned()))
 }
 
 /// The files of `shared/`, by their paths in the directory. Hidden ones belong to editors and

@@ -1,8 +1,7 @@
 //! Prints what was written, and the commands that the operator should run next.
 //!
-//! Nothing here runs a command. Methods named `*_commands` return shell lines, which
-//! `hand-out.sh` is also built from. To hand out files is to copy them from the directory to the
-//! hosts.
+//! Nothing here runs a command. The next one is usually `consigner apply`. That cannot manage nodes
+//! which run in their folders, so a trial cluster or a stand-in gets every step spelled out.
 
 mod clients;
 
@@ -17,9 +16,6 @@ use crate::output::shell_word;
 use consigner_rules::threshold::threshold;
 use std::net::IpAddr;
 use std::path::Path;
-
-/// The generated script that copies changed files to the hosts.
-pub(super) const HAND_OUT_SCRIPT: &str = "hand-out.sh";
 
 const KEYSTORE_FLAGS: &str = "--from validator_keys --password-file password.txt";
 
@@ -136,16 +132,6 @@ impl Steps<'_> {
         );
         add_row(SETTINGS_FILE, "your own settings for all nodes");
 
-        if !plan.is_trial() {
-            add_row(
-                HAND_OUT_SCRIPT,
-                "copies later changes to the hosts and sidecars",
-            );
-            add_row(
-                scripts::JOIN,
-                "adds or replaces a host, after `consigner init node`",
-            );
-        }
         if has_own_cas {
             add_row("ca", "the CAs' keys; never copy them to a node");
         }
@@ -197,6 +183,16 @@ impl Steps<'_> {
             );
         }
 
+        if !plan.is_trial() {
+            return print_step(
+                "Install the cluster, and import keys:",
+                [
+                    format!("{} --package consigner_*.deb", self.apply_command()),
+                    self.keys_command("import"),
+                ],
+            );
+        }
+
         let initial_members = plan.nodes.iter().filter(|node| !node.joins);
         print_step(
             "With Consigner installed on each host, start the nodes:",
@@ -214,9 +210,6 @@ impl Steps<'_> {
 
         for name in plan.active_clients() {
             self.print_start_sidecar(name);
-        }
-        if plan.balancer.is_loopback() && !plan.is_trial() {
-            return;
         }
 
         self.print_deploy_balancer(
@@ -241,24 +234,11 @@ impl Steps<'_> {
     pub fn print_hand_out(&self, holders: &[Holder]) {
         let is_affected = |group: Ca| holders.iter().any(|holder| holder.issuer == group);
 
-        if is_affected(Ca::Nodes) {
-            print_step(
-                "Running nodes load the new files without a restart, once the files are in each \
-                 node's tls folder.",
-                self.tls_commands(),
-            );
+        if self.plan.is_trial() {
+            self.print_hand_out_by_hand(is_affected(Ca::Nodes), is_affected(Ca::Clients));
+        } else {
+            self.print_apply();
         }
-        if is_affected(Ca::Clients) {
-            self.print_balancer_step(
-                "If you use HAProxy, reload it",
-                self.balancer_tls_commands(),
-            );
-        }
-        if is_affected(Ca::Nodes) || is_affected(Ca::Clients) {
-            self.print_known_sidecars();
-            self.print_offer_script("");
-        }
-
         if is_affected(Ca::Clients) {
             self.print_other_clients();
         }
@@ -279,13 +259,39 @@ impl Steps<'_> {
         }
     }
 
-    fn print_offer_script(&self, flags: &str) {
-        if !self.plan.is_trial() {
+    fn print_hand_out_by_hand(&self, to_nodes: bool, to_clients: bool) {
+        if to_nodes {
             print_step(
-                "This script runs the commands above:",
-                [format!("sh {}{flags}", self.quoted_path(HAND_OUT_SCRIPT))],
+                "Running nodes load the new files without a restart, once the files are in each \
+                 node's tls folder.",
+                self.tls_commands(),
             );
         }
+        if to_clients {
+            self.print_balancer_step(
+                "If you use HAProxy, reload it",
+                self.balancer_tls_commands(),
+            );
+        }
+        if to_nodes || to_clients {
+            self.print_known_sidecars();
+        }
+    }
+
+    pub fn print_apply(&self) {
+        print_step("Bring this to the machines:", [self.apply_command()]);
+    }
+
+    /// Prints what follows a change of the nodes.
+    pub fn print_apply_with_repair(&self) {
+        print_step(
+            "Carry this out. If a host lacks Consigner, add --package FILE.",
+            [self.with_keystores(self.apply_command())],
+        );
+    }
+
+    fn apply_command(&self) -> String {
+        format!("consigner apply --dir {}", self.quoted_dir())
     }
 
     /// The commands that copy each node's `tls` folder to its host. A node that runs in its folder
@@ -309,7 +315,6 @@ impl Steps<'_> {
              lists are in each node's tls folder.",
             self.tls_commands(),
         );
-        self.print_offer_script("");
     }
 
     pub fn print_rewrap(&self) {
@@ -416,11 +421,15 @@ impl Steps<'_> {
             );
         }
 
+        let next = if self.plan.is_trial() {
+            "`consigner init update` prints how to hand them out".to_owned()
+        } else {
+            format!("`{}` hands them out", self.apply_command())
+        };
         print_step(
             &format!(
-                "The nodes' folders now have {name} in {setting}. `consigner init update` prints \
-                 how to hand them out.\nIf the cluster has a policy, also grant a role in it: \
-                 consigner policy apply --grant {name}=ROLE"
+                "The nodes' folders now have {name} in {setting}. {next}.\nIf the cluster has a \
+                 policy, also grant a role in it: consigner policy apply --grant {name}=ROLE"
             ),
             [],
         );
@@ -436,11 +445,7 @@ impl Steps<'_> {
         ));
 
         if !self.plan.is_trial() {
-            print_step(
-                "This script lets the node join, and tells the clients. If the host lacks Consigner, add --package FILE.",
-                [self.script_command(scripts::JOIN)],
-            );
-            output::line("\nOnly if you cannot use the script, take these steps by hand.");
+            return self.print_apply_with_repair();
         }
 
         if let Some(address) = unlisted_address {
@@ -473,10 +478,9 @@ impl Steps<'_> {
         self.print_update_balancer();
     }
 
-    fn script_command(&self, script: &str) -> String {
-        let mut command = format!("sh {}", self.quoted_path(script));
+    fn with_keystores(&self, command: String) -> String {
         if self.plan.has_threshold_keys {
-            command = format!("{command} {KEYSTORE_FLAGS}");
+            return format!("{command} {KEYSTORE_FLAGS}");
         }
         command
     }
@@ -496,7 +500,7 @@ impl Steps<'_> {
         let names = Vec::from_iter(self.plan.threshold_admins().into_iter().cloned());
         output::line(&format!(
             "\nWho may import and delete threshold keys does not follow the policy. The hosts learn the new list ({})\n\
-             only when you hand out the folders and restart the nodes.",
+             only when the nodes restart with their new folders.",
             names.join(", ")
         ));
     }
@@ -594,12 +598,14 @@ impl Steps<'_> {
 
     pub fn print_restart_nodes(&self) {
         output::line("The folders are up to date.");
+        if !self.plan.is_trial() {
+            return self.print_apply();
+        }
         print_step(
             "Give each node its folder and restart it. Stop at the first command that fails. If a node is not ready because\n\
              of its current settings, begin with that node, and skip the `cluster status` before it.",
             self.restart_commands(),
         );
-        self.print_offer_script(" --restart");
     }
 
     pub fn restart_commands(&self) -> Vec<String> {
@@ -646,7 +652,7 @@ impl Steps<'_> {
                  that may sign elsewhere by now with --deleted; --help has the other options.",
                 [format!(
                     "{} --backup BACKUP --passphrase-file PASSPHRASE",
-                    self.script_command(scripts::RESTORE)
+                    self.with_keystores(format!("sh {}", self.quoted_path(scripts::RESTORE)))
                 )],
             );
         }

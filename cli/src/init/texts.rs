@@ -15,7 +15,7 @@ pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
 
 /// Where the example expects the balancer's certificates.
-const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
+pub(super) const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
 
 /// Repeated on each `server` line, because HAProxy 2.6 ignores it in `default-server`.
 pub(super) const HAPROXY_ACK_TIMEOUT: &str = "tcp-ut 2s";

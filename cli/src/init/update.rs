@@ -1,13 +1,13 @@
 //! `consigner init update`: regenerates the folders after the shared settings changed, or to remove
 //! nodes, clients or administrators.
 
-use super::hand_out::Due;
 use super::holder::Holder;
+use super::pending::Due;
 use super::plan::{Node, Plan};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::texts::HAPROXY_FILE;
-use super::{derive, exits, hand_out, lockout, master_key, revoke, shared, threshold};
+use super::{derive, exits, lockout, master_key, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -26,16 +26,17 @@ const EXITS_READ_AFTER: Duration = Duration::from_secs(1);
   consigner init update --dir cluster --new-master-key
 
 It merges shared.yaml into each node's configuration, and copies the files in shared/ to each node's folder. It changes no
-running cluster, but prints the commands that do.
+running cluster; `consigner apply` then does.
 Exit codes: 0 done, 1 failed, 2 usage or a wrong setting, 3 done in part (a file that you have edited is left as it is).")]
 pub(super) struct UpdateArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
-    /// Ids of nodes to remove from the balancer's configuration and the profiles, comma-separated
+    pub dir: PathBuf,
+    /// Ids of nodes that are to leave the cluster, comma-separated
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     remove: Vec<u64>,
-    /// Take back the `init node` of this id, before it joins. The node that it was to replace stays
+    /// Take back the `init node` or the --remove of this id, before it is applied. A node that it was
+    /// to replace stays
     #[arg(long, value_name = "ID", conflicts_with_all = ["remove", "revoke"])]
     cancel: Option<u64>,
     /// Clients and administrators to remove permanently from all files and future renewals,
@@ -112,9 +113,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     derive::add_shared_files(&plan, dir, &mut batch)?;
-    let due = hand_out::mark_changes(&old_plan, &plan, &mut batch)?;
+    let due = pending::mark_changes(&old_plan, &plan, &mut batch)?;
     if has_new_settings(&old_plan, &plan) {
-        hand_out::mark_restart_needed(&plan, &mut batch);
+        pending::mark_restart_needed(&plan, &mut batch);
     }
 
     let read_balancer = || std::fs::read(dir.join(HAPROXY_FILE)).ok();
@@ -136,7 +137,11 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     // The steps of a removal include this one.
-    if args.remove.is_empty() && args.cancel.is_none() && read_balancer() != old_balancer {
+    if plan.is_trial()
+        && args.remove.is_empty()
+        && args.cancel.is_none()
+        && read_balancer() != old_balancer
+    {
         steps.print_update_balancer();
     }
     print_next_steps(args, &old_plan, &due, &steps);
@@ -159,17 +164,38 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>)
     if args.threshold || !args.remove.is_empty() {
         threshold::warn_if_two_of_three(plan);
     }
-    if !args.remove.is_empty() {
-        steps.print_remove(&args.remove);
-    }
     if let Some(id) = args.cancel {
-        output::line(&format!("Node {id} is no longer in the folders."));
-    }
-    if !args.clients.is_empty() {
-        steps.print_update_sidecars();
+        let is_back = plan.nodes.iter().any(|node| node.id == id);
+        let state = if is_back { "again" } else { "no longer" };
+        output::line(&format!("Node {id} is {state} in the folders."));
     }
     if plan.threshold_admins() != old.threshold_admins() {
         steps.print_threshold_admins();
+    }
+
+    if plan.is_trial() {
+        print_steps_by_hand(args, old, due, steps);
+    } else if args.remove.is_empty() {
+        steps.print_apply();
+    } else {
+        steps.print_apply_with_repair();
+    }
+
+    if args.new_master_key {
+        steps.print_rewrap();
+    }
+    if args.threshold {
+        steps.print_split_keys(&threshold::admins(plan));
+    }
+}
+
+fn print_steps_by_hand(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>) {
+    let plan = steps.plan;
+    if !args.remove.is_empty() {
+        steps.print_remove(&args.remove);
+    }
+    if !args.clients.is_empty() {
+        steps.print_update_sidecars();
     }
 
     // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a
@@ -194,13 +220,6 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>)
             steps.print_hand_out_revocation_lists();
         }
     }
-
-    if args.new_master_key {
-        steps.print_rewrap();
-    }
-    if args.threshold {
-        steps.print_split_keys(&threshold::admins(plan));
-    }
 }
 
 fn revoke_names(
@@ -217,7 +236,7 @@ fn revoke_names(
             shared::SETTINGS_FILE
         )));
     }
-    hand_out::check_none_pending(dir, "--revoke")?;
+    pending::check_none_pending(dir, "--revoke")?;
 
     for name in names {
         revoke::revoke(plan, name, batch)?;
@@ -264,6 +283,10 @@ fn remove_nodes(plan: &mut Plan, ids: &[u64]) -> CommandResult<()> {
         )));
     }
 
+    for id in ids {
+        let node = plan.nodes.iter().find(|node| node.id == *id);
+        plan.removed.entry(*id).or_insert(node.cloned());
+    }
     plan.nodes.retain(|Node { id, .. }| !ids.contains(id));
     if plan.nodes.is_empty() {
         return Err(usage(

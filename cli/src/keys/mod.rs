@@ -12,6 +12,8 @@ mod named;
 mod old_holders;
 mod rewrap;
 
+pub(crate) use import::RepairArgs;
+
 use crate::exit::CommandResult;
 use crate::output;
 use clap::{Args, Subcommand};

@@ -1,11 +1,11 @@
 # shellcheck shell=sh disable=SC2034,SC2154
-# What join.sh and restore.sh share. They set `dir`, and hosts.sh describes the cluster.
+# The helpers of restore.sh. That sets `dir`, and hosts.sh describes the cluster.
 # shellcheck source=/dev/null
 . "$dir/scripts/hosts.sh"
 
 work=/var/lib/consigner-setup
 old_files=/var/lib/consigner-old/latest
-yes='' package='' repair_flags='' remedy=''
+user=root yes='' package='' repair_flags='' remedy=''
 # Only the commands that ask the operator get the standard input, because ssh would swallow the answers.
 exec 3<&0 </dev/null
 
@@ -52,6 +52,7 @@ parse_options() {
         case $1 in
         -h | --help) sed -n '2,/^$/s/^# \{0,1\}//p' "$0" && exit ;;
         --yes) yes=--yes ;;
+        --user) need_value "$@" && user=$2 taken=2 ;;
         --package) need_file "$@" && package=$2 taken=2 ;;
         --from | --password-file | --passwords) need_file "$@" && repair_flags=$repair_flags$(quote "$1") ;;
         *) own_option "$@" || repair_flags=$repair_flags$(quote "$1") ;;
@@ -84,8 +85,9 @@ on() (
     machine=$1
     shift
     if [ "$machine" = localhost ]; then exec sudo "$@"; fi
-    if [ -t 0 ]; then exec ssh -t "root@$machine" "$(quote "$@")"; fi
-    exec ssh "root@$machine" "$(quote "$@")"
+    [ "$user" = root ] || set -- sudo -n "$@"
+    if [ -t 0 ]; then exec ssh -t "$user@$machine" "$(quote "$@")"; fi
+    exec ssh "$user@$machine" "$(quote "$@")"
 )
 
 # task NAME [ARGUMENT...]: runs a task of on-host.sh on the selected node's host. The lock waits for that of a killed run.
@@ -122,7 +124,7 @@ is_running() { on "$host" systemctl --quiet is-active consigner; }
 check_host() {
     [ -e "$dir/node$id/tls/node$id-peer.pem" ] || fail "node$id has no certificates yet: run \`consigner init collect\`."
     installed=$(task installed-node) ||
-        fail "Make \`ssh root@$host\` work. If the host was installed afresh, run \`ssh-keygen -R $host\`. $1"
+        fail "Make \`ssh $user@$host\` work, or give --user. If the host was installed afresh, run \`ssh-keygen -R $host\`. $1"
     [ -n "$package" ] || has_program || fail "Consigner is not installed on $host: add --package FILE."
 }
 
@@ -185,7 +187,7 @@ promote() {
 repair_keys() {
     $has_shares || return 0
     step "Giving all hosts their shares" \
-        "Some keys lack shares. Do what the messages above say; the script passes flags on to the repair."
+        "Some keys lack shares. Correct what the lines above name; the script passes flags on to the repair."
     eval "admin keys repair $repair_flags $yes $1" <&3
 }
 
@@ -220,5 +222,6 @@ check_cluster() {
     step "Done. What is left for you:" ""
     [ -z "$other_clients" ] ||
         say "* The machines of these clients are unknown: $other_clients. Install their folders, or $dir/haproxy, there again."
-    say "* Replace each copy of an administrator's folder, such as the backup timer's, and the copy of $dir in your safe."
+    say "* Run \`consigner apply --dir $dir\` for the backup timer. Replace each other copy of an administrator's folder, and"
+    say "  the copy of $dir in your safe."
 }

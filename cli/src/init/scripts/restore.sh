@@ -11,6 +11,7 @@
 #   --ignore-disk HOST                    read nothing from this host, if it is damaged or was broken into
 #   --switched-off HOST                   confirms that the node on this former host never runs again
 #   --package FILE                        the Debian package, for a host without Consigner
+#   --user USER                           log in as this user, whose sudo needs no password, instead of root
 #   --yes                                 do not ask; confirms that no other signer has the keys
 # With threshold keys:
 #   --from DIR --password-file FILE       all keystores; any other flag of `consigner keys repair` works too
@@ -80,7 +81,7 @@ survey_host() {
         find_former_node || fail "This script cannot reach or find the old node on $host. Make sure that it never runs" \
             "again, also in a container. Revoke its access to KMS or Vault, and add --switched-off $host."
     else
-        check_host "If it is lost, run \`consigner init restore\` again, with --host."
+        check_host "If it is lost, run \`consigner init restore --dir $dir --to NEW --host HOST,..\`, and the script in NEW."
     fi
 
     case $installed in

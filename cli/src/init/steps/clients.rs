@@ -1,31 +1,27 @@
 //! The steps for what stands between the clients and the nodes: sidecars and HAProxy.
 
-use super::{HAND_OUT_SCRIPT, Steps, print_step, scp_target};
+use super::{Steps, print_step, scp_target};
 use crate::init::texts::{HAPROXY_FILE, client_profile_file};
 
 impl Steps<'_> {
     pub(super) fn print_start_sidecar(&self, name: &str) {
-        let sentence =
-            format!("Start the sidecar of {name}, which serves it at http://127.0.0.1:9900.");
-        let commands = match self.plan.client_hosts.get(name) {
-            Some(host) => self.installer_commands(&format!("clients/{name}"), host, ""),
-            None if self.plan.is_trial() => {
-                let profile = self.quoted_path(&client_profile_file(name));
-                return print_step(
-                    &format!("`consigner connect --profile {profile}` runs the sidecar of {name}."),
-                    [],
-                );
-            }
-            None => vec![
-                format!(
-                    "consigner init update --dir {} --client {name}=HOST",
-                    self.quoted_dir()
-                ),
-                format!("sh {}", self.quoted_path(HAND_OUT_SCRIPT)),
-            ],
+        let Some(host) = self.plan.client_hosts.get(name) else {
+            let profile = self.quoted_path(&client_profile_file(name));
+            return print_step(
+                &format!("`consigner connect --profile {profile}` runs the sidecar of {name}."),
+                [],
+            );
+        };
+        let commands = if self.plan.is_trial() {
+            self.installer_commands(&format!("clients/{name}"), host, "")
+        } else {
+            vec![self.apply_command()]
         };
         print_step(
-            &format!("{sentence} Its host needs the package too."),
+            &format!(
+                "Start the sidecar of {name}, which serves it at http://127.0.0.1:9900. Its host \
+                 needs the package too."
+            ),
             commands,
         );
     }

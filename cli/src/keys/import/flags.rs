@@ -30,9 +30,16 @@ pub(in crate::keys) struct ImportArgs {
 /// `consigner keys repair`.
 #[derive(Debug, Args)]
 #[command(after_help = REPAIR_EXAMPLES)]
-pub(in crate::keys) struct RepairArgs {
+pub(crate) struct RepairArgs {
     #[command(flatten)]
     pub(super) common: CommonArgs,
+}
+
+impl RepairArgs {
+    /// Fails unless the flags name a source of keys.
+    pub(crate) fn check_sources(&self) -> Result<(), String> {
+        self.common.source.config().map(drop)
+    }
 }
 
 /// The flags about new keys, which a repair therefore lacks.

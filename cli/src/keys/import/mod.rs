@@ -35,10 +35,11 @@ use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::threshold;
+pub(super) use flags::ImportArgs;
+pub(crate) use flags::RepairArgs;
 #[cfg(feature = "postgres")]
 pub(super) use flags::SourceArgs;
 use flags::{AdditionArgs, CommonArgs};
-pub(super) use flags::{ImportArgs, RepairArgs};
 use history::History;
 use http::StatusCode;
 pub(super) use importer::{Importer, SendError};
@@ -46,7 +47,7 @@ pub(super) use importer::{Importer, SendError};
 pub(super) use opening::decrypt_next;
 use opening::{Opening, TWO_SIGNERS};
 pub(super) use report::MAY_SIGN_HERE;
-use report::{ImportReport, KeyOutcome, SKIPPED};
+use report::{ImportReport, KeyOutcome, SKIPPED, STILL_HERE};
 use selection::{Scope, Selection};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -362,7 +363,12 @@ fn conclude(
         report.add(outcome, is_quiet);
     }
     if has_failed_keys {
-        output::stderr_line(&format!("warning: {MAY_SIGN_HERE}"));
+        let advice = if selection.is_repair() {
+            STILL_HERE
+        } else {
+            MAY_SIGN_HERE
+        };
+        output::stderr_line(&format!("warning: {advice}"));
     }
 }
 

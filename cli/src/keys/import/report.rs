@@ -12,6 +12,9 @@ pub(super) const SKIPPED: &str = "skipped";
 pub(in crate::keys) const MAY_SIGN_HERE: &str = "a key that failed may sign here all the same. Run `consigner keys delete` for it \
      before it signs elsewhere";
 
+pub(super) const STILL_HERE: &str = "a key that failed may sign here all the same, with the shares that it has. Correct \
+     what its line says, and repeat the repair";
+
 /// What happened to one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(in crate::keys) struct KeyOutcome {

@@ -1,0 +1,298 @@
+//! The flags and the exit code of `consigner apply`. The work is in [`consigner_apply`].
+
+mod repair_flags;
+mod report;
+
+use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::init::{Directory, pending};
+use crate::overview::join_escaped;
+use crate::{durations, output};
+use clap::{Args, ValueEnum};
+use consigner_apply::goal::{Goal, Orders, Repair, Scope, Service};
+use consigner_apply::package::{Build, Package};
+use consigner_apply::remote::Login;
+use consigner_apply::{Outcome, Stop, Tools};
+use consigner_node::batch;
+use repair_flags::RepairFlags;
+use report::Terminal;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// `consigner apply`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES, args_override_self = true)]
+pub struct ApplyArgs {
+    /// Directory that `consigner init` wrote
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// The Debian package, for every machine that has none or another
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    package: Vec<PathBuf>,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    /// Print JSON for scripts
+    #[arg(long)]
+    json: bool,
+    /// Log in as this user [default: as `ssh HOST` does]
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
+    /// File with the user's password, if `sudo` asks for it
+    #[arg(long, value_name = "FILE")]
+    sudo_password_file: Option<PathBuf>,
+    /// How long a node may take to serve, before it gets its former settings again
+    #[arg(long, value_name = "TIME", default_value = "2min", value_parser = durations::parse_seconds)]
+    wait: Duration,
+    /// Do only a part of the work
+    #[arg(long, value_name = "PART")]
+    only: Option<Part>,
+    /// Machines of sidecars or of the balancer that you keep current yourself, comma-separated
+    #[arg(long, value_name = "HOST", value_delimiter = ',')]
+    skip: Vec<String>,
+    /// Restart every node in turn, even if nothing differs; one or two nodes then pause the signing
+    #[arg(long)]
+    restart: bool,
+    #[command(flatten)]
+    waivers: Waivers,
+    #[command(flatten)]
+    repair: RepairFlags,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Only when a refusal names them")]
+struct Waivers {
+    /// Restart a node although the others cannot sign meanwhile
+    #[arg(long)]
+    allow_pause: bool,
+    /// Install the package although it is older than a machine's
+    #[arg(long, requires = "package")]
+    allow_downgrades: bool,
+    /// Replace or remove a node although too few holders remain until the repair
+    #[arg(long)]
+    allow_too_few_holders: bool,
+    /// Form the cluster from a copy of a new directory; confirms that there has never been one
+    #[arg(long, conflicts_with = "only")]
+    form: bool,
+    /// Use this copy although the hosts have seen a newer one, whose changes are undone
+    #[arg(long)]
+    overwrite: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Part {
+    /// Certificates and lists, which need no restart
+    Files,
+    /// Those, and the nodes' settings
+    Settings,
+    /// The files, and the nodes of `init node`; the package goes only where there is none
+    Joins,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner apply --dir cluster --package consigner_*.deb
+  consigner apply --dir cluster --dry-run
+  consigner apply --dir cluster --from validator_keys --password-file password.txt
+
+Change the directory with `consigner init`, then run this. It reaches the machines with `ssh`, as a user with sudo. It
+restarts one node at a time, and only while the others can sign. It may be killed and repeated.
+Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part, or a node is not ready (the rest is listed).";
+
+/// Runs the command.
+pub async fn main(args: ApplyArgs) -> CommandResult {
+    crate::keys::harden_or_warn();
+    let mut outcome = Outcome::default();
+    let result = apply(&args, &mut outcome).await;
+    if args.json {
+        report::print_json(&outcome, &result);
+    } else if let Ok(exit) = result {
+        report::print(&outcome, exit);
+    }
+    result
+}
+
+async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
+    let directory = Directory::open(&args.dir)?;
+    let mut goal = directory.goal()?;
+    skip_machines(&mut goal, &args.skip)?;
+    let orders = args.orders(&goal, directory.has_threshold_keys())?;
+    if orders.scope == Scope::All {
+        directory.check_is_updated()?;
+    }
+    let tools = args.tools(&directory)?;
+
+    output::stderr_line("looking at the machines");
+    let mut terminal = Terminal {
+        yes: args.yes,
+        json: args.json,
+        answer: Ok(()),
+    };
+    *outcome = consigner_apply::run(&tools, goal, orders, args.dry_run, &mut terminal).await;
+    terminal.answer?;
+    check_has_finished(outcome)?;
+
+    if !args.dry_run {
+        pending::clear(&args.dir, &outcome.rest)?;
+    }
+    if !outcome.done.is_empty() {
+        outcome.rest.notes.extend(reminders(args, &directory));
+    }
+    Ok(if outcome.rest.left.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Partly
+    })
+}
+
+fn check_has_finished(outcome: &Outcome) -> CommandResult<()> {
+    const UNCHANGED: &str = "Nothing was changed";
+    const GOES_ON: &str = "You can repeat the command; it goes on from there";
+    // A machine's words are among the reasons.
+    let with = |reason: &str, end| join_escaped(&Vec::from_iter(reason.lines().chain([end])));
+
+    match &outcome.stop {
+        None => Ok(()),
+        Some(Stop::NotApproved) => Err(failed(UNCHANGED)),
+        Some(Stop::Usage(reason)) => Err(usage(reason)),
+        Some(Stop::Refused(reason)) if outcome.done.is_empty() => {
+            Err(failed(with(reason, UNCHANGED)))
+        }
+        Some(Stop::Refused(reason) | Stop::Failed(reason)) => Err(failed(with(reason, GOES_ON))),
+    }
+}
+
+fn reminders(args: &ApplyArgs, directory: &Directory<'_>) -> Vec<String> {
+    let mut notes = vec![format!(
+        "Put a copy of {} into your safe, and replace any other copy of it or of an administrator's folder",
+        args.dir.display()
+    )];
+    let unknown = directory.clients_without_host();
+    if !unknown.is_empty() {
+        notes.push(format!(
+            "Bring the folders of {} to their machines, and the folder haproxy to any HAProxy \
+             there. For a sidecar, name the machine with `consigner init update --client NAME=HOST`",
+            unknown.join(", ")
+        ));
+    }
+    notes
+}
+
+fn skip_machines(goal: &mut Goal, hosts: &[String]) -> CommandResult<()> {
+    for host in hosts {
+        let count = goal.targets.len();
+        goal.targets.retain(|service, target| {
+            matches!(service, Service::Node(_)) || !target.host.eq_ignore_ascii_case(host)
+        });
+        if goal.targets.len() == count {
+            return Err(usage(format!(
+                "--skip {host}: the directory has no sidecar or balancer there, and a node cannot be skipped"
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl ApplyArgs {
+    fn orders(&self, goal: &Goal, has_threshold_keys: bool) -> CommandResult<Orders> {
+        let scope = match self.only {
+            None => Scope::All,
+            Some(Part::Files) => Scope::Files,
+            Some(Part::Settings) => Scope::Settings,
+            Some(Part::Joins) => Scope::Joins,
+        };
+        if self.restart && !scope.has_restarts() {
+            return Err(usage(
+                "--restart goes with no other part than `--only settings`",
+            ));
+        }
+        Ok(Orders {
+            scope,
+            package: self.package(scope)?,
+            restart: goal
+                .nodes
+                .iter()
+                .filter(|_| self.restart)
+                .map(|node| node.id)
+                .collect(),
+            repair: self.repair(scope, has_threshold_keys)?,
+            form: self.waivers.form,
+            overwrite: self.waivers.overwrite,
+            allow_pause: self.waivers.allow_pause,
+            allow_too_few_holders: self.waivers.allow_too_few_holders,
+        })
+    }
+
+    fn package(&self, scope: Scope) -> CommandResult<Option<Package>> {
+        let file = match &self.package[..] {
+            [] => return Ok(None),
+            [file] => file,
+            several => return Err(usage(format!("--package: name only one of {several:?}"))),
+        };
+        let unusable = |error: String| usage(format!("--package {}: {error}", file.display()));
+        std::fs::File::open(file).map_err(|error| unusable(error.to_string()))?;
+
+        let build = (scope == Scope::All).then(|| Build::of(file)).transpose();
+        Ok(Some(Package {
+            file: file.clone(),
+            build: build.map_err(|error| unusable(error.to_string()))?,
+            may_downgrade: self.waivers.allow_downgrades,
+        }))
+    }
+
+    fn repair(&self, scope: Scope, has_threshold_keys: bool) -> CommandResult<Repair> {
+        // `join.sh` has always ended with a repair.
+        let is_ordered =
+            self.repair.wants_fresh_shares || (has_threshold_keys && scope == Scope::Joins);
+        if self.repair.words.is_empty() && !is_ordered {
+            return Ok(Repair::NoKeystores);
+        }
+        if !has_threshold_keys || !scope.has_joins() {
+            return Err(usage(
+                "leave out the flags of `keys repair`: they are only for a change of hosts with threshold keys",
+            ));
+        }
+        self.repair.check()?;
+        Ok(if is_ordered {
+            Repair::Always
+        } else {
+            Repair::IfNeeded
+        })
+    }
+
+    fn tools(&self, directory: &Directory<'_>) -> CommandResult<Tools> {
+        let password = self
+            .sudo_password_file
+            .as_deref()
+            .map(batch::read)
+            .transpose()
+            .map_err(usage)?;
+        let first_line = |text: Zeroizing<String>| {
+            Zeroizing::new(
+                text.split(['\r', '\n'])
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned(),
+            )
+        };
+        let mut repair_flags = self.repair.words.clone();
+        repair_flags.extend(self.yes.then(|| "--yes".into()));
+
+        Ok(Tools {
+            login: Login {
+                user: self.user.clone(),
+                sudo_password: password.map(first_line),
+                is_attended: std::io::stderr().is_terminal(),
+            },
+            client: directory.admin_client()?,
+            // Now, because the package may replace this very file.
+            program: std::env::current_exe()?,
+            repair_flags,
+            wait: self.wait,
+            clock: directory.slot_clock(),
+        })
+    }
+}
