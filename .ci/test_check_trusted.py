@@ -113,8 +113,9 @@ class Sources(unittest.TestCase):
     def test_nested_crates_are_sources_and_files_of_tests_are_not(self):
         with tempfile.TemporaryDirectory() as root:
             Path(root, "Cargo.toml").write_text('[workspace]\nmembers = ["a", "a/b"]\n')
-            for name in ["src/attests.rs", "src/tests.rs", "src/log/tests/crash.rs", "tests/main.rs", "b/src/lib.rs"]:
+            tests = ["src/tests.rs", "src/log/tests/crash.rs", "tests/main.rs"]
+            for name in ["src/attests.rs", "src/x.sh", "b/src/lib.rs", *tests]:
                 file = Path(root, "a", name)
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.touch()
-            self.assertEqual(list(check.read_sources(Path(root))), ["a/b/src/lib.rs", "a/src/attests.rs"])
+            self.assertEqual(list(check.read_sources(Path(root))), ["a/b/src/lib.rs", "a/src/attests.rs", "a/src/x.sh"])
