@@ -268,9 +268,9 @@ impl Site {
         let list = block("threshold: list");
         let exit = block("exit: publish");
 
-        // These nodes run in their folders, so only the script's pause is left of handing out.
+        // These nodes run in their folders, so only its pause is left of `apply`.
         let list = if self.cluster.uses_threshold {
-            list.replace("sh cluster/hand-out.sh", "sleep 2")
+            list.replace("consigner apply --dir cluster", "sleep 2")
         } else {
             String::new()
         };

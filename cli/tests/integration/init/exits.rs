@@ -178,13 +178,9 @@ fn only_a_change_beside_the_exits_asks_for_a_restart() {
     );
     let asks_for_a_restart = |settings: &str| {
         site.write("cluster/shared.yaml", settings);
-        let steps = site.ends(0, "init update --dir cluster");
+        site.ends(0, "init update --dir cluster");
         assert!(site.path("cluster/exits-not-handed-out").exists());
-
-        let is_marked = site.path("cluster/not-restarted").exists();
-        assert_eq!(steps.contains("--restart"), is_marked, "{steps}");
-        assert_eq!(steps.contains("take-exits"), !is_marked, "{steps}");
-        is_marked
+        site.path("cluster/not-restarted").exists()
     };
 
     let all = "keys.threshold.exits: all";

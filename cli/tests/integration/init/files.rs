@@ -27,8 +27,9 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
     assert_says(
         &printed,
         &[
-            "scp -r cluster/node3 'root@[fd00::3]:'",
-            "ssh root@node1.example sh node1/install.sh",
+            "/etc/consigner of [fd00::3]:9000",
+            "/etc/consigner of node1.example:9000",
+            "consigner apply --dir cluster --package",
         ],
     );
 

@@ -6,7 +6,7 @@ use consigner_testkit::manual::{block, steps};
 
 /// Each command of a loop or a chain counts, once.
 #[test]
-fn ten_commands_are_enough() {
+fn five_commands_are_enough() {
     let unquoted: String = first_signature()
         .replace("\\\n", " ")
         .split('\'')
@@ -20,7 +20,7 @@ fn ten_commands_are_enough() {
         .collect();
 
     assert!(
-        commands.len() <= 10 && commands.last() == Some(&"ssh"),
+        commands.len() <= 5 && commands.last() == Some(&"ssh"),
         "{commands:?}"
     );
     assert_eq!(steps("install").len(), 5, "a block that no test runs");

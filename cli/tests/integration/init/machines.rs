@@ -17,6 +17,11 @@ const NAMESPACES: [&str; 6] = [
     "--mount-proc",
 ];
 
+/// It is empty, because all machines have the program under test.
+const MAKE_PACKAGE: &str = "umask 022; mkdir -p package/DEBIAN; touch package/DEBIAN/md5sums
+    printf '%s\\n' Package:\\ consigner Version:\\ 0.1.0 Architecture:\\ all >package/DEBIAN/control
+    dpkg-deb --build package consigner_0.1.0_amd64.deb";
+
 /// The commands from nothing to a signature.
 pub fn first_signature() -> String {
     ["install: nodes", "install: cluster", "install: sign"]
@@ -35,15 +40,18 @@ pub fn curl_through_haproxy(folder: &str) -> String {
     let tls =
         format!("curl --cacert {folder}/ca.pem --cert {folder}/cert.pem --key {folder}/key.pem");
     curl_for_a_signature()
-        .replace("ssh root@10.0.0.8 curl", &tls)
+        .replace("ssh 10.0.0.8 curl", &tls)
         .replace("http://127.0.0.1:9900", "https://localhost:9000")
 }
 
-/// These commands, with the questions of the scripts answered.
-pub fn unattended(commands: &str) -> String {
+/// The manual's commands, with their questions answered.
+fn unattended(commands: &str) -> String {
     commands
-        .replace("/join.sh", "/join.sh --yes")
-        .replace("/restore.sh", "/restore.sh --yes")
+        .replace(
+            "consigner apply --dir cluster",
+            "consigner apply --yes --dir cluster",
+        )
+        .replace("\nsh restored/restore.sh", "\nsh restored/restore.sh --yes")
 }
 
 /// A working directory with what the manual expects there: the package, and one keystore.
@@ -54,7 +62,9 @@ pub struct Machines {
 
 impl Machines {
     pub fn new() -> Self {
-        for program in ["haproxy", "curl", "ip", "unshare", "nsenter", "setpriv"] {
+        for program in [
+            "haproxy", "curl", "ip", "unshare", "nsenter", "setpriv", "dpkg-deb",
+        ] {
             need::program(program);
         }
         if !need::command("unshare")
@@ -69,7 +79,7 @@ impl Machines {
         }
 
         let site = Site::new();
-        site.write("consigner_0.1.0_amd64.deb", "");
+        site.shell(MAKE_PACKAGE);
         site.write("password.txt", "a password for the test");
         let files = "--out validator_keys --password-file password.txt --mnemonic-out mnemonic";
         site.ends(
@@ -88,7 +98,7 @@ impl Machines {
     /// Runs a script on the administrator's machine, and returns its output. All machines end
     /// with it.
     pub fn run(&self, script: &str) -> String {
-        self.site.write("script", script);
+        self.site.write("script", &unattended(script));
 
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut machines = need::command("timeout");

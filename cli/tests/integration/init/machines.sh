@@ -1,7 +1,7 @@
 #!/bin/bash
 # machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.5 and 10.0.0.8. Each has its own
 # network, /etc, /run, /var/lib and /var/cache. Start it in new network, mount and process namespaces, which end
-# everything with it. Under the names ssh, scp, sudo, apt-get and systemctl it stands in for those programs.
+# everything with it. Under the names ssh, scp, sudo, apt-get, dpkg-query and systemctl it stands in for those programs.
 set -eu -o pipefail
 site=/mnt
 
@@ -20,7 +20,7 @@ boot() {
 }
 
 on() {
-    local host=${1#root@}
+    local host=${1#*@}
     shift
     nsenter --net --mount --target "$(cat "$site/machines/$host.pid")" env -C "$site/machines/$host/home" sh -c "$*"
 }
@@ -55,14 +55,36 @@ stop() {
     rm -f "/run/$1.pid"
 }
 
+# ends CODE TEXT COMMAND...: for the script.
+ends() {
+    local code=0
+    "${@:3}" </dev/null >said 2>&1 || code=$?
+    if [ $code != "$1" ] || ! grep -qF -- "$2" said; then
+        echo "${*:3}: expected $1 and \"$2\", found $code and: $(cat said)"
+        exit 1
+    fi
+}
+
 add_user() {
     echo "$1:x:$2:$2::/var/lib/$1:/bin/false" >>/etc/passwd
     echo "$1:x:$2:" >>/etc/group
 }
 
 case ${0##*/} in
-sudo) exec "$@" ;;
-ssh) on "$@" ;;
+sudo)
+    [ "$1" != -n ] || shift
+    exec "$@"
+    ;;
+ssh)
+    echo "$*" >>$site/ssh-commands
+    while [ "$1" = -o ]; do shift 2; done
+    [ "$1" != -- ] || shift
+    on "$@"
+    ;;
+dpkg-query)
+    [ "$1" = -W ] || exec cat /var/lib/package/md5sums
+    sed -n 's/^Version:/installed/p' /var/lib/package/control
+    ;;
 scp)
     target=${*: -1}
     sources=()
@@ -77,7 +99,7 @@ apt-get)
         add_user haproxy 991
         exit
     fi
-    test -e "$3"
+    dpkg-deb --control "$3" /var/lib/package
     if grep -q consigner /etc/passwd; then exit; fi
     add_user consigner 990
     add_user consigner-backup 989
@@ -88,8 +110,9 @@ apt-get)
 systemctl)
     [ "$1" != --quiet ] || shift
     case $* in
-    daemon-reload | "cat consigner" | "enable consigner-connect") ;;
-    "is-active "*) is_active "$2" ;;
+    daemon-reload | "cat consigner" | "enable consigner" | "enable consigner-connect") ;;
+    "is-active "*) is_active "$2" || { [ ! -e "/run/$2.pid" ] || echo failed; exit 3; } ;;
+    "is-enabled "*) test -e "/run/$2.pid" ;;
     "show --value --property MainPID "*) cat "/run/$5.pid" ;;
     "enable --now consigner") start consigner ;;
     "disable --now consigner") stop consigner ;;
@@ -100,7 +123,7 @@ systemctl)
     "restart haproxy" | "reload haproxy" | "try-reload-or-restart haproxy")
         touch /run/haproxy.pid
         mapfile -t running </run/haproxy.pid
-        haproxy -D -p /run/haproxy.pid -f /etc/haproxy/haproxy.cfg -sf "${running[@]}" >/dev/null
+        haproxy -D -p /run/haproxy.pid -f /etc/haproxy/haproxy.cfg -sf "${running[@]}" &>>/var/lib/consigner.log
         ;;
     *) exit 2 ;;
     esac
@@ -119,7 +142,7 @@ host)
     cp "$0" bin/host
     cp -r "$2" units
     cp "$2/../tests/interrupt" bin/
-    for name in sudo ssh scp apt-get systemctl; do ln -s host bin/$name; done
+    for name in sudo ssh scp apt-get dpkg-query systemctl; do ln -s host bin/$name; done
     touch bin/consigner
     mount --bind "$1" bin/consigner
     mount --rbind . $site
@@ -135,6 +158,7 @@ host)
         on 10.0.0.$n "ip address add 10.0.0.$n/24 dev eth0 && ip link set eth0 up"
     done
     boot own
+    export -f ends
     bash -eu -o pipefail script || { tail -n 20 machines/*/lib/consigner.log; exit 1; }
     ;;
 esac

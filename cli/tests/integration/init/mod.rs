@@ -2,6 +2,7 @@
 //! first cluster.
 
 mod access;
+mod apply;
 pub(crate) mod beacon;
 mod credentials;
 mod dishonest;

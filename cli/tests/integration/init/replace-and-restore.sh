@@ -1,16 +1,6 @@
 # shellcheck shell=bash disable=SC2154
 # Runs in machines.sh, after the installation. scripts.rs sets has_shares, runner and the function sign.
 
-# refuses CODE TEXT COMMAND...
-refuses() {
-    local code=0
-    "${@:3}" </dev/null >said 2>&1 || code=$?
-    if [ $code != "$1" ] || ! grep -qF -- "$2" said; then
-        echo "${*:3}: expected $1 and \"$2\", found $code and: $(cat said)"
-        exit 1
-    fi
-}
-
 new_node() { consigner init node --dir cluster "$@" | sed -n 's/^Wrote cluster.node\([0-9]*\).*/\1/p'; }
 
 flags=(--package consigner_*.deb)
@@ -31,15 +21,15 @@ consigner keys delete --dir cluster "$leaving" --slashing-protection-out history
 # The operator names a node that runs, instead of the lost one.
 ssh root@10.0.0.1 systemctl disable --now consigner
 new=$(new_node 10.0.0.2 --replaces 2)
-refuses 1 "--cancel $new" sh cluster/join.sh --yes "${flags[@]}"
+ends 1 "--cancel $new" sh cluster/join.sh --yes "${flags[@]}"
 consigner init update --dir cluster --cancel "$new"
 
 # The first choice of a host fails, so the second replaces a node that has never joined.
 new=$(new_node 10.0.0.7 --replaces 1)
-refuses 1 "--replaces $new" sh cluster/join.sh --yes "${flags[@]}"
+ends 1 "--replaces $new" sh cluster/join.sh --yes "${flags[@]}"
 consigner init node --dir cluster 10.0.0.1 --replaces "$new"
-refuses 2 "give --yes" sh cluster/join.sh "${flags[@]}"
-refuses 2 "--typo" sh cluster/join.sh --yes "${flags[@]}" --typo
+ends 2 "give --yes" sh cluster/join.sh "${flags[@]}"
+ends 2 "--typo" sh cluster/join.sh --yes "${flags[@]}" --typo
 $runner sh cluster/join.sh --yes "${flags[@]}"
 sign >replaced.json
 
@@ -47,25 +37,27 @@ sign >replaced.json
 new_node 10.0.0.5 --replaces 3
 consigner init restore --dir cluster --to restored
 restore=(sh restored/restore.sh "${flags[@]}" --backup "$backup" --passphrase-file)
-refuses 1 "Nothing was changed" "${restore[@]}" words --yes
-refuses 2 "give --yes" "${restore[@]}" password.txt
+ends 1 "Nothing was changed" "${restore[@]}" words --yes
+ends 2 "give --yes" "${restore[@]}" password.txt
 mv machines/10.0.0.3.pid unreachable
-refuses 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
+ends 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv unreachable machines/10.0.0.3.pid
 mv machines/10.0.0.3/etc/consigner/consigner.yaml elsewhere
-refuses 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
+ends 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv elsewhere machines/10.0.0.3/etc/consigner/consigner.yaml
 consigner cluster status --dir cluster --wait 2min
 
 # A restore that is started again still finds the old disks.
-refuses 1 "Nothing signs yet" "${restore[@]}" password.txt --yes --interchange script
+ends 1 "Nothing signs yet" "${restore[@]}" password.txt --yes --interchange script
 mv restored abandoned
 consigner init restore --dir abandoned --to restored
 
-$runner "${restore[@]}" password.txt --yes
+rm ssh-commands
+$runner "${restore[@]}" password.txt --yes --user ops
+if grep ^root@ ssh-commands; then exit 1; fi
 ssh root@10.0.0.3 '! systemctl is-active consigner'
 ssh root@10.0.0.2 test ! -e /run/consigner-restore -a ! -e /var/lib/consigner-setup
-refuses 1 "consigner keys delete" "${restore[@]}" password.txt --yes --deleted "$PUBKEY"
-refuses 1 "Another cluster runs" sh cluster/join.sh --yes "${flags[@]}"
+ends 1 "consigner keys delete" "${restore[@]}" password.txt --yes --deleted "$PUBKEY"
+ends 1 "Another cluster runs" sh cluster/join.sh --yes "${flags[@]}"
 sign >restored.json
 ssh root@10.0.0.8 curl -fsS http://127.0.0.1:9900/api/v1/eth2/publicKeys >keys.json

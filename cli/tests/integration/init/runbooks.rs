@@ -2,9 +2,7 @@
 //! sidecar and through HAProxy.
 
 use super::beacon::{Beacon, assert_valid_exit};
-use super::machines::{
-    Machines, curl_for_a_signature, curl_through_haproxy, first_signature, unattended,
-};
+use super::machines::{Machines, curl_for_a_signature, curl_through_haproxy, first_signature};
 use super::site::assert_says;
 use consigner_rules::Network;
 use consigner_testkit::manual::{block, steps};
@@ -57,7 +55,7 @@ is_refused() {
 
 /// All commands of a job, in their order.
 fn commands(job: &str) -> String {
-    unattended(&String::from_iter(steps(job).into_iter().map(block)))
+    String::from_iter(steps(job).into_iter().map(block))
 }
 
 /// Runs commands while a validator client signs with its own copy of its folder. A duty that it
@@ -98,7 +96,7 @@ fn the_runbooks_lose_no_duty() {
         &commands("postgres"),
         &exit,
         "cp cluster/ca/nodes.pem first-ca.pem\n",
-        &commands("ca").replace("hand-out.sh\n", "hand-out.sh\ncp cluster/clients/validator/* client\n"),
+        &commands("ca").replace("apply --dir cluster\n", "apply --dir cluster\ncp cluster/clients/validator/* client\n"),
         "if curl -s --cacert first-ca.pem --cert client/cert.pem --key client/key.pem https://10.0.0.1:9000/upcheck; then
             exit 1
         fi
@@ -119,6 +117,9 @@ fn the_runbooks_lose_no_duty() {
         &format!("{{\n{}}} >explained\n", commands("duty")),
         &commands("backup"),
         &commands("members"),
+        "cmp cluster/admins/backup/profile.yaml /etc/consigner-backup/profile.yaml
+        cmp cluster/haproxy/haproxy.cfg /etc/haproxy/haproxy.cfg
+        ",
     ];
     let script = [
         IS_REFUSED,
@@ -186,13 +187,13 @@ fn a_threshold_key_exits_without_a_restart() {
         block("install: cluster"),
         "pids() { for n in 1 2 3 4; do ssh root@10.0.0.$n cat /run/consigner.pid; done; }
         pids >pids
-        for n in 1 2; do ssh root@10.0.0.$n 'echo log.level: info >>/etc/consigner/consigner.yaml'; done
         ",
         block("threshold: list"),
         &exit,
         "sed -i /exits/d cluster/shared.yaml
         consigner init update --dir cluster
-        sh cluster/hand-out.sh
+        for n in 1 2; do ssh root@10.0.0.$n 'echo log.level: info >>/etc/consigner/consigner.yaml'; done
+        sh cluster/hand-out.sh >edited
         if consigner keys exit --dir cluster --beacon-url $BEACON $PUBKEY --out exits --yes; then exit 1; fi
         ssh root@10.0.0.1 grep -q log.level /etc/consigner/consigner.yaml
         ssh root@10.0.0.3 cat /etc/consigner/consigner.yaml | cmp - cluster/node3/consigner.yaml
@@ -204,5 +205,6 @@ fn a_threshold_key_exits_without_a_restart() {
 
     assert_exited(&beacon);
     assert_says(&output, &["the validator may not exit"]);
-    assert!(!output.contains("only with --restart"), "{output}");
+    let edited = machines.site.read("edited");
+    assert_eq!(edited.matches("only with --restart").count(), 2, "{edited}");
 }

@@ -1,4 +1,4 @@
-//! `join.sh` and `restore.sh`: what they refuse, and that they may be killed at any step.
+//! `apply`, `join.sh` and `restore.sh`: what they refuse, and that they may be killed at any step.
 
 use super::machines::{Machines, curl_for_a_signature};
 use super::site::{Site, assert_says};
@@ -27,11 +27,12 @@ fn replace_and_restore(has_shares: bool, runner: &str) {
     let curl = curl_for_a_signature();
     let script = [
         &format!("has_shares={has_shares} runner={runner}\nsign() {{ {curl}; }}\n"),
-        block(if has_shares {
+        &block(if has_shares {
             "threshold: nodes"
         } else {
             "install: nodes"
-        }),
+        })
+        .replace("consigner apply", "$runner consigner apply"),
         block("install: cluster"),
         block("install: sign"),
         include_str!("replace-and-restore.sh"),
@@ -79,10 +80,6 @@ fn the_scripts_follow_the_machines_of_the_clients() {
         site.shell(". cluster/scripts/hosts.sh; echo $sidecars / $other_clients")
             .trim(),
         "two=y / one"
-    );
-    assert_says(
-        &site.read("cluster/hand-out.sh"),
-        &["ssh root@y sh two/install.sh --update"],
     );
     assert_says(
         &site.read("cluster/clients/one/profile.yaml"),

@@ -234,7 +234,7 @@ fn a_released_balancer_file_is_replaced_and_must_be_installed_again() {
         site.write(FILE, released);
         assert_says(
             &site.ends(0, UPDATE),
-            &["Install it again", "systemctl reload haproxy"],
+            &["Install it again", "consigner apply --dir cluster"],
         );
         assert_eq!(site.read(FILE), current);
     }
@@ -338,8 +338,9 @@ fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
 
         site.ends(0, &format!("{UPDATE} --retire leaked,first"));
 
+        site.ends(0, "init node --dir cluster b");
         assert_says(
-            &site.ends(0, "init node --dir cluster b"),
+            &site.ends(0, &format!("{UPDATE} --new-master-key")),
             &["--profile cluster/admins/second/profile.yaml"],
         );
 
@@ -397,7 +398,7 @@ fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
     for _repeated in 0..2 {
         assert_says(
             &site.ends(0, &format!("{UPDATE} --remove 3")),
-            &["cluster remove", "--id 3"],
+            &["consigner apply --dir cluster"],
         );
     }
 
@@ -538,8 +539,8 @@ fn an_administrator_with_a_limited_role_never_takes_the_operators_place() {
     site.ends(0, &format!("{UPDATE} --retire admin"));
 
     assert_says(
-        &site.read("cluster/hand-out.sh"),
-        &["--profile admins/second/profile.yaml"],
+        &site.ends(0, "init client --dir cluster another"),
+        &["--profile cluster/admins/second/profile.yaml"],
     );
     assert_says(
         &site.read("cluster/admin/policy.yaml"),
