@@ -71,17 +71,19 @@ impl Aws {
     async fn node(&self, image: Pcr, key_id: &str, region: &str) -> Node {
         let enclave = Enclave::start(self, image);
         let socket = enclave.dir.path().join("socket");
-        let mut stream = None;
-        until("the keyholder listens", async || {
-            stream = UnixStream::connect(&socket).await.ok();
-            stream.is_some()
+        let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
+        // It listens before it has found the primes of its RSA key, which takes a random time.
+        let mut attested = None;
+        until("the keyholder has started", async || {
+            if let Ok(stream) = UnixStream::connect(&socket).await {
+                attested = connection::secure_and_attest(stream, &node_key, None)
+                    .await
+                    .ok();
+            }
+            attested.is_some()
         })
         .await;
-
-        let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
-        let (stream, identity) = connection::secure_and_attest(stream.unwrap(), &node_key, None)
-            .await
-            .unwrap();
+        let (stream, identity) = attested.unwrap();
 
         let endpoint = Some(format!("https://{}", self.kms.address));
         let aws = AwsConfig {
