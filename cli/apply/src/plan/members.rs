@@ -35,8 +35,14 @@ impl Planner<'_> {
         }
 
         for (node, founder) in goal.nodes.iter().zip(founders) {
-            // A silent node may belong to the cluster that an interrupted run has formed.
-            if goal.formation != Formation::Forming || founder == Founder::Waiting {
+            let needs_install = if founder == Founder::Waiting {
+                self.found(node.id)
+                    .is_some_and(|it| self.has_news(node.id, it))
+            } else {
+                // A silent node may belong to the cluster that an interrupted run has formed.
+                goal.formation != Formation::Forming
+            };
+            if needs_install {
                 self.prepare_host(node.id)?;
                 self.install(node.id);
             }

@@ -19,11 +19,9 @@ impl<'a> Planner<'a> {
     /// A node that cannot start comes first, because the other steps may need it.
     pub(super) fn mend_failing_nodes(&mut self) {
         for (id, found) in self.unsettled_nodes() {
-            let has_news = self.needs_restart(id, found)
-                || !self.differences(id, found).at_once.files.is_empty();
             if self.orders.scope != Scope::Files
                 && self.is_down(id, found)
-                && has_news
+                && self.has_news(id, found)
                 && self.may_be_member(id)
             {
                 self.push_restart(id, found, Some(Waiver::IsDown));
@@ -183,6 +181,10 @@ impl<'a> Planner<'a> {
 
     fn differences(&self, id: u64, found: &Found) -> Differences {
         Differences::between(&self.goal.targets[&Service::Node(id)], found)
+    }
+
+    pub(super) fn has_news(&self, id: u64, found: &Found) -> bool {
+        self.needs_restart(id, found) || !self.differences(id, found).at_once.files.is_empty()
     }
 
     fn needs_restart(&self, id: u64, found: &Found) -> bool {

@@ -129,8 +129,10 @@ enable)
     sync -f /etc
     ;;
 restart)
-    drop_unused_credential
-    systemctl daemon-reload
+    if [ "$unit" = consigner ]; then
+        drop_unused_credential
+        systemctl daemon-reload
+    fi
     # A further unit comes second, because a node needs its keyholder until it has stopped.
     [ $# = 0 ] || systemctl --quiet is-active "$1" || shift
     systemctl restart "$unit" "$@"
