@@ -500,7 +500,7 @@ impl Steps<'_> {
         let names = Vec::from_iter(self.plan.threshold_admins().into_iter().cloned());
         output::line(&format!(
             "\nWho may import and delete threshold keys does not follow the policy. The hosts learn the new list ({})\n\
-             only when the nodes restart with their new folders.",
+             only when you hand out the folders and restart the nodes.",
             names.join(", ")
         ));
     }

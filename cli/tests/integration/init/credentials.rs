@@ -108,7 +108,7 @@ fn a_step_out_of_order_is_refused_and_an_interrupted_one_is_finished() {
     site.ends(0, &format!("{RENEW} --add-ca nodes"));
     assert_says(
         &site.ends(2, &format!("{RENEW} --switch-ca nodes")),
-        &["are not handed out yet", "cluster/hand-out.sh"],
+        &["are not handed out yet", "consigner apply --dir cluster"],
     );
 
     hand_out(&site, "--add-ca nodes");

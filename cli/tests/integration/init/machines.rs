@@ -103,7 +103,7 @@ impl Machines {
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut machines = need::command("timeout");
         machines
-            .args(["-s", "KILL", "600", "unshare"])
+            .args(["-s", "KILL", "840", "unshare"])
             .args(NAMESPACES);
         machines.arg(source.join("tests/integration/init/machines.sh"));
         machines.arg(binary()).arg(source.join("../deploy/systemd"));

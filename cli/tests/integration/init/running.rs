@@ -187,7 +187,7 @@ async fn a_running_node_serves_renewed_certificates() {
         .iter()
         .filter(|(name, file)| before[*name] != **file)
         .map(|(name, _)| name.rsplit('/').next().unwrap());
-    let certificates = "cert.pem identity.p12 cert.pem identity.p12 cert.pem health.pem node1-api.pem node1-peer.pem";
+    let certificates = "cert.pem identity.p12 cert.pem identity.p12 revisions cert.pem health.pem node1-api.pem node1-peer.pem";
     assert_eq!(changed.collect::<Vec<_>>().join(" "), certificates);
     assert_ne!(site.shell(serial), first_serial);
 
@@ -268,12 +268,12 @@ async fn the_operators_own_ca_signs_the_requests() {
         );
         assert_says(
             &site.ends(0, "init collect --dir cluster"),
-            &["cluster init"],
+            &["Install the cluster"],
         );
         assert!(
             !site
                 .ends(0, "init collect --dir cluster")
-                .contains("cluster init"),
+                .contains("Install the cluster"),
             "a renewal starts no nodes"
         );
         site.shell("cd cluster/clients/validator; openssl verify -CAfile ca.pem -untrusted cert.pem cert.pem");

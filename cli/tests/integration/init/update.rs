@@ -414,7 +414,7 @@ fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
     assert_says(&site.ends(0, "init renew --dir cluster"), &["8 of 8"]);
     assert_says(
         &site.ends(0, "init node --dir cluster c"),
-        &["cluster add --id 4"],
+        &["Wrote cluster/node4"],
     );
 }
 
@@ -436,10 +436,11 @@ fn a_restored_directory_keeps_the_credentials_and_nothing_of_the_old_cluster() {
     );
 
     let differences = site.shell(
-        "LC_ALL=C diff -rq cluster restored | grep -v consigner.yaml | cut -d' ' -f2- || true",
+        "LC_ALL=C diff -rq cluster restored | grep -v -e consigner.yaml -e /revisions | cut -d' ' -f2- || true",
     );
     let expected =
         "cluster/clients/validator/profile.yaml and restored/clients/validator/profile.yaml differ
+in cluster: formation
 cluster/haproxy/haproxy.cfg and restored/haproxy/haproxy.cfg differ
 in cluster/node1: data
 in cluster/node2: join-token

@@ -272,7 +272,7 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
     let [key, other, _] = cluster.keys();
     cluster.kill("node4");
     cluster
-        .until_status_says("NEW_ID`. Then run `consigner keys repair`")
+        .until_status_says("Give `apply` the keystores")
         .await;
     let target = cluster.until_votes(key).await;
 
