@@ -56,7 +56,8 @@ impl Found {
     /// Reads the output of the task `survey`. Other lines come from the login's shell.
     pub fn parse(output: &str) -> Result<Self> {
         let mut found = Self::default();
-        let (mut state, mut is_enabled) = ("", false);
+        let mut state = "";
+        let mut is_enabled = false;
         for line in output.lines().filter_map(|line| line.strip_prefix("fact ")) {
             let (name, value) = line.split_once(' ').unwrap_or((line, ""));
             let (first, rest) = value.split_once(' ').unwrap_or((value, ""));

@@ -39,6 +39,7 @@ const IN_TURN: [&str; 5] = [
 
 /// Holds a lock until its input ends or is silent for a minute, so no lock outlives its run.
 const HOLD_LOCK: &str = r#"exec 9>/run/consigner-apply.lock; echo; flock --timeout 3 9 || exec echo taken; echo locked; while timeout 60 sh -c "read -r _" 9>&-; do :; done"#;
+/// Well within the minute after which a host gives the lock up.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 const SSH_OPTIONS: [&str; 4] = [
@@ -139,7 +140,8 @@ impl Login {
         limit: Duration,
     ) -> Result<String> {
         let (mut child, mut pipe) = self.start(host, words).await?;
-        let (output, errors) = (child.stdout.take(), child.stderr.take());
+        let output = child.stdout.take();
+        let errors = child.stderr.take();
         let write = async move {
             // A command that fails early reads nothing, and its own message says more.
             let _broken_pipe = pipe.write_all(input).await;

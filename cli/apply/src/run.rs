@@ -154,6 +154,7 @@ impl Run<'_> {
             }
         }
 
+        // A refusal must not be reported with the steps of the plan before it.
         self.outcome.rest = Plan::default();
         self.outcome.rest = plan::plan(goal, &self.orders, &facts)?;
         Ok(facts)

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+/// The cluster is polled, because nodes do not announce that they are ready.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a node that runs may take to serve, as after the restart by a run that was killed.

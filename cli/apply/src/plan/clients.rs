@@ -80,7 +80,8 @@ impl Planner<'_> {
         self.copy_files(service, found);
 
         if needs_start {
-            let (service, is_running) = (service.clone(), found.state == State::Running);
+            let service = service.clone();
+            let is_running = found.state == State::Running;
             self.on(
                 host,
                 Action::StartSidecar {

@@ -82,7 +82,8 @@ impl Planner<'_> {
     }
 
     fn check_revision(&self, service: &Service, target: &Target, found: &Found) -> Verdict {
-        let (ours, revisions) = (&self.goal.cluster, &self.goal.revisions);
+        let ours = &self.goal.cluster;
+        let revisions = &self.goal.revisions;
         let evidence = match found.revision(service) {
             Some(it) if it.cluster == *ours && !revisions.contains(&it) => {
                 Some(format!("revision {} of another copy", it.number))

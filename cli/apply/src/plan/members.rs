@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 impl Planner<'_> {
     /// Returns whether the plan forms a cluster.
     pub(super) fn form_cluster(&mut self) -> Result<bool, Refusal> {
-        let (goal, cluster) = (self.goal, &self.facts.cluster);
+        let goal = self.goal;
+        let cluster = &self.facts.cluster;
         if self.orders.scope != Scope::All {
             return Ok(false);
         }
@@ -205,7 +206,9 @@ impl Planner<'_> {
 
     /// A member that the directory merely lacks is never removed.
     fn check_members(&self) -> Verdict {
-        let (goal, members, dir) = (self.goal, &self.facts.cluster.members, &self.dir);
+        let goal = self.goal;
+        let members = &self.facts.cluster.members;
+        let dir = &self.dir;
         let is_unknown = |id: &&u64| goal.node(**id).is_none() && !goal.dismissed.contains_key(id);
         if let Some(id) = members.keys().find(is_unknown)
             && self.orders.scope == Scope::All
@@ -325,7 +328,8 @@ impl Planner<'_> {
     }
 
     fn start_newcomer(&mut self, node: &Node) -> Verdict {
-        let (id, cluster) = (node.id, &self.facts.cluster);
+        let id = node.id;
+        let cluster = &self.facts.cluster;
         if cluster.members.contains_key(&id) {
             // A learner has had a disk, so it is never installed again.
             if !cluster.answering.contains(&id) && !self.capacity.ready.contains(&id) {
@@ -365,7 +369,8 @@ impl Planner<'_> {
     }
 
     fn prepare_host(&mut self, id: u64) -> Verdict {
-        let (service, host) = (Service::Node(id), self.goal.host_of(id));
+        let service = Service::Node(id);
+        let host = self.goal.host_of(id);
         match &self.facts.services[&service] {
             Err(error) => refuse(format!(
                 "node {id} cannot be installed on {host}: {error}. {}",

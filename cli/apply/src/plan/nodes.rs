@@ -39,7 +39,8 @@ impl<'a> Planner<'a> {
             if is_there || self.settled.contains(&id) {
                 continue;
             }
-            let (host, dir) = (self.goal.host_of(id), &self.dir);
+            let host = self.goal.host_of(id);
+            let dir = &self.dir;
             let if_new = if self.orders.scope.has_joins() {
                 ""
             } else {
@@ -134,7 +135,8 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn report_health(&mut self) {
-        let (cluster, dir) = (&self.facts.cluster, &self.dir);
+        let cluster = &self.facts.cluster;
+        let dir = &self.dir;
         if cluster.leader.is_none() && !self.has_step(|it| *it == Action::Form) {
             self.plan.left.push(self.why_no_leader());
         }

@@ -24,6 +24,7 @@ pub(super) async fn main(args: &StatusArgs, client: &ClusterClient) -> CommandRe
         if obstacle.is_none() || Instant::now() >= deadline {
             break obstacle.map(|it| it.to_string());
         }
+        // Nodes do not announce that they are ready.
         tokio::time::sleep(POLL_INTERVAL).await;
     };
 

@@ -19,7 +19,8 @@ fn orders() -> Orders {
 }
 
 fn installed(size: u64, has_shares: bool) -> (World, Directory) {
-    let (mut world, mut directory) = (World::default(), Directory::new(size));
+    let mut world = World::default();
+    let mut directory = Directory::new(size);
     world.apply(&mut directory, &orders()).unwrap();
     world.holders = has_shares.then(|| world.voters.clone());
     (world, directory)
@@ -220,7 +221,8 @@ fn after_any_accidents_a_run_converges_or_says_why_not() {
 
 fn live(rng: &mut Rng) -> &'static str {
     let has_shares = rng.bool();
-    let (mut world, mut directory) = (World::default(), Directory::new(rng.u64(3..=5)));
+    let mut world = World::default();
+    let mut directory = Directory::new(rng.u64(3..=5));
     let mut safe = directory.copy();
 
     for _ in 0..EVENTS {
