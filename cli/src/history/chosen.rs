@@ -56,28 +56,46 @@ impl KeysArgs {
 pub(crate) fn read_key_list(file: &Path) -> Result<Vec<PublicKey>, String> {
     let text = text::read(file, LIST_BYTES_MAX)
         .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-    // Also accepts a spreadsheet column, or the JSON array of `publicKeys`.
-    let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
+    let is_array = lines.clone().flat_map(str::chars).next() == Some('[');
 
     let mut keys = Vec::new();
-    for (line, number) in text.lines().flat_map(|line| line.split('\r')).zip(1..) {
-        let words = line
-            .split('#')
-            .next()
-            .unwrap_or_default()
-            .split(is_separator);
-        for word in words.filter(|word| !word.is_empty()) {
-            // Do not include the word in the error: a file passed by mistake may hold secrets.
-            keys.push(word.parse().map_err(|error| {
-                format!(
-                    "{}:{number}: no public key: {error}; start comments with #",
-                    file.display()
-                )
-            })?);
-        }
+    for (line, number) in lines.zip(1..) {
+        // Do not include the line in the error: a file passed by mistake may hold secrets.
+        keys.extend(parse_line(line, is_array).map_err(|reason| {
+            format!(
+                "{}:{number}: {reason}; write one key on each line, and start comments with #",
+                file.display()
+            )
+        })?);
     }
 
     Ok(keys)
+}
+
+/// Also accepts a spreadsheet column, or the JSON array of `publicKeys`. But their punctuation marks
+/// comments in other formats, and a key that was meant to be left out must never be selected.
+fn parse_line(line: &str, is_array: bool) -> Result<Vec<PublicKey>, String> {
+    let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
+    let words = line.split(is_separator).filter(|word| !word.is_empty());
+    let keys: Result<Vec<PublicKey>, _> = words.map(str::parse).collect();
+    let keys = keys.map_err(|error| format!("no public key: {error}"))?;
+    if keys.is_empty() {
+        return Ok(keys);
+    }
+
+    let (up_to_last_key, rest) = line.split_at(line.trim_end_matches(is_separator).len());
+    let may_begin_comment = |mark: &char| match mark {
+        ';' => true,
+        '[' | ']' => !is_array,
+        '"' | '\'' => !rest.contains(*mark) || line.matches(*mark).count() % 2 == 1,
+        _ => false,
+    };
+    match up_to_last_key.chars().find(may_begin_comment) {
+        Some(mark) => Err(format!("the key after {mark} may be meant as a comment")),
+        None => Ok(keys),
+    }
 }
 
 #[cfg(test)]
@@ -105,6 +123,31 @@ mod tests {
     }
 
     #[test]
+    fn a_key_that_may_be_commented_out_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for line in [
+            ";KEY",
+            " ;; KEY",
+            ";\"KEY\"",
+            "KEY ; KEY",
+            "'KEY",
+            "''KEY",
+            "\" KEY",
+            "\"\"KEY\"",
+            "[KEY]",
+            "//KEY",
+            "-KEY",
+            "KEY stays",
+        ] {
+            let text = format!("KEY\n{line}\n").replace("KEY", &PublicKey([7; 48]).to_string());
+            std::fs::write(&file, text).unwrap();
+
+            let error = read_key_list(file.path()).expect_err(line);
+            assert!(error.contains(":2: ") && !error.contains("0707"), "{error}");
+        }
+    }
+
+    #[test]
     fn a_list_is_read_as_spreadsheets_and_the_api_write_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let keys = [PublicKey([7; 48]), PublicKey([8; 48])];
@@ -115,6 +158,8 @@ mod tests {
             .collect();
         let texts = [
             format!("\"{one}\";\r\n;\r\n\"{two}\";"),
+            format!("{one}, {two}"),
+            format!("# all\n[\n  '{one}',\n  '{two}'\n]"),
             format!("{one} # a\r{two}"),
             format!("[\"{one}\",\"{two}\"]"),
         ];
