@@ -2,6 +2,7 @@
 //! `consigner init` or `dev`.
 
 use crate::exit::{CommandResult, usage};
+use crate::stand_in::mode::Mode;
 use crate::{init, output};
 use clap::Args;
 use consigner_api::wire::InitMember;
@@ -9,7 +10,7 @@ use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
-use consigner_node::config::profile::Profile;
+use consigner_node::config::profile::{Profile, beacon_urls_in};
 use std::path::PathBuf;
 
 /// Flags of every command that talks to a cluster.
@@ -64,7 +65,7 @@ impl AccessArgs {
             return true;
         }
 
-        match self.resolve_profile(true) {
+        match self.specified_profile(true) {
             Ok(profile) => !profile.endpoints.is_empty(),
             Err(_) => true,
         }
@@ -137,7 +138,40 @@ impl AccessArgs {
         Ok(self.resolve_profile(true)?.enclave)
     }
 
+    /// The standing beacon nodes; none for a development cluster. Those of the environment count
+    /// even beside a named profile, because each is checked against the cluster's chain.
+    pub(super) fn beacon_urls(&self) -> CommandResult<Vec<String>> {
+        if self.is_dev_directory() {
+            return Ok(Vec::new());
+        }
+
+        let mut urls = self.resolve_profile(true)?.beacon_urls;
+        for url in beacon_urls_in(&|name| std::env::var(name).ok()) {
+            if !urls.contains(&url) {
+                urls.push(url);
+            }
+        }
+        Ok(urls)
+    }
+
+    /// In a stand-in's container, the commands that messages advise work as they are written.
     fn resolve_profile(&self, use_default: bool) -> CommandResult<Profile> {
+        let profile = self.specified_profile(use_default)?;
+        if !use_default || !profile.endpoints.is_empty() || self.flags_specify_cluster() {
+            return Ok(profile);
+        }
+        let Some(stand_in) = Mode::read()? else {
+            return Ok(profile);
+        };
+
+        let volume = Self {
+            dir: Some(stand_in.cluster()),
+            ..self.clone()
+        };
+        volume.specified_profile(use_default)
+    }
+
+    fn specified_profile(&self, use_default: bool) -> CommandResult<Profile> {
         let Self {
             endpoint: endpoints,
             ca,

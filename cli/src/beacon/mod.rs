@@ -1,28 +1,43 @@
-//! What a command learns from the chain before it sets or corrects a floor. Only commands call a
+//! Which beacon nodes a command asks before it starts a key or sets a floor. Only commands call a
 //! beacon node; nodes never do.
+//!
+//! The *standing* ones come from the profile and from `CONSIGNER_BEACON_URL`. They can only stop a
+//! command, so one answer is enough. The *explicit* ones of `--beacon-url` take their place. Those
+//! also give a floor its source, so all of them must answer.
 
+mod chain;
 pub(crate) mod exits;
+mod live;
 mod node;
+pub(crate) mod url;
 
-use crate::access::answered_at;
+pub(crate) use live::FormerSigner;
+
+use crate::access::AccessArgs;
+use crate::exit::CommandResult;
 use crate::output;
+use chain::Chain;
 use clap::Args;
-use consigner_api::wire::{ClusterStatus, Marks, path};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::time::{now_ms, unix_ms};
-use consigner_client::records::{self, KeySelection};
-use consigner_client::{ClusterClient, QUICK_TIMEOUT};
-use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
-use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
-use consigner_rules::command::Floor;
-use consigner_rules::threshold::census::confirmed;
-use consigner_rules::threshold::command::confirmed_marks;
-use consigner_rules::timeline::stalled_at;
-use consigner_rules::{Epoch, HistoryImport, PublicKey, Root};
+use consigner_client::ClusterClient;
+use consigner_rules::{Epoch, PublicKey};
+use futures::future::join_all;
+use live::LiveKeys;
 use node::BeaconNode;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use tokio::sync::OnceCell;
+
+/// Why one live key stops a whole command.
+pub(crate) const ANOTHER_SIGNER_RUNS: &str = "another signer still runs. It may have the other keys too, because beacon nodes \
+     do not see every live validator";
+
+pub(crate) const HOW_TO_NAME: &str =
+    "name yours once with `consigner init update --beacon-url`, or in CONSIGNER_BEACON_URL";
+
+const UNCHECKED: &str = "could not check whether these keys sign elsewhere. If you are sure that they \
+     do not, pass --skip-beacon-check";
 
 /// The flags that give the justified epoch by hand.
 #[derive(Debug, Clone, Copy, Args)]
@@ -38,282 +53,199 @@ pub(crate) struct JustifiedArgs {
 }
 
 /// The flags that ask the chain.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct BeaconArgs {
-    /// Your beacon nodes (comma-separated). They give the justified epoch, confirm the cluster's
-    /// network and clock, and may show a key that signs elsewhere, which stops the command
+    /// Your beacon nodes (comma-separated), instead of those that `init` or CONSIGNER_BEACON_URL
+    /// names. Like those, they stop the command if a key signs elsewhere. These also give the
+    /// justified epoch, and must all answer
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     beacon_url: Vec<String>,
     /// Go on with keys that were live in an epoch that their history lacks; confirms that their
     /// other signer is stopped
-    #[arg(long, requires = "beacon_url")]
+    #[arg(long)]
     allow_live_keys: bool,
+    /// Do not ask beacon nodes whether the keys sign elsewhere; for when none of them answers
+    #[arg(long)]
+    skip_beacon_check: bool,
 }
 
 impl BeaconArgs {
-    /// Checks that the beacon nodes follow the cluster's chain; `None` if none was named.
-    pub(crate) async fn connect(&self, client: &ClusterClient) -> Result<Option<Chain>> {
-        if self.beacon_url.is_empty() {
+    /// Checks the explicit beacon nodes. The standing ones are not called until a key needs them.
+    pub(crate) async fn connect(
+        &self,
+        access: &AccessArgs,
+        client: &ClusterClient,
+    ) -> CommandResult<Beacons> {
+        let mut beacons = Beacons {
+            cluster: client.clone(),
+            chain: OnceCell::new(),
+            explicit: Vec::new(),
+            standing: RefCell::new(access.beacon_urls()?),
+            allow_live_keys: self.allow_live_keys,
+            skips_check: self.skip_beacon_check,
+            has_said_unchecked: Cell::new(false),
+        };
+        for url in &self.beacon_url {
+            beacons
+                .add_explicit(url)
+                .await
+                .context("nothing was changed")?;
+        }
+        Ok(beacons)
+    }
+}
+
+/// The beacon nodes of one command, which may be none.
+pub(crate) struct Beacons {
+    cluster: ClusterClient,
+    chain: OnceCell<Chain>,
+    explicit: Vec<BeaconNode>,
+    /// One that fails beside one that answers is dropped, so that it does not delay every batch.
+    standing: RefCell<Vec<String>>,
+    pub(crate) allow_live_keys: bool,
+    skips_check: bool,
+    has_said_unchecked: Cell<bool>,
+}
+
+impl Beacons {
+    async fn chain(&self) -> Result<&Chain> {
+        self.chain
+            .get_or_try_init(|| Chain::of(&self.cluster))
+            .await
+    }
+
+    async fn add_explicit(&mut self, url: &str) -> Result<()> {
+        let node = BeaconNode::new(url)?;
+        self.chain().await?.check(&node).await?;
+        self.explicit.push(node);
+        Ok(())
+    }
+
+    pub(crate) const fn are_explicit(&self) -> bool {
+        !self.explicit.is_empty()
+    }
+
+    /// The source for a floor that is set now, if explicit beacon nodes give one.
+    pub(crate) async fn justified(&self) -> Result<Option<Epoch>> {
+        if !self.are_explicit() {
             return Ok(None);
         }
-
-        let nodes = self.beacon_url.iter().map(|url| BeaconNode::new(url));
-        let nodes = nodes.collect::<Result<Vec<_>>>()?;
-        let (root, clock, cluster_ahead_ms) = read_cluster(client).await?;
-        let chain = Chain {
-            nodes,
-            cluster: client.clone(),
-            clock,
-            cluster_ahead_ms,
-            allow_live_keys: self.allow_live_keys,
-        };
-
-        for node in &chain.nodes {
-            node.check_network(Some(root), Some(clock)).await?;
-            chain.head_epoch(node).await?;
-        }
-        Ok(Some(chain))
-    }
-}
-
-/// The cluster's genesis validators root and slot clock, and how far the node that answers is ahead
-/// of this machine's clock.
-async fn read_cluster(client: &ClusterClient) -> Result<(Root, SlotClock, i64)> {
-    let answer = client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
-    // The header has whole seconds, so a smaller difference means nothing.
-    let ahead_ms = answered_at(&answer)
-        .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())
-        .filter(|ahead_ms| ahead_ms.abs() > 1_000)
-        // No single node is trusted then, and the holders check this machine's clock.
-        .filter(|_| !client.has_threshold_keys());
-
-    let status: ClusterStatus = answer.json()?;
-    let network = status
-        .reports()
-        .find_map(|node| node.description.network.as_ref());
-    let known = network.and_then(|network| network.genesis_validators_root().zip(network.clock()));
-    let (root, clock) = known.context(
-        "the cluster does not report its genesis time, so no beacon node can be compared with it: \
-         set genesis-time on its nodes",
-    )?;
-    let clock = match client.holders()? {
-        Some(holders) => {
-            let answers = holders.inspect(&[], false).await;
-            match Vec::from_iter(answers.received().map(|it| it.holder.clock)).as_slice() {
-                // As on a restored cluster's first node. Then no other holder gets an order either.
-                [] | [_] => clock,
-                clocks => confirmed(&Vec::from_iter(clocks.iter().flatten().copied()))
-                    .context("no two holders agree on the chain's clock: correct network and genesis-time on the nodes")?,
-            }
-        }
-        None => clock,
-    };
-    Ok((root, clock, ahead_ms.unwrap_or(0)))
-}
-
-/// Beacon nodes that follow the cluster's chain.
-pub(crate) struct Chain {
-    nodes: Vec<BeaconNode>,
-    cluster: ClusterClient,
-    clock: SlotClock,
-    cluster_ahead_ms: i64,
-    pub(crate) allow_live_keys: bool,
-}
-
-/// Why one live key stops a whole command.
-pub(crate) const ANOTHER_SIGNER_RUNS: &str = "another signer still runs. It may have the other keys too, because beacon nodes \
-     do not see every live validator";
-
-/// Keys that were live, each with the last epoch in which it was.
-pub(crate) type LiveKeys = BTreeMap<PublicKey, Epoch>;
-
-impl Chain {
-    /// The time by the cluster's clock.
-    fn now_ms(&self) -> u64 {
-        now_ms().saturating_add_signed(self.cluster_ahead_ms)
+        Ok(Some(self.chain().await?.justified(&self.explicit).await?))
     }
 
-    /// The epoch of the node's head. Fails unless the node is synced, and at the cluster's slot.
-    async fn head_epoch(&self, node: &BeaconNode) -> Result<Epoch> {
-        let asked_at_ms = self.now_ms();
-        let status = node.synced_head().await?;
-
-        // Some beacon nodes report no distance while they count as synced, so missed slots make
-        // them seem behind.
-        let slot = status.head_slot.saturating_add(status.sync_distance);
-        let earliest_ms = asked_at_ms.saturating_sub(CLOCKS_APART_MAX_MS);
-        let earliest =
-            (self.clock.slot_at(earliest_ms)).saturating_sub(self.clock.slots_per_epoch());
-        let latest = self.clock.slot_at(self.now_ms() + CLOCKS_APART_MAX_MS);
-        if !(earliest..=latest).contains(&slot) {
-            bail!(
-                "{} is at slot {slot}, but the cluster's clock shows slot {}: set the clocks, and \
-                 check that the beacon node is synced",
-                node.name(),
-                self.clock.slot_at(asked_at_ms)
-            );
-        }
-
-        // An old head has an old justified epoch, which would be taken for a stall.
-        if status.head_slot < earliest {
-            bail!(
-                "the head of {} is {} slots old: wait until it has caught up, or name another. If \
-                 the whole chain has no blocks, leave out --beacon-url and give --justified-epoch",
-                node.name(),
-                status.sync_distance
-            );
-        }
-
-        Ok(status.head_slot / self.clock.slots_per_epoch())
-    }
-
-    /// The highest epoch that any of the beacon nodes has justified, and whether that shows a
-    /// stall.
-    async fn highest_justified(&self) -> Result<(Epoch, bool)> {
-        let mut justified = 0;
-        for node in &self.nodes {
-            justified = justified.max(node.justified().await?);
-        }
-
-        let current_epoch = self.clock.epoch_at(self.now_ms());
-        Ok((
-            justified,
-            stalled_at([(justified, current_epoch)]).is_some(),
-        ))
-    }
-
-    /// The justified epoch, if the chain has stalled.
+    /// The justified epoch, if explicit beacon nodes show that the chain has stalled.
     pub(crate) async fn stalled_at(&self) -> Result<Option<Epoch>> {
-        let (justified, is_stalled) = self.highest_justified().await?;
-        Ok(is_stalled.then_some(justified))
+        if !self.are_explicit() {
+            return Ok(None);
+        }
+        self.chain().await?.stalled_at(&self.explicit).await
     }
 
-    /// The source for a floor that is set now.
-    pub(crate) async fn justified(&self) -> Result<Epoch> {
-        let (justified, is_stalled) = self.highest_justified().await?;
-        if is_stalled {
-            return Ok(justified);
+    const fn is_check_waived(&self) -> bool {
+        self.allow_live_keys || self.skips_check
+    }
+
+    /// Whether [`Self::live_keys`] asks anybody.
+    pub(crate) fn can_check(&self) -> bool {
+        !self.is_check_waived() && (self.are_explicit() || !self.standing.borrow().is_empty())
+    }
+
+    /// Says once that nobody is asked.
+    pub(crate) fn note_unchecked(&self) {
+        if self.has_said_unchecked.replace(true) {
+            return;
         }
 
-        // The head's state lags the votes until an epoch has its first block. So on a healthy
-        // chain, keep the source that a floor has by default.
-        let now_ms = self.now_ms();
-        let by_clock = Floor::covering(self.clock, now_ms).unwrap_or_default();
-        Ok(justified.max(by_clock.source.min(self.clock.epoch_at(now_ms))))
+        let note = "note: did not check whether these keys sign elsewhere";
+        if self.is_check_waived() {
+            output::stderr_line(note);
+        } else {
+            output::stderr_line(&format!("{note}. That takes a beacon node: {HOW_TO_NAME}"));
+        }
     }
 
-    /// The keys that were live in this epoch or the last, which is as far back as beacon nodes
-    /// know. Read histories only after this call, so that they cover all that it has seen.
+    /// Those of the keys that were live lately. Read histories only after this call, so that they
+    /// cover all that it has seen.
     pub(crate) async fn live_keys(&self, keys: &[PublicKey]) -> Result<LiveKeys> {
-        let mut live_keys = LiveKeys::new();
-        if self.allow_live_keys {
-            return Ok(live_keys);
+        let mut live = LiveKeys::default();
+        if keys.is_empty() {
+            return Ok(live);
+        }
+        if !self.can_check() {
+            self.note_unchecked();
+            return Ok(live);
         }
 
-        for node in &self.nodes {
-            let keys_by_index = node.indices(keys).await?;
-            if let unknown @ 1.. = keys.len().saturating_sub(keys_by_index.len()) {
-                output::stderr_line(&format!(
-                    "{} knows no deposit for {unknown} of these {} keys",
-                    node.name(),
-                    keys.len()
-                ));
-            }
-
-            let indices = Vec::from_iter(keys_by_index.keys().copied());
-            let began_in = self.clock.epoch_at(self.now_ms());
-            let mut live = self.live_indices(node, &indices).await;
-            // A beacon node refuses the last epoch as soon as that is no longer the last.
-            if live.is_err() && self.clock.epoch_at(self.now_ms() + CLOCKS_APART_MAX_MS) > began_in
-            {
-                // Its clock may be a little ahead. Until ours agrees, we would ask for the same epoch.
-                let next_ms = self.clock.epoch_start_ms(began_in + 1);
-                tokio::time::sleep(Duration::from_millis(next_ms.saturating_sub(self.now_ms())))
-                    .await;
-                live = self.live_indices(node, &indices).await;
-            }
-
-            for (index, epoch) in live? {
-                if let Some(key) = keys_by_index.get(&index) {
-                    let newest = live_keys.entry(*key).or_default();
-                    *newest = epoch.max(*newest);
-                }
-            }
+        let chain = self.chain().await.context(UNCHECKED)?;
+        for node in &self.explicit {
+            live.ask(chain, node, keys).await?;
         }
-        Ok(live_keys)
-    }
-
-    async fn live_indices(&self, node: &BeaconNode, indices: &[u64]) -> Result<Vec<(u64, Epoch)>> {
-        // Some beacon nodes refuse an epoch that their head has not reached.
-        let head_epoch = self.head_epoch(node).await?;
-        let current_epoch = self.clock.epoch_at(self.now_ms());
-        let last_epoch = current_epoch.saturating_sub(1);
-
-        let mut live = Vec::new();
-        for epoch in last_epoch..=head_epoch.clamp(last_epoch, current_epoch) {
-            let found = node.live(indices, epoch).await.context(
-                "could not learn which keys are live. Repeat the command; Nimbus answers only two \
-                 epochs after its start. Teku needs --beacon-liveness-tracking-enabled, and Grandine \
-                 --track-liveness",
-            )?;
-            live.extend(found.into_iter().map(|index| (index, epoch)));
+        // Before genesis nobody is live, and beacon nodes need not answer.
+        if !self.are_explicit() && chain.clock.has_begun(chain.now_ms()) {
+            self.ask_standing(chain, keys, &mut live).await?;
         }
         Ok(live)
     }
 
-    /// Those of the `live` keys whose epoch is neither in these histories nor in the cluster's
-    /// records, each with the reason to refuse it. Floors are no records.
+    async fn ask_standing(
+        &self,
+        chain: &Chain,
+        keys: &[PublicKey],
+        live: &mut LiveKeys,
+    ) -> Result<()> {
+        let mut ask = async |url: &str| {
+            let node = BeaconNode::new(url)?;
+            chain.check(&node).await?;
+            live.ask(chain, &node, keys).await
+        };
+
+        let urls = self.standing.borrow().clone();
+        let mut answered = Vec::new();
+        for url in urls {
+            match ask(&url).await {
+                Ok(()) => answered.push(url),
+                Err(error) => output::stderr_line(&format!("warning: {error}")),
+            }
+        }
+
+        if answered.is_empty() {
+            if !live.is_empty() {
+                output::stderr_line(
+                    "warning: an incomplete answer shows that some of these keys are live",
+                );
+            }
+            bail!("no beacon node gave an answer, so the command {UNCHECKED}");
+        }
+        self.standing.replace(answered);
+        Ok(())
+    }
+
+    /// Those of the `live` keys that neither their former signer's records nor the cluster's explain,
+    /// each with the reason to refuse it.
     pub(crate) async fn signing_elsewhere(
         &self,
         mut live: LiveKeys,
-        histories: impl IntoIterator<Item = HistoryImport>,
+        former: FormerSigner,
     ) -> Result<BTreeMap<PublicKey, String>> {
-        let explain = |live: &mut LiveKeys, key, slot: Option<u64>, target: Option<Epoch>| {
-            let last_signed = target.max(slot.map(|slot| slot / self.clock.slots_per_epoch()));
-            if live.get(&key).copied() <= last_signed {
-                live.remove(&key);
-            }
-        };
-
-        for history in histories {
-            let slot = history.block.map(|block| block.slot);
-            let target = history.attestation.map(|vote| vote.max_target_epoch);
-            explain(&mut live, history.public_key, slot, target);
+        if live.is_empty() {
+            return Ok(BTreeMap::new());
         }
 
-        if let Some(holders) = self.cluster.holders()? {
-            // Any member can put a record into the log.
-            for batch in Vec::from_iter(live.keys().copied()).chunks(ORDER_KEYS_MAX) {
-                let answers = holders.inspect(batch, false).await;
-                answers.at_least(2)?;
-                for (index, key) in batch.iter().enumerate() {
-                    let (slot, target) = confirmed_marks(&answers.reports(index));
-                    explain(&mut live, *key, slot, target);
-                }
-            }
-        } else if !live.is_empty() {
-            let selection = KeySelection::These(live.keys().copied().collect());
-            for validator in records::watermarks(&self.cluster, &selection).await?.data {
-                let Marks {
-                    slot, target_epoch, ..
-                } = validator.floor.map_or(validator.marks, |it| it.recorded);
-                let number = |text: Option<String>| text?.parse().ok();
-                if let Ok(key) = validator.pubkey.parse() {
-                    explain(&mut live, key, number(slot), number(target_epoch));
-                }
-            }
-        }
-
-        let reason = |epoch| {
-            format!(
-                "it was live in epoch {epoch}, which its history lacks, so it signs elsewhere. Stop \
-                 the other signer, and repeat the command two epochs later. If that signer is \
-                 stopped for good, pass --allow-live-keys"
-            )
-        };
-        Ok(live
-            .into_iter()
-            .map(|(key, epoch)| (key, reason(epoch)))
-            .collect())
+        let chain = self.chain().await?;
+        live.explain_by_former_signer(chain, former);
+        live.explain_by_cluster(chain, &self.cluster).await?;
+        Ok(live.into_refusals())
     }
+}
+
+/// Asks each beacon node as a command would, but about the chain's first validator. Fails as a whole
+/// only if the cluster does not tell its chain.
+pub(crate) async fn try_each(client: &ClusterClient, urls: &[String]) -> Result<Vec<Result<()>>> {
+    let chain = Chain::of(client).await?;
+    let trials = urls.iter().map(async |url| {
+        let node = BeaconNode::new(url)?;
+        chain.check(&node).await?;
+        chain.find_live(&node, &[0], &mut Vec::new()).await
+    });
+    Ok(join_all(trials).await)
 }

@@ -1,11 +1,12 @@
 //! The calls to one beacon node.
 
+use super::url::check_url;
 use bytes::Bytes;
 use consigner_base::bail;
 use consigner_base::error::{Error, Result, one_line};
 use consigner_net::tls::anonymous_client;
 use consigner_net::{HttpsClient, Response};
-use consigner_rules::clock::SlotClock;
+use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use consigner_rules::{Epoch, Network, PublicKey, Root};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -36,10 +37,10 @@ struct Envelope<T> {
 }
 
 #[derive(Deserialize)]
-struct Genesis {
+pub(super) struct Genesis {
     #[serde(deserialize_with = "decimal")]
-    genesis_time: u64,
-    genesis_validators_root: Root,
+    pub(super) genesis_time: u64,
+    pub(super) genesis_validators_root: Root,
 }
 
 #[derive(Deserialize)]
@@ -92,6 +93,12 @@ pub(super) fn decimal<'de, D: Deserializer<'de>>(
     text.parse().map_err(D::Error::custom)
 }
 
+/// A beacon node with an older head has stalled, even if it calls itself synced.
+pub(super) const fn oldest_current_slot(clock: SlotClock, now_ms: u64) -> u64 {
+    let slot = clock.slot_at(now_ms.saturating_sub(CLOCKS_APART_MAX_MS));
+    slot.saturating_sub(clock.slots_per_epoch())
+}
+
 pub(super) struct BeaconNode {
     /// Scheme, host and port.
     origin: String,
@@ -102,20 +109,11 @@ pub(super) struct BeaconNode {
 
 impl BeaconNode {
     pub(super) fn new(url: &str) -> Result<Self> {
-        if url.contains('@') {
-            bail!("--beacon-url cannot hold a user name or password: use a local proxy for those");
-        }
-
-        if url.contains(['?', '#']) {
-            bail!("--beacon-url cannot hold a query or fragment: use a local proxy to add a query");
-        }
-
+        check_url(url)?;
         let client = if url.starts_with("https://") {
             HttpsClient::new(anonymous_client(None)?, 1)
-        } else if url.starts_with("http://") {
-            HttpsClient::plain(1)?
         } else {
-            bail!("--beacon-url must begin with http:// or https://, as in http://localhost:5052");
+            HttpsClient::plain(1)?
         };
 
         let path_start = url
@@ -152,12 +150,12 @@ impl BeaconNode {
     }
 
     /// Fails unless the node's chain has this genesis validators root and clock, as far as they are
-    /// given. Returns its root.
+    /// given.
     pub(super) async fn check_network(
         &self,
         root: Option<Root>,
         clock: Option<SlotClock>,
-    ) -> Result<Root> {
+    ) -> Result<Genesis> {
         let genesis: Genesis = self.call("/eth/v1/beacon/genesis", None).await?;
         if let Some(root) = root.filter(|root| *root != genesis.genesis_validators_root) {
             bail!(
@@ -177,7 +175,7 @@ impl BeaconNode {
                 genesis.genesis_time
             );
         }
-        Ok(genesis.genesis_validators_root)
+        Ok(genesis)
     }
 
     /// Fails unless the node calls itself synced.

@@ -1,18 +1,21 @@
 //! `consigner cluster resume`: lets a restored or paused cluster sign again, or corrects a floor.
 
 use crate::access::AccessArgs;
-use crate::beacon::{BeaconArgs, Chain, JustifiedArgs};
+use crate::beacon::{BeaconArgs, Beacons, FormerSigner, JustifiedArgs};
 use crate::confirm::confirm_at_terminal;
 use crate::exit::{CommandResult, Exit, failed};
 use crate::holders::{UNMARKED, reported_by_nodes};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{Number, Resume, Resumed, path};
+use consigner_api::cluster_health::ClusterHealth;
+use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::Context as _;
 use consigner_client::holders::Holders;
 use consigner_client::{CallError, ClusterClient, admin, keys};
 use consigner_raft::restore::ResumeAt;
-use consigner_rules::threshold::census::is_floor_stuck;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::census::{Standing, is_floor_stuck};
+use futures::future::join_all;
 use http::StatusCode;
 use serde_json::json;
 
@@ -38,6 +41,9 @@ pub(super) struct ResumeArgs {
     /// Trust the clock, even if most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
+    /// Do not ask for confirmation at a terminal
+    #[arg(long)]
+    yes: bool,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -69,23 +75,18 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     };
 
     let client = args.access.admin_client()?;
-    let chain = args.beacon.connect(&client).await;
-    if let Some(chain) = chain.context("nothing was changed")? {
+    let beacons = args.beacon.connect(&args.access, &client).await?;
+    if beacons.are_explicit() {
         // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one:
         // otherwise it could raise a floor that already lets votes pass.
-        let is_paused = awaits_resume(&client).await?;
-        let justified = if is_paused {
+        let justified = if awaits_resume(&statuses(&client).await?) {
             request.at.get_or_insert(Number::Text("now".to_owned()));
-            chain.justified().await.map(Some)
+            beacons.justified().await
         } else {
-            chain.stalled_at().await
+            beacons.stalled_at().await
         };
         let justified = justified.context("nothing was changed")?;
         request.justified_epoch = request.justified_epoch.max(justified);
-
-        if request.at.is_some() || request.justified_epoch.is_some() {
-            check_live_keys(&chain, &client, is_paused).await?;
-        }
     }
 
     if request.at.is_none() && request.justified_epoch.is_none() {
@@ -96,6 +97,8 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         }
         return Ok(Exit::Done);
     }
+
+    check_live_keys(&beacons, &client, args.yes).await?;
 
     let holders = client.holders().context("nothing was changed")?;
     let misses_holders = holders.is_none()
@@ -111,7 +114,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
             message,
             ..
         }) = &resumed
-        && !awaits_resume(&client).await?
+        && !awaits_resume(&statuses(&client).await?)
     {
         if !args.access.print_if_json(&json!({"raised": 0})) {
             output::line(&format!("the cluster's floors are unchanged: {message}"));
@@ -195,21 +198,53 @@ async fn correct_holders(holders: &Holders<'_>, justified: Option<u64>) -> Exit 
     Exit::Partly
 }
 
-async fn awaits_resume(client: &ClusterClient) -> Result<bool, CallError> {
-    let status = admin::status(client).await?;
-    let mut times = status.reports().flat_map(|node| &node.description.time);
-    Ok(times.any(|time| time.awaits_resume))
+/// With shares, no single node is trusted to speak for the others, so every endpoint is asked.
+async fn statuses(client: &ClusterClient) -> Result<Vec<ClusterStatus>, CallError> {
+    let mut statuses = vec![admin::status(client).await?];
+    if client.has_threshold_keys() {
+        let ask = async |url: &String| admin::status(&client.at(url)).await;
+        let answers = join_all(client.endpoints().iter().map(ask)).await;
+        statuses.extend(answers.into_iter().flatten());
+    }
+    Ok(statuses)
+}
+
+fn awaits_resume(statuses: &[ClusterStatus]) -> bool {
+    let reports = statuses.iter().flat_map(ClusterStatus::reports);
+    let mut times = reports.flat_map(|node| &node.description.time);
+    times.any(|time| time.awaits_resume)
+}
+
+/// The keys in the log, and those with which the holders could sign although the log lacks them.
+async fn held_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallError> {
+    let logged = keys::list(client).await?;
+    let mut held = Vec::from_iter(logged.iter().map(|entry| entry.pubkey));
+    if let Some(holders) = client.holders()? {
+        let census = holders.census(&logged, &[]).await;
+        held.extend(census.select(|key| key.standing == Standing::Stray));
+    }
+    Ok(held)
 }
 
 /// A running cluster makes its own keys live, even while a floor refuses their votes. So only for a
 /// paused one does a live key prove another signer.
 async fn check_live_keys(
-    chain: &Chain,
+    beacons: &Beacons,
     client: &ClusterClient,
-    is_paused: bool,
+    yes: bool,
 ) -> CommandResult<()> {
-    let held = Vec::from_iter(keys::list(client).await?.iter().map(|entry| entry.pubkey));
-    let live = match chain.live_keys(&held).await {
+    if !beacons.can_check() {
+        beacons.note_unchecked();
+        return Ok(());
+    }
+
+    let held = held_keys(client).await?;
+    let live = beacons.live_keys(&held).await;
+    // A cluster that is only starting may pause before the request reaches it.
+    let statuses = statuses(client).await?;
+    let signs = |status| ClusterHealth::of(status).ready_count() > 0;
+    let is_paused = awaits_resume(&statuses) || !statuses.iter().any(signs);
+    let live = match live {
         Err(error) if !is_paused => {
             output::stderr_line(&format!(
                 "warning: the command goes on without knowing which keys are live: {error}"
@@ -218,7 +253,9 @@ async fn check_live_keys(
         }
         live => live.context("nothing was changed")?,
     };
-    let elsewhere = chain.signing_elsewhere(live, []).await?;
+    let elsewhere = beacons
+        .signing_elsewhere(live, FormerSigner::default())
+        .await?;
     if elsewhere.is_empty() {
         return Ok(());
     }
@@ -234,7 +271,7 @@ async fn check_live_keys(
             elsewhere.len(),
             held.len()
         );
-        return confirm_at_terminal(false, &statement);
+        return confirm_at_terminal(yes, &statement);
     }
 
     for (key, reason) in elsewhere.iter().take(NAMED_MAX) {
@@ -242,7 +279,7 @@ async fn check_live_keys(
     }
     Err(failed(format!(
         "nothing was changed: {} of the cluster's keys were live without a record. If the \
-         cluster that this one replaces ran until lately, wait two epochs. Otherwise they sign \
+         cluster that this one replaces ran until lately, wait three epochs. Otherwise they sign \
          elsewhere: delete those that are to stay there (`consigner keys delete`)",
         elsewhere.len()
     )))

@@ -148,6 +148,8 @@ checks! {
         "No node reports its status";
     ONE_CLUSTER: "cluster.one", Cluster, "One cluster at all endpoints",
         "The endpoints belong to different clusters";
+    OTHER_SIGNERS: "cluster.other-signers", Cluster, "No other cluster with the same keys",
+        "Another cluster with the same keys has run", "Another cluster with the same keys runs";
     SIZE: "cluster.size", Cluster, "Cluster size and quorum",
         "The number of working nodes or holders is unsuitable";
     READY: "cluster.ready", Cluster, "Every node is ready",
@@ -166,6 +168,8 @@ checks! {
         "The clocks disagree";
     CLOCK_PROTECTION: "cluster.clock-protection", Cluster, "The ceiling, and the floor after an outage",
         "Clock protection is incomplete, or a floor is stuck";
+    BEACON_NODES: "cluster.beacon-nodes", Cluster, "Commands can ask the beacon nodes",
+        "A beacon node cannot be asked";
     ARCHIVE_KEPT: "archive.kept", Cluster, "Records of signatures are kept",
         "Records of signatures get deleted";
     ARCHIVE_EQUAL: "archive.equal", Cluster, "Equal archive on all nodes",

@@ -5,7 +5,7 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{
     NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN,
-    parse_holder_name,
+    parse_beacon_urls, parse_holder_name,
 };
 use super::sidecar::{self, Client};
 use super::steps::Steps;
@@ -68,6 +68,10 @@ pub(super) struct CreateArgs {
     )]
     #[arg(value_delimiter = ',', value_parser = Client::parse)]
     clients: Vec<Client>,
+    /// Your beacon nodes, comma-separated. Before a command starts a key, it asks them whether that
+    /// key signs elsewhere. Every administrator can read these URLs
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    beacon_url: Vec<String>,
     /// Name of the administrator
     #[arg(long, value_name = "NAME", default_value = "admin", value_parser = parse_holder_name)]
     admin: String,
@@ -189,6 +193,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         has_revocation_lists: false,
         has_threshold_keys: args.threshold,
         client_hosts: BTreeMap::new(),
+        beacon_urls: parse_beacon_urls(&args.beacon_url)?,
         restores: None,
         removed: BTreeMap::new(),
         checksums: BTreeMap::new(),

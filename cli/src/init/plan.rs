@@ -2,6 +2,7 @@
 //! no secret.
 
 use super::host::{Host, NODE_PORTS};
+use crate::beacon::url::check_url;
 use crate::exit::{CommandError, CommandResult, failed, usage};
 use consigner_node::config::{FILE_BYTES_MAX, values};
 use consigner_rules::primitives::Address;
@@ -90,6 +91,9 @@ pub(super) struct Plan {
     /// The machines of the clients whose sidecars `apply` keeps current.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub client_hosts: BTreeMap<String, Host>,
+    /// The beacon nodes that the administrators' commands ask.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub beacon_urls: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<FormerCluster>,
     /// The orders of `init update --remove`, by id. Each has its node if the plan still had that.
@@ -382,6 +386,22 @@ fn read_error(dir: &Path, error: &std::io::Error) -> CommandError {
         "{} cannot be read: {error}. Specify the directory that `consigner init` wrote",
         dir.join(PLAN_FILE).display()
     ))
+}
+
+/// Parses the values of `--beacon-url`. Clap would repeat a wrong one, with any password in it. An
+/// empty value does not mean `none`, because a variable that was not set must not end the check.
+pub(super) fn parse_beacon_urls(values: &[String]) -> CommandResult<Vec<String>> {
+    if values == ["none"] {
+        return Ok(Vec::new());
+    }
+
+    let parse = |value: &String| {
+        let url = value.trim();
+        check_url(url)
+            .map_err(|error| usage(format!("--beacon-url takes URLs, or `none`: {error}")))?;
+        Ok(url.to_owned())
+    };
+    values.iter().map(parse).collect()
 }
 
 /// Parses the name of a client or an administrator, which also names a folder.

@@ -275,10 +275,16 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
     } else {
         ""
     };
+    // Older programs refuse a profile with this key.
+    let beacon_urls = if plan.beacon_urls.is_empty() {
+        String::new()
+    } else {
+        format!("beacon-url: {}\n", yaml_list(&plan.beacon_urls))
+    };
 
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
-         {min_version}{}{policy}\
+         {min_version}{}{beacon_urls}{policy}\
          members:  # for `consigner cluster init`\n{}",
         endpoints_and_files(plan),
         String::from_iter(members)

@@ -3,7 +3,7 @@
 
 use super::holder::Holder;
 use super::pending::Due;
-use super::plan::{Node, Plan};
+use super::plan::{Node, Plan, parse_beacon_urls};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::texts::HAPROXY_FILE;
@@ -56,6 +56,9 @@ pub(super) struct UpdateArgs {
     /// The machines of clients, as for `init --client`, comma-separated; NAME= forgets one
     #[arg(long = "client", value_name = "NAME=HOST", value_delimiter = ',', value_parser = Client::parse_change)]
     clients: Vec<Client>,
+    /// All your beacon nodes, as for `init --beacon-url`, comma-separated; `none` forgets them
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    beacon_url: Vec<String>,
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
     #[arg(long)]
     new_master_key: bool,
@@ -81,6 +84,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
     sidecar::set_hosts(&mut plan, &args.clients)?;
+    if !args.beacon_url.is_empty() {
+        plan.beacon_urls = parse_beacon_urls(&args.beacon_url)?;
+    }
     threshold::check_size(&plan)?;
     shared::warn_of_unknown_preferred_client(&plan)?;
 
@@ -169,6 +175,13 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>)
         let state = if is_back { "again" } else { "no longer" };
         output::line(&format!("Node {id} is {state} in the folders."));
     }
+    if !args.beacon_url.is_empty() {
+        output::line(&format!(
+            "Commands now ask {} beacon node(s), which `consigner doctor` tries. Replace every copy \
+             of an administrator's profile.yaml.",
+            plan.beacon_urls.len()
+        ));
+    }
     if plan.threshold_admins() != old.threshold_admins() {
         steps.print_threshold_admins();
     }
@@ -205,6 +218,7 @@ fn print_steps_by_hand(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'
         && args.retire.is_empty()
         && args.revoke.is_empty()
         && args.clients.is_empty()
+        && args.beacon_url.is_empty()
         && args.cancel.is_none();
 
     // With no known change, the folders may still be newer than the hosts.

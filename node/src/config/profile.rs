@@ -3,7 +3,7 @@
 
 use super::error::{Origin, Problem};
 use super::keyholder::Measurements;
-use super::profile_variables::{CA, CERT, ENDPOINT, KEY, PCR0, PCR8, PROFILE, ROOT_CA};
+use super::profile_variables::{BEACON_URL, CA, CERT, ENDPOINT, KEY, PCR0, PCR8, PROFILE, ROOT_CA};
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
 use consigner_api::wire::InitMember;
 use consigner_keyholder::attestation::Pcr;
@@ -11,13 +11,14 @@ use consigner_rules::nearest::nearest;
 use std::path::{Path, PathBuf};
 
 /// The keys of a profile file.
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 11] = [
     "endpoint",
     "ca",
     "cert",
     "key",
     "members",
     "policy",
+    "beacon-url",
     "pcr0",
     "pcr8",
     "root-ca",
@@ -45,6 +46,9 @@ pub struct Profile {
     pub members: Vec<InitMember>,
     /// The policy with which `cluster init` starts the cluster.
     pub policy: Option<PathBuf>,
+    /// The beacon nodes that commands ask. Only those commands check the URLs, so that a wrong one
+    /// stops no other.
+    pub beacon_urls: Vec<String>,
     /// The enclaves that may be given secrets.
     pub enclave: Measurements,
 }
@@ -83,7 +87,8 @@ impl Profile {
 
         // A command that supplies all values must work even if the user's profile is broken, so
         // errors in the profile are ignored here. Its enclave measurements still apply if it
-        // describes the same cluster, so that secrets are sent only to an attested enclave.
+        // describes the same cluster, so that secrets are sent only to an attested enclave. So do
+        // its beacon nodes.
         if named.is_none() && self.missing().is_empty() {
             let is_same_cluster = |profile: &Self| {
                 read_variable(env, PROFILE).is_some()
@@ -93,8 +98,16 @@ impl Profile {
                         .any(|url| self.endpoints.contains(url))
             };
             let matching_profile = Self::read(&file, env).ok().filter(is_same_cluster);
-            let enclave = matching_profile.unwrap_or_default().enclave;
-            return Ok(Self { enclave, ..self });
+            let Self {
+                enclave,
+                beacon_urls,
+                ..
+            } = matching_profile.unwrap_or_default();
+            return Ok(Self {
+                enclave,
+                beacon_urls,
+                ..self
+            });
         }
 
         let from_file = Self::read(&file, env)?;
@@ -202,6 +215,12 @@ impl Profile {
                 self.members = parse_members(value)?;
                 return Ok(());
             }
+            "beacon-url" => {
+                let text = comma_joined(value)
+                    .ok_or("must be a URL or a list of URLs, e.g. http://localhost:5052")?;
+                self.beacon_urls = split_urls(&text).map(str::to_owned).collect();
+                return Ok(());
+            }
             "pcr0" => {
                 let text = comma_joined(value).ok_or("must be a measurement or a list of them")?;
                 self.enclave.pcr0 = parse_pcrs(&text)?;
@@ -254,6 +273,13 @@ fn check_min_version(value: &Value) -> Result<(), String> {
         return Err(format!("this program is only version {own}; upgrade it"));
     }
     Ok(())
+}
+
+/// The beacon nodes that the environment names.
+#[must_use]
+pub fn beacon_urls_in(env: Environment<'_>) -> Vec<String> {
+    let text = read_variable(env, BEACON_URL).unwrap_or_default();
+    split_urls(&text).map(str::to_owned).collect()
 }
 
 /// The enclaves that the environment names.
@@ -390,11 +416,13 @@ pub fn member(text: &str) -> Result<InitMember, String> {
     })
 }
 
-fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
+fn split_urls(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c == ',' || c.is_whitespace())
         .filter(|url| !url.is_empty())
-        .map(parse_endpoint)
-        .collect()
+}
+
+fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
+    split_urls(text).map(parse_endpoint).collect()
 }
 
 /// Nodes speak only TLS, so `host:port` means `https://`.

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod archive;
+pub mod beacon;
 pub mod certificates;
 pub mod cluster;
 pub mod credentials;

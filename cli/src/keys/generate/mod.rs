@@ -12,8 +12,10 @@ mod words;
 
 use super::harden_or_warn;
 use super::import::{BATCH, Importer, SendError};
+use crate::beacon::{BeaconArgs, FormerSigner};
 use crate::enclave::Encryption;
 use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::holders::Inventory;
 use crate::output;
 use crate::progress::Progress;
 use consigner_base::durable;
@@ -71,7 +73,16 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     let (keys, mut report, mnemonic) = generate_and_write(&args, &plan).await?;
     let mut exit = Exit::Done;
     if let Some(importer) = importer {
-        exit = import(&importer, &keys, &mut report.data, &args.out).await;
+        exit = match check_no_other_signer(&args, &importer, &report.data).await {
+            Ok(()) => import(&importer, &keys, &mut report.data, &args.out).await,
+            Err(error) => {
+                output::stderr_line(&format!(
+                    "no key was imported, so go on with `consigner keys import --from {}`: {error}",
+                    output::shell_path(&args.out)
+                ));
+                Exit::Partly
+            }
+        };
         report.encryption = importer.weakest_encryption();
     }
 
@@ -86,11 +97,12 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
 /// Creates the importer and checks the nodes. Fails if the nodes are not trusted with secrets, but
 /// not if they are merely unavailable: the keys can be imported later.
 async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
+    let client = args.access.admin_client()?;
     let mut importer = Importer::new(
-        &args.access.admin_client()?,
+        &client,
         args.enclave.trust(&args.access)?,
         args.justified,
-        None,
+        BeaconArgs::default().connect(&args.access, &client).await?,
     );
 
     match importer.check_and_rank_nodes().await {
@@ -98,6 +110,32 @@ async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
             Err(failed(format!("nothing was generated or sent: {error}")))
         }
         Ok(()) | Err(SendError::Call(_) | SendError::Down(_)) => Ok(importer),
+    }
+}
+
+/// The keys of an existing mnemonic may have been derived before.
+async fn check_no_other_signer(
+    args: &GenerateArgs,
+    importer: &Importer,
+    generated: &[GeneratedKey],
+) -> CommandResult<()> {
+    if args.mnemonic_file.is_none() {
+        return Ok(());
+    }
+
+    let beacons = &importer.beacons;
+    let mut keys = Vec::from_iter(generated.iter().map(|it| it.pubkey));
+    if beacons.can_check() {
+        let inventory = Inventory::take(&args.access.admin_client()?, &keys).await?;
+        let signing_here = inventory.signing_here();
+        keys.retain(|key| !signing_here.contains(key));
+    }
+
+    let live = beacons.live_keys(&keys).await?;
+    let elsewhere = beacons.signing_elsewhere(live, FormerSigner::default());
+    match elsewhere.await?.pop_first() {
+        Some((key, reason)) => Err(failed(format!("{key}: {reason}"))),
+        None => Ok(()),
     }
 }
 

@@ -6,7 +6,7 @@
 use super::history::History;
 use super::importer::Importer;
 use super::report::KeyOutcome;
-use crate::beacon::ANOTHER_SIGNER_RUNS;
+use crate::beacon::{ANOTHER_SIGNER_RUNS, FormerSigner};
 use consigner_api::wire::KeyStatus;
 use consigner_base::bail;
 use consigner_base::error::Result;
@@ -120,17 +120,20 @@ impl Sender<'_> {
         &self,
         keys: &[PublicKey],
     ) -> Result<BTreeMap<PublicKey, String>> {
-        let Some(chain) = &self.importer.chain else {
-            return Ok(BTreeMap::new());
-        };
-
+        let beacons = &self.importer.beacons;
         let mut keys = keys.to_vec();
         keys.retain(|key| !self.signing_here.contains(key));
-        let live = chain.live_keys(&keys).await?;
+        let live = beacons.live_keys(&keys).await?;
+        if live.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+
         let histories = self.history.map(|history| history.part_for(&keys).reduce());
-        chain
-            .signing_elsewhere(live, histories.unwrap_or_default())
-            .await
+        let former = FormerSigner {
+            histories: histories.unwrap_or_default(),
+            still_runs: false,
+        };
+        beacons.signing_elsewhere(live, former).await
     }
 }
 

@@ -4,7 +4,7 @@
 //! failover, behind a load balancer, or after a keyholder restarts.
 
 use super::shares::objection_to_list;
-use crate::beacon::{Chain, JustifiedArgs};
+use crate::beacon::{Beacons, JustifiedArgs};
 use crate::enclave::{Accepted, Encryption, Trust, TrustError};
 use crate::output;
 use consigner_api::wire::{KeyStatus, LACKS_MARK};
@@ -83,7 +83,7 @@ pub(in crate::keys) struct Importer {
     threshold: Option<ClusterClient>,
     trust: Trust,
     given: JustifiedArgs,
-    pub(in crate::keys) chain: Option<Chain>,
+    pub(in crate::keys) beacons: Beacons,
     /// What the chain last reported.
     justified_on_chain: Cell<Option<u64>>,
     weakest_used: Cell<Option<Encryption>>,
@@ -95,7 +95,7 @@ impl Importer {
         client: &ClusterClient,
         trust: Trust,
         given: JustifiedArgs,
-        chain: Option<Chain>,
+        beacons: Beacons,
     ) -> Self {
         Self {
             nodes: client
@@ -106,7 +106,7 @@ impl Importer {
             threshold: client.has_threshold_keys().then(|| client.clone()),
             trust,
             given,
-            chain,
+            beacons,
             justified_on_chain: Cell::new(None),
             weakest_used: Cell::new(None),
             may_have_delivered: Cell::new(false),
@@ -195,9 +195,7 @@ impl Importer {
     /// Reads the justified epoch for the next calls. An import can take many epochs, so do this
     /// before each batch.
     pub(in crate::keys) async fn refresh_justified(&self) -> Result<(), Error> {
-        if let Some(chain) = &self.chain {
-            self.justified_on_chain.set(Some(chain.justified().await?));
-        }
+        self.justified_on_chain.set(self.beacons.justified().await?);
         Ok(())
     }
 
@@ -219,10 +217,8 @@ impl Importer {
     /// Whether stopping the signer that wrote a history makes that history complete. It does not if
     /// the operator lets in keys that were live beyond it.
     #[cfg(feature = "postgres")]
-    pub(in crate::keys) fn may_waive_floor(&self) -> bool {
-        self.chain
-            .as_ref()
-            .is_none_or(|chain| !chain.allow_live_keys)
+    pub(in crate::keys) const fn may_waive_floor(&self) -> bool {
+        !self.beacons.allow_live_keys
     }
 
     /// The weakest encryption with which any secret was sent; `None` if no secret was sent.

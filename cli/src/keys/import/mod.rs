@@ -149,7 +149,7 @@ async fn import(
     );
     check_imports_are_accepted(client, opening.named.keys().next()).await?;
     importer.refresh_justified().await.context(NOTHING_SENT)?;
-    if importer.chain.is_some() || selection.has_repairs() || history.is_some() {
+    if importer.beacons.can_check() || selection.has_repairs() || history.is_some() {
         opening.name_all().await;
     }
 
@@ -193,8 +193,8 @@ async fn import(
 
 async fn connect(args: &CommonArgs, client: &ClusterClient) -> CommandResult<Importer> {
     let trust = args.enclave.trust(&args.access)?;
-    let chain = args.beacon.connect(client).await.context(NOTHING_SENT)?;
-    let mut importer = Importer::new(client, trust, args.justified, chain);
+    let beacons = args.beacon.connect(&args.access, client).await?;
+    let mut importer = Importer::new(client, trust, args.justified, beacons);
     importer
         .check_and_rank_nodes()
         .await

@@ -5,7 +5,7 @@ use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, MoveReport, UNCHANGE
 use super::sides::{Sides, SidesArgs};
 use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
-use crate::beacon::{ANOTHER_SIGNER_RUNS, BeaconArgs, JustifiedArgs};
+use crate::beacon::{ANOTHER_SIGNER_RUNS, BeaconArgs, FormerSigner, JustifiedArgs};
 use crate::confirm::require_confirmation;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
@@ -91,10 +91,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         client,
         args.enclave.trust(&args.sides.access)?,
         args.justified,
-        args.beacon
-            .connect(client)
-            .await
-            .context("nothing was changed")?,
+        args.beacon.connect(&args.sides.access, client).await?,
     );
     importer
         .check_and_rank_nodes()
@@ -225,15 +222,18 @@ async fn run_preflight(
         .collect();
     let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
 
-    if let Some(chain) = &importer.chain {
-        let mut new = moving.to_vec();
-        let signing_here = sides.inventory.signing_here();
-        new.retain(|key| !signing_here.contains(key));
-        let live = chain.live_keys(&new).await?;
+    let mut new = moving.to_vec();
+    let signing_here = sides.inventory.signing_here();
+    new.retain(|key| !signing_here.contains(key));
+    let live = importer.beacons.live_keys(&new).await?;
+    if !live.is_empty() {
         // Web3Signer has kept signing since its records were first read.
         let validators = web3signer::read(&sides.database).await?.validators;
-        let histories = validators.into_iter().filter_map(|it| it.history);
-        let elsewhere = chain.signing_elsewhere(live, histories).await?;
+        let former = FormerSigner {
+            histories: validators.into_iter().filter_map(|it| it.history).collect(),
+            still_runs: true,
+        };
+        let elsewhere = importer.beacons.signing_elsewhere(live, former).await?;
         if !elsewhere.is_empty() {
             result
                 .refused

@@ -469,6 +469,20 @@ async fn if_one_key_was_live_beyond_its_history_all_move_only_with_a_flag_and_a_
 
     let mut flags = Vec::from_iter(site.source.iter().map(String::as_str));
     flags.extend(["--yes", "--beacon-url", &url]);
+
+    // Web3Signer's vote of the last epoch explains this one, for as long as it lasts.
+    let (code, printed) = site.run("take-over", &[&flags[..], &["--dry-run"]].concat());
+    let has_epoch_ended = site.chain.network().epoch_at_time(now_ms()) > Some(epoch);
+    assert!(code == 0 || has_epoch_ended, "{printed}");
+
+    for table in ["signed_attestations", "low_watermarks"] {
+        let older = format!(
+            "UPDATE {table} SET source_epoch = source_epoch - 1, target_epoch = target_epoch - 1
+             WHERE validator_id = 2 AND target_epoch = {}",
+            epoch - 1
+        );
+        site.postgres.sql(DATABASE, &older);
+    }
     let (code, printed) = site.run("take-over", &flags);
     assert!(
         code == 1 && printed.contains("signs elsewhere"),

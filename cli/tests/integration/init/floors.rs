@@ -47,6 +47,24 @@ fn on_node(site: &Site, line: &str) -> Command {
     command
 }
 
+/// Replaces the single node by a restored one, which waits to be resumed.
+async fn restore(site: &mut Site) {
+    site.kill("node1");
+    std::fs::rename(site.path("cluster"), site.path("lost")).unwrap();
+    std::fs::rename(site.path("data"), site.path("lost/data")).unwrap();
+    site.ends(0, "init restore --dir lost --to cluster");
+    ended(
+        0,
+        &mut on_node(site, "cluster restore --survivor lost/data --yes"),
+    );
+    site.spawn("node1", &mut on_node(site, "run"));
+    let admin = site.client("admin", &site.host(1));
+    until("the restored keys", async || {
+        keys::list(&admin).await.is_ok()
+    })
+    .await;
+}
+
 async fn vote(site: &Site, public_key: PublicKey, source: u64, target: u64) -> Signed {
     let chain = mainnet();
     let body = chain.attestation(&Vote {
@@ -204,23 +222,137 @@ async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
     assert_says(&site.ends(0, &import), &["101 imported, 1 duplicate"]);
 
     // A restored cluster has signed nothing yet.
-    site.kill("node1");
-    std::fs::rename(site.path("cluster"), site.path("lost")).unwrap();
-    std::fs::rename(site.path("data"), site.path("lost/data")).unwrap();
-    site.ends(0, "init restore --dir lost --to cluster");
-    ended(
-        0,
-        &mut on_node(&site, "cluster restore --survivor lost/data --yes"),
-    );
-    site.spawn("node1", &mut on_node(&site, "run"));
-    let admin = site.client("admin", &site.host(1));
-    until("the restored keys", async || {
-        keys::list(&admin).await.is_ok()
-    })
-    .await;
+    restore(&mut site).await;
     let said = site.ends(1, &format!("{RESUME} --beacon-url {url}"));
     assert_says(&said, &[&running.to_string(), "1 of the cluster's keys"]);
     site.ends(0, &format!("{RESUME} --beacon-url {url} --allow-live-keys"));
+}
+
+fn name_beacon_nodes(site: &Site, urls: &str) {
+    site.ends(0, &format!("init update --dir cluster --beacon-url {urls}"));
+}
+
+fn doctor_on_beacon_nodes(site: &Site) -> Value {
+    let output = site.command("doctor --dir cluster --json").output();
+    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    findings
+        .find(|it| it["id"] == "cluster.beacon-nodes")
+        .unwrap()["status"]
+        .clone()
+}
+
+#[test]
+fn beacon_nodes_are_stored_only_on_request_and_only_for_administrators() {
+    let site = Site::new();
+    site.init_three("--beacon-url http://a:5052,https://b/path");
+    let naming =
+        || site.shell("grep -rl beacon.url cluster --include=*.yaml --include=*.json | sort");
+
+    for wrong in [
+        "",
+        "a:5052",
+        "http://",
+        "http://a:port",
+        "http://a;http://b",
+        "http://me:secret@a",
+        "none,http://a",
+    ] {
+        let said = site.ends(
+            2,
+            &format!("init update --dir cluster --beacon-url={wrong}"),
+        );
+        assert!(!said.contains("secret"), "{said}");
+    }
+    site.ends(0, "init update --dir cluster");
+    assert_eq!(naming(), "cluster/admin/profile.yaml\ncluster/plan.json\n");
+    assert_says(
+        &site.read("cluster/admin/profile.yaml"),
+        &[r#"beacon-url: ["http://a:5052", "https://b/path"]"#],
+    );
+
+    name_beacon_nodes(&site, "none");
+    assert_eq!(naming(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standing_beacon_nodes_can_only_refuse() {
+    let mut site = single_node();
+    let secrets = [0, 1, 2, 3].map(interop_secret);
+    let keys = secrets.each_ref().map(|it| it.public_key());
+    let epoch = current_epoch();
+    let beacon = |live_until, lacks_liveness| {
+        let beacon = Beacon {
+            validators: keys.map(|key| (key, live_until)).into(),
+            stalled_at: Some(epoch - 50),
+            lacks_liveness,
+            ..Beacon::default()
+        };
+        beacon.serve()
+    };
+    let quiet = beacon(0, false);
+    let seeing = beacon(u64::MAX, false);
+    let useless = format!("http://127.0.0.1:{},{}", reserve_port(), beacon(0, true));
+    let with_variable =
+        |urls: &str, code| ended(code, site.command(IMPORT).env("CONSIGNER_BEACON_URL", urls));
+
+    site.write_keys(&secrets[..1]);
+    assert_eq!(doctor_on_beacon_nodes(&site), "SKIP");
+    assert_says(&with_variable(&seeing, 1), &["signs elsewhere"]);
+    assert_eq!(with_variable("", 0).matches("did not check").count(), 1);
+
+    name_beacon_nodes(&site, &useless);
+    assert_eq!(doctor_on_beacon_nodes(&site), "WARN");
+    assert!(!site.ends(0, IMPORT).contains("beacon"), "no key starts");
+    site.write_keys(&secrets[..2]);
+    assert_says(&site.ends(1, IMPORT), &["--skip-beacon-check"]);
+    assert_eq!(watermarks(&site).len(), 1);
+    site.ends(0, &format!("{IMPORT} --skip-beacon-check"));
+
+    site.write_keys(&secrets[..3]);
+    assert_eq!(with_variable(&quiet, 0).matches("unreachable").count(), 1);
+    assert!(source_of(&site, keys[2]) >= epoch - 1);
+
+    site.write_keys(&secrets);
+    name_beacon_nodes(&site, &format!("{quiet},{seeing}"));
+    assert_eq!(doctor_on_beacon_nodes(&site), "PASS");
+    assert_says(&with_variable(&useless, 1), &["--allow-live-keys"]);
+    assert_eq!(watermarks(&site).len(), 3);
+    site.ends(0, &format!("{IMPORT} --allow-live-keys"));
+
+    restore(&mut site).await;
+    let resume = format!("{RESUME} --at-epoch now --yes");
+    assert_says(&site.ends(1, &resume), &["4 of the cluster's keys"]);
+    name_beacon_nodes(&site, &useless);
+    assert_says(&site.ends(1, &resume), &["--skip-beacon-check"]);
+
+    name_beacon_nodes(&site, &quiet);
+    let without_epoch = format!("{RESUME} --justified-epoch {}", epoch - 1);
+    assert_says(&site.ends(1, &without_epoch), &["--at-epoch"]);
+    site.ends(0, &resume);
+    assert!(source_of(&site, keys[0]) >= epoch - 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_key_that_is_derived_again_is_not_imported_while_it_is_live() {
+    let site = single_node();
+    site.shell("umask 077; echo a-long-password >password");
+    let generate = "keys generate --count 1 --network mainnet --password-file password --json";
+    let output = site
+        .command(&format!("{generate} --out first --mnemonic-out words"))
+        .output();
+    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    let key = report["data"][0]["pubkey"].as_str().unwrap();
+    let beacon = Beacon {
+        validators: vec![(key.parse().unwrap(), u64::MAX)],
+        ..Beacon::default()
+    };
+    name_beacon_nodes(&site, &beacon.serve());
+
+    let again = format!("{generate} --out again --mnemonic-file words --import --dir cluster");
+    assert_says(&site.ends(3, &again), &["signs elsewhere", "keys import"]);
+    assert_eq!(watermarks(&site), [] as [Value; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,23 @@ fn a_complete_command_keeps_the_enclave_of_its_cluster() {
 }
 
 #[test]
+fn beacon_nodes_come_from_the_clusters_profile_and_from_a_variable() {
+    let both = ["http://a:5052", "https://b/path"];
+    let text = format!("{WHOLE}beacon-url: {both:?}");
+    let home = home(&[("profile.yaml", &text)]);
+
+    for (endpoint, expected) in [("", &both[..]), ("b:2", &both), ("other:1", &[])] {
+        let set = [(ENDPOINT, endpoint), (CA, "a"), (CERT, "b"), (KEY, "c")];
+        let resolved = completed(home.path(), Profile::default(), None, &set).unwrap();
+        assert_eq!(resolved.beacon_urls, expected, "{endpoint}");
+    }
+
+    let from_variable = |text: &str| beacon_urls_in(&|_| Some(text.to_owned()));
+    assert_eq!(from_variable("\"http://a:5052, https://b/path,\"\r"), both);
+    assert!(from_variable("").is_empty());
+}
+
+#[test]
 fn a_named_profile_takes_the_place_of_the_default() {
     let home = home(&[
         ("profile.yaml", WHOLE),
@@ -139,7 +156,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         (
             "ca: a\nendpoints: a:1",
             "profile.yaml:2: endpoints: unknown setting; a profile has endpoint, ca, cert, key, \
-             members, policy, pcr0, pcr8, root-ca, min-version; did you mean endpoint?",
+             members, policy, beacon-url, pcr0, pcr8, root-ca, min-version; did you mean endpoint?",
         ),
         (
             "endpoint: http://a:1",
@@ -156,7 +173,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         (
             "CONSIGNER_CA=a",
             "a profile must be a YAML mapping with the settings endpoint, ca, cert, key, \
-             members, policy, pcr0, pcr8, root-ca, min-version",
+             members, policy, beacon-url, pcr0, pcr8, root-ca, min-version",
         ),
         ("min-version: 0.100.0", "; upgrade it"),
         (

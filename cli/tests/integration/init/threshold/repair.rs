@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, IMPORT};
 use super::relay::Relay;
 use crate::common::{START, patiently};
+use crate::init::beacon::Beacon;
 use crate::init::site::assert_says;
 use consigner_api::wire::{HOLDERS_STOPPED, path};
 use consigner_base::error::one_line;
@@ -10,6 +11,7 @@ use consigner_client::keys::{self, IdleFor};
 use consigner_dev::signing::{Duty, Vote, sign};
 use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
+use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
 use serde_json::{Value, json};
 
@@ -57,6 +59,61 @@ async fn at_holders(cluster: &Cluster, key: PublicKey) -> Vec<(bool, bool)> {
     records
         .map(|it| (it.share.is_some(), it.deleted_at_ms().is_some()))
         .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn with_every_beacon_node_down_only_a_repair_of_silent_keys_needs_a_flag() {
+    let mut cluster = cluster_with(1);
+    let [key, ..] = cluster.keys();
+    let down = format!("http://127.0.0.1:{}", reserve_port());
+    cluster
+        .site
+        .ends(0, &format!("init update --dir cluster --beacon-url {down}"));
+
+    renew(&mut cluster, "node4").await;
+    let said = cluster.site.ends(0, REPAIR);
+    assert!(
+        said.contains("1 imported") && !said.contains("beacon"),
+        "{said}"
+    );
+
+    renew(&mut cluster, "node3").await;
+    renew(&mut cluster, "node4").await;
+    let before = at_holders(&cluster, key).await;
+    let repair = format!("{REPAIR} --old-holders-stopped");
+    assert_says(&cluster.site.ends(1, &repair), &["--skip-beacon-check"]);
+    assert_eq!(at_holders(&cluster, key).await, before);
+
+    cluster
+        .site
+        .ends(0, &format!("{repair} --skip-beacon-check"));
+    assert_eq!(at_holders(&cluster, key).await, [(true, false); 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_resume_asks_about_a_key_that_only_the_holders_have() {
+    let cluster = cluster_with(1);
+    let [key, ..] = cluster.keys();
+    let route = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
+    let deletion = json!({"pubkeys": [key]});
+    cluster
+        .admin()
+        .post::<Value>(&route, &deletion)
+        .await
+        .unwrap();
+
+    let beacon = Beacon {
+        network: Some(cluster.chain.network().clone()),
+        validators: vec![(key, u64::MAX)],
+        ..Beacon::default()
+    };
+    let resume = format!(
+        "cluster resume --dir cluster --at-epoch now --beacon-url {}",
+        beacon.serve()
+    );
+    assert_says(&cluster.site.ends(0, &resume), &["1 of 1 keys were live"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
