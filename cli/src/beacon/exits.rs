@@ -1,13 +1,16 @@
 //! What the chain says about voluntary exits: who can exit, in which domain, and whether it has
 //! taken an exit.
 
-use super::node::{BeaconNode, decimal};
+use super::node::{BeaconNode, decimal, oldest_current_slot};
 use crate::output;
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::time::now_ms;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::network::Version;
-use consigner_rules::primitives::decode_fixed;
-use consigner_rules::{Epoch, PublicKey, Root, Signable, Signature};
+use consigner_rules::primitives::{Address, decode_fixed};
+use consigner_rules::{Epoch, Network, PublicKey, Root, Signable, Signature};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +19,7 @@ const SPEC: &str = "/eth/v1/config/spec";
 const FORK: &str = "/eth/v1/beacon/states/head/fork";
 const POOL: &str = "/eth/v1/beacon/pool/voluntary_exits";
 const WITHDRAWALS: &str = "/eth/v1/beacon/states/head/pending_partial_withdrawals";
+const CONSOLIDATIONS: &str = "/eth/v1/beacon/states/head/pending_consolidations";
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct VoluntaryExit {
@@ -41,12 +45,14 @@ struct Entry {
     #[serde(deserialize_with = "decimal")]
     index: u64,
     status: String,
+    balance: Option<String>,
     validator: Record,
 }
 
 #[derive(Deserialize)]
 struct Record {
     pubkey: PublicKey,
+    withdrawal_credentials: Option<Root>,
     slashed: bool,
     #[serde(deserialize_with = "decimal")]
     activation_epoch: Epoch,
@@ -60,21 +66,41 @@ struct Withdrawal {
     validator_index: u64,
 }
 
+#[derive(Deserialize)]
+struct Consolidation {
+    #[serde(deserialize_with = "decimal")]
+    source_index: u64,
+    #[serde(deserialize_with = "decimal")]
+    target_index: u64,
+}
+
 /// A validator at the chain's head.
 pub(crate) struct Validator {
     pub(crate) index: u64,
     /// The beacon node's word, such as `active_ongoing`.
     pub(crate) status: String,
     pub(crate) standing: Standing,
+    pub(crate) balance_gwei: Option<u64>,
+    pub(crate) withdrawal_credentials: Option<Root>,
+    /// The validators whose stake is about to move into this one; `None` if that is unknown.
+    pub(crate) consolidation_sources: Option<Vec<u64>>,
+}
+
+impl Validator {
+    /// BLS credentials, which begin with 0, have no address.
+    pub(crate) fn withdrawal_address(&self) -> Option<Address> {
+        let Root(bytes) = self.withdrawal_credentials.filter(|it| it.0[0] != 0)?;
+        bytes.last_chunk().copied().map(Address)
+    }
 }
 
 pub(crate) enum Standing {
     CanExit,
-    /// Its exit waits for a block.
-    InPool,
+    /// The chain would refuse its exit today, for this reason, but take the same exit later.
+    NotYet(String),
     /// The chain has given it this exit epoch.
     Exiting(Epoch),
-    /// The chain would refuse its exit, for this reason.
+    /// The chain will never take its exit, for this reason.
     CannotExit(String),
 }
 
@@ -88,12 +114,16 @@ pub(crate) enum PublishError {
 pub(crate) struct Head {
     node: BeaconNode,
     pub(crate) root: Root,
+    pub(crate) slot: u64,
     epoch: Epoch,
     /// The fork version in the domain of exits.
     version: Version,
     /// For how many epochs a validator must have been active.
     active_epochs_min: u64,
-    has_partial_withdrawals: bool,
+    /// Whether withdrawals and consolidations can be pending.
+    has_queues: bool,
+    /// The validators whose exits this node has, and which it may never have passed on.
+    pool: BTreeSet<u64>,
 }
 
 impl Head {
@@ -104,15 +134,40 @@ impl Head {
         clock: Option<SlotClock>,
     ) -> Result<Self> {
         let node = BeaconNode::new(url)?;
-        let root = node.check_network(root, clock).await?;
-        let slot = node.synced_head().await?.head_slot;
+        let genesis = node.check_network(root, clock).await?;
+        let root = genesis.genesis_validators_root;
+        let asked_at_ms = now_ms();
+        let status = node.synced_head().await?;
+        let slot = status.head_slot;
 
         let spec: Value = node.call(SPEC, None).await?;
         let number = |name: &str| spec[name].as_str()?.parse::<u64>().ok();
         let lacks = |name| format!("{} reports no valid {name}: name another", node.name());
-        let epoch = number("SLOTS_PER_EPOCH")
-            .and_then(|slots| slot.checked_div(slots))
+        let slots_per_epoch = number("SLOTS_PER_EPOCH")
+            .filter(|slots| *slots > 0)
             .with_context(|| lacks("SLOTS_PER_EPOCH"))?;
+
+        // A caller who may not read the cluster's status has no clock from there.
+        let clock = clock
+            .or_else(|| Network::by_root(&root)?.clock())
+            .or_else(|| {
+                let slot_ms = number("SLOT_DURATION_MS")
+                    .or_else(|| number("SECONDS_PER_SLOT")?.checked_mul(1_000))?;
+                SlotClock::new(genesis.genesis_time, slot_ms, slots_per_epoch)
+            });
+        let has_stalled = match clock {
+            Some(clock) => slot < oldest_current_slot(clock, asked_at_ms),
+            None => status.sync_distance > slots_per_epoch,
+        };
+        if has_stalled {
+            bail!(
+                "{} has stalled at slot {slot}, over an epoch ago by this machine's clock: wait \
+                 until it has caught up, or name another",
+                node.name()
+            );
+        }
+
+        let epoch = slot / slots_per_epoch;
         let active_epochs_min =
             number("SHARD_COMMITTEE_PERIOD").with_context(|| lacks("SHARD_COMMITTEE_PERIOD"))?;
         let has_reached = |fork| number(fork).is_some_and(|first| first <= epoch);
@@ -125,14 +180,24 @@ impl Head {
         };
         let version = version.as_str().and_then(|text| decode_fixed(text).ok());
 
+        // Exits move from the pool into the state, so reading the pool first misses none. A provider
+        // may hide its pool, and then the worst is an exit that is sent twice.
+        let pool: Vec<SignedExit> = node.call(POOL, None).await.unwrap_or_default();
+
         Ok(Self {
             root,
+            slot,
             epoch,
             version: Version(version.with_context(|| lacks("fork version"))?),
             active_epochs_min,
-            has_partial_withdrawals: has_reached("ELECTRA_FORK_EPOCH"),
+            has_queues: has_reached("ELECTRA_FORK_EPOCH"),
+            pool: pool.iter().map(|it| it.message.validator_index).collect(),
             node,
         })
+    }
+
+    pub(crate) fn has_in_pool(&self, index: u64) -> bool {
+        self.pool.contains(&index)
     }
 
     /// Keys without a deposit are left out.
@@ -140,46 +205,52 @@ impl Head {
         &self,
         keys: &[PublicKey],
     ) -> Result<BTreeMap<PublicKey, Validator>> {
-        // Exits move from the pool into the state, so this order misses none. A provider may hide
-        // its pool, and then the worst is an exit that is sent twice.
-        let pool: Vec<SignedExit> = self.node.call(POOL, None).await.unwrap_or_default();
-        let pool = BTreeSet::from_iter(pool.iter().map(|exit| exit.message.validator_index));
         let entries = self.node.validators::<Entry>(keys).await?;
-        let withdrawing = self.withdrawing().await;
+        let risk = "the chain takes no exit while a partial withdrawal is pending";
+        let withdrawals = self.queue::<Withdrawal>(WITHDRAWALS, risk).await;
+        let withdrawing =
+            BTreeSet::from_iter(withdrawals.iter().flatten().map(|it| it.validator_index));
+        let risk = "a pending consolidation changes whose stake leaves";
+        let consolidations = self.queue::<Consolidation>(CONSOLIDATIONS, risk).await;
 
         let validators = entries.into_iter().map(|entry| {
+            let pending = || consolidations.iter().flatten();
+            let incoming = pending().filter(|it| it.target_index == entry.index);
+            let outgoing = pending().find(|it| it.source_index == entry.index);
             let validator = Validator {
                 index: entry.index,
                 status: entry.status.escape_default().to_string(),
-                standing: self.standing(&entry, &pool, &withdrawing),
+                standing: self.standing(&entry, outgoing, &withdrawing),
+                balance_gwei: entry.balance.as_ref().and_then(|it| it.parse().ok()),
+                withdrawal_credentials: entry.validator.withdrawal_credentials,
+                consolidation_sources: consolidations
+                    .is_some()
+                    .then(|| incoming.map(|it| it.source_index).collect()),
             };
             (entry.validator.pubkey, validator)
         });
         Ok(validators.collect())
     }
 
-    async fn withdrawing(&self) -> BTreeSet<u64> {
-        if !self.has_partial_withdrawals {
-            return BTreeSet::new();
+    /// One of the state's queues. If the node does not serve it, warns of the `risk`.
+    async fn queue<T: DeserializeOwned>(&self, path: &str, risk: &str) -> Option<Vec<T>> {
+        if !self.has_queues {
+            return Some(Vec::new());
         }
 
-        match self.node.call::<Vec<Withdrawal>>(WITHDRAWALS, None).await {
-            Ok(pending) => pending.iter().map(|it| it.validator_index).collect(),
-            Err(error) => {
-                output::stderr_line(&format!(
-                    "warning: the chain takes no exit while a partial withdrawal is pending, and \
-                     that could not be checked: {error}"
-                ));
-                BTreeSet::new()
-            }
-        }
+        let warn = |error: &Error| {
+            output::stderr_line(&format!(
+                "warning: {risk}, and that could not be checked: {error}"
+            ));
+        };
+        self.node.call(path, None).await.inspect_err(warn).ok()
     }
 
     /// The conditions of `process_voluntary_exit` in the consensus specification.
     fn standing(
         &self,
         entry: &Entry,
-        pool: &BTreeSet<u64>,
+        outgoing: Option<&Consolidation>,
         withdrawing: &BTreeSet<u64>,
     ) -> Standing {
         let record = &entry.validator;
@@ -188,23 +259,25 @@ impl Head {
 
         if record.slashed {
             Standing::CannotExit("it was slashed, so it leaves without an exit".to_owned())
+        } else if let Some(Consolidation { target_index, .. }) = outgoing {
+            Standing::CannotExit(format!(
+                "it is being consolidated into validator {target_index}, so its stake stays staked \
+                 until that one exits. It has duties until epoch {}",
+                record.exit_epoch
+            ))
         } else if record.exit_epoch != Epoch::MAX {
             Standing::Exiting(record.exit_epoch)
         } else if self.epoch < record.activation_epoch {
-            Standing::CannotExit(format!(
+            Standing::NotYet(format!(
                 "it is not active yet, and can exit {period} epochs after its activation"
             ))
         } else if self.epoch < earliest {
-            Standing::CannotExit(format!(
+            Standing::NotYet(format!(
                 "it is too new: wait for epoch {earliest}; the chain is in epoch {}",
                 self.epoch
             ))
         } else if withdrawing.contains(&entry.index) {
-            Standing::CannotExit(
-                "a partial withdrawal is pending: wait until it is paid".to_owned(),
-            )
-        } else if pool.contains(&entry.index) {
-            Standing::InPool
+            Standing::NotYet("a partial withdrawal is pending: wait until it is paid".to_owned())
         } else {
             Standing::CanExit
         }

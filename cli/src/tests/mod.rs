@@ -120,7 +120,7 @@ fn what_makes_no_sense_is_refused() {
         "consigner keys import --dir d --region r",
         "consigner keys import --dir d --vault-kv http://vault:8200",
         "consigner keys import --dir d --aws-secrets --tag novalue",
-        "consigner keys exit --dir d --pubkey-file f",
+        "consigner keys exit --dir d --beacon-url http://b",
         "consigner keys delete --dir d 0x12 --without-slashing-protection",
         "consigner keys delete --dir d --from-file f",
         "consigner keys rewrap --dir d --to hsm",

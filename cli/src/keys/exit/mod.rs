@@ -2,11 +2,13 @@
 
 mod cluster;
 mod files;
+mod heads;
 mod report;
 
 use super::named::NamedKeys;
 use crate::access::AccessArgs;
-use crate::beacon::exits::{Head, PublishError, SignedExit, Standing, Validator};
+use crate::beacon::HOW_TO_NAME;
+use crate::beacon::exits::{Head, SignedExit, Standing, Validator};
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, usage};
 use crate::output;
@@ -14,6 +16,7 @@ use clap::Args;
 use cluster::{Cluster, ROLE};
 use consigner_base::error::one_line;
 use consigner_rules::{Network, PublicKey};
+use heads::Heads;
 use report::{Outcome, Row};
 use std::path::{Path, PathBuf};
 
@@ -25,10 +28,12 @@ pub(super) struct ExitArgs {
     access: AccessArgs,
     #[command(flatten)]
     keys: NamedKeys,
-    /// A synced beacon node. It gives each validator's index and status, and publishes the exits
-    #[arg(long, value_name = "URL")]
-    beacon_url: String,
-    /// Publish nothing, but write each signed exit to DIR/exit-INDEX.json
+    /// Beacon nodes (comma-separated), which give each validator's state and publish the exits
+    /// [default: those that `init` or CONSIGNER_BEACON_URL names]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    beacon_url: Vec<String>,
+    /// Publish nothing, but write each signed exit to DIR/exit-INDEX.json; also for validators that
+    /// cannot leave yet
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Do not ask for confirmation
@@ -40,38 +45,39 @@ const EXAMPLES: &str = "Examples:
   consigner keys exit --dir cluster --beacon-url http://localhost:5052 --pubkey 0x93247f..
   consigner keys exit --dir cluster --beacon-url http://localhost:5052 --pubkey-file leaving.txt --out exits
 
-An exit cannot be undone. The command shows each validator's index and status, and asks before it signs. An administrator
-signs with a short-lived token for the policy's role `exits`. Threshold keys must also be in keys.threshold.exits.
+An exit cannot be undone. The command shows each validator's status, balance, withdrawal address and pending
+consolidations, and asks before it signs. An administrator signs with a short-lived token for the policy's role `exits`.
+Threshold keys must also be in keys.threshold.exits.
 The command may be repeated: it skips what is done.
-Exit codes: 0 every exit is published or written, 1 none is, 2 usage, 3 some are, or may be.";
+Exit codes: 0 every exit is published or written, 1 none is, 2 usage, 3 some are, or may be, or are still only in a pool.";
 
 pub(super) async fn main(args: &ExitArgs) -> CommandResult {
     let keys = args.keys.all().map_err(usage)?;
+    let urls = beacon_urls(args)?;
     let mut cluster = Cluster::read(args.access.admin_client()?).await?;
-    let head = Head::read(&args.beacon_url, cluster.root, cluster.clock).await?;
-    let validators = head.validators(&keys).await?;
+    let heads = Heads::read(&urls, &cluster).await?;
+    let mut validators = heads.newest.validators(&keys).await?;
 
     let out = args.out.as_deref();
     let mut rows = Vec::from_iter(keys.into_iter().map(|key| {
-        let validator = validators.get(&key);
+        let validator = validators.remove(&key);
         Row {
             key,
-            index: validator.map(|it| it.index),
-            chain_status: validator.map(|it| it.status.clone()),
-            outcome: plan(&cluster, &head, &key, validator, out),
+            outcome: plan(&cluster, &heads, &key, validator.as_ref(), out),
+            validator,
         }
     }));
     report::print_plan(&rows, args.access.json);
 
     let due = rows.iter().filter(|row| row.due_index().is_some()).count();
     if due > 0 {
-        confirm(args, &cluster, &head, due)?;
+        confirm(args, &cluster, &heads.newest, due)?;
         if let Some(dir) = out {
             files::prepare(dir).map_err(usage)?;
         }
 
         cluster.borrow_role().await?;
-        exit_all(args, &cluster, &head, &mut rows).await;
+        exit_all(args, &cluster, &heads, &mut rows).await;
         cluster.return_role().await;
     }
 
@@ -79,10 +85,24 @@ pub(super) async fn main(args: &ExitArgs) -> CommandResult {
     Ok(report::exit_code(&rows))
 }
 
+fn beacon_urls(args: &ExitArgs) -> CommandResult<Vec<String>> {
+    if !args.beacon_url.is_empty() {
+        return Ok(args.beacon_url.clone());
+    }
+
+    let standing = args.access.beacon_urls()?;
+    if standing.is_empty() {
+        return Err(usage(format!(
+            "an exit needs a beacon node: give --beacon-url, or {HOW_TO_NAME}"
+        )));
+    }
+    Ok(standing)
+}
+
 /// Decides whether a validator's exit is to be signed.
 fn plan(
     cluster: &Cluster,
-    head: &Head,
+    heads: &Heads,
     key: &PublicKey,
     validator: Option<&Validator>,
     out: Option<&Path>,
@@ -96,7 +116,7 @@ fn plan(
     };
 
     if let Some(dir) = out {
-        match files::find(dir, head, key, *index) {
+        match files::find(dir, &heads.newest, key, *index) {
             Ok(Some(file)) => return Outcome::AlreadyWritten(file),
             Ok(None) => {}
             Err(error) => return Outcome::Refused(error.to_string()),
@@ -111,11 +131,12 @@ fn plan(
         (Standing::Exiting(epoch), None) => {
             Outcome::AlreadyExiting(format!("its exit epoch is {epoch}"))
         }
-        (Standing::InPool, None) => Outcome::AlreadyExiting(
-            "the beacon node has its exit, which waits for a block".to_owned(),
-        ),
-        (Standing::CanExit | Standing::InPool, _) if cluster.keys.contains(key) => Outcome::Due,
-        (Standing::CanExit | Standing::InPool, _) => {
+        (Standing::NotYet(reason), None) => {
+            Outcome::Refused(format!("{reason}. To sign ahead, use --out"))
+        }
+        (Standing::CanExit, None) if heads.is_in_every_pool(*index) => Outcome::InPool,
+        (Standing::CanExit | Standing::NotYet(_), _) if cluster.keys.contains(key) => Outcome::Due,
+        (Standing::CanExit | Standing::NotYet(_), _) => {
             let reason = "the cluster lacks this key, or your role does: see `consigner keys list`";
             Outcome::Refused(reason.to_owned())
         }
@@ -143,13 +164,13 @@ fn confirm(args: &ExitArgs, cluster: &Cluster, head: &Head, count: usize) -> Com
 }
 
 /// Goes on after a refusal, but not after an outage, which would only repeat itself.
-async fn exit_all(args: &ExitArgs, cluster: &Cluster, head: &Head, rows: &mut [Row]) {
+async fn exit_all(args: &ExitArgs, cluster: &Cluster, heads: &Heads, rows: &mut [Row]) {
     for row in rows {
         let Some(index) = row.due_index() else {
             continue;
         };
 
-        row.outcome = exit_one(cluster, head, &row.key, index, args.out.as_deref()).await;
+        row.outcome = exit_one(cluster, heads, &row.key, index, args.out.as_deref()).await;
         if !args.access.json {
             report::print_outcome(row);
         }
@@ -161,11 +182,12 @@ async fn exit_all(args: &ExitArgs, cluster: &Cluster, head: &Head, rows: &mut [R
 
 async fn exit_one(
     cluster: &Cluster,
-    head: &Head,
+    heads: &Heads,
     key: &PublicKey,
     index: u64,
     out: Option<&Path>,
 ) -> Outcome {
+    let head = &heads.newest;
     let message = head.exit_of(index);
     let exit = match cluster.sign(key, &head.sign_request(message)).await {
         Ok(signature) => SignedExit { message, signature },
@@ -183,13 +205,5 @@ async fn exit_one(
             Err(error) => Outcome::Failed(error.to_string()),
         };
     }
-    match head.publish(&exit).await {
-        Ok(()) => Outcome::Published,
-        Err(PublishError::Refused(error)) => {
-            Outcome::Refused(format!("the exit was signed, but {error}"))
-        }
-        Err(PublishError::Unanswered(error)) => {
-            Outcome::Unknown(format!("the exit may have been published: {error}"))
-        }
-    }
+    heads.publish(&exit).await
 }

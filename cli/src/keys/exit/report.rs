@@ -1,6 +1,7 @@
 //! What `consigner keys exit` prints, and its exit code.
 
 use crate::access::AccessArgs;
+use crate::beacon::exits::{Standing, Validator};
 use crate::exit::Exit;
 use crate::output::{self, cell};
 use consigner_node::serve::logging;
@@ -8,10 +9,14 @@ use consigner_rules::PublicKey;
 use serde_json::json;
 use std::path::PathBuf;
 
+const GWEI_PER_ETH: u64 = 1_000_000_000;
+
+const IN_POOL: &str = "its exit is in the beacon node's pool, but no block has included it. If this \
+     lasts, name another beacon node with --beacon-url";
+
 pub(super) struct Row {
     pub(super) key: PublicKey,
-    pub(super) index: Option<u64>,
-    pub(super) chain_status: Option<String>,
+    pub(super) validator: Option<Validator>,
     pub(super) outcome: Outcome,
 }
 
@@ -20,6 +25,8 @@ pub(super) enum Outcome {
     Due,
     Published,
     Written(PathBuf),
+    /// The beacon nodes have the exit, but may never have passed it on.
+    InPool,
     AlreadyExiting(String),
     AlreadyWritten(PathBuf),
     Refused(String),
@@ -30,8 +37,13 @@ pub(super) enum Outcome {
 }
 
 impl Row {
+    fn index(&self) -> Option<u64> {
+        self.validator.as_ref().map(|it| it.index)
+    }
+
     pub(super) fn due_index(&self) -> Option<u64> {
-        self.index.filter(|_| matches!(self.outcome, Outcome::Due))
+        self.index()
+            .filter(|_| matches!(self.outcome, Outcome::Due))
     }
 }
 
@@ -41,6 +53,7 @@ impl Outcome {
             Self::Due => ("not_tried", None),
             Self::Published => ("published", None),
             Self::Written(file) => ("written", Some(file.display().to_string())),
+            Self::InPool => ("in_pool", Some(IN_POOL.to_owned())),
             Self::AlreadyExiting(note) => ("already_exiting", Some(note.clone())),
             Self::AlreadyWritten(file) => ("already_written", Some(file.display().to_string())),
             Self::Refused(reason) => ("refused", Some(reason.clone())),
@@ -66,20 +79,68 @@ pub(super) fn print_plan(rows: &[Row], is_json: bool) {
     };
 
     let cells = Vec::from_iter(rows.iter().map(|row| {
+        let validator = row.validator.as_ref();
         vec![
-            cell(row.index),
-            cell(row.chain_status.as_ref()),
+            cell(row.index()),
+            cell(validator.map(|it| &it.status)),
             row.due_index().map_or("skip", |_| "sign").to_owned(),
+            cell(validator.and_then(|it| it.balance_gwei).map(in_eth)),
+            cell(validator.and_then(Validator::withdrawal_address)),
             row.key.to_string(),
         ]
     }));
-    output::table(&["INDEX", "STATUS", "ACTION", "VALIDATOR"], &cells)
-        .lines()
-        .for_each(print);
+    let head = [
+        "INDEX",
+        "STATUS",
+        "ACTION",
+        "BALANCE",
+        "WITHDRAWAL ADDRESS",
+        "VALIDATOR",
+    ];
+    output::table(&head, &cells).lines().for_each(print);
 
-    for row in rows.iter().filter(|row| row.due_index().is_none()) {
-        print(&describe(row));
+    for row in rows {
+        if row.due_index().is_none() {
+            print(&describe(row));
+        }
+        if let Some(validator) = &row.validator
+            && !matches!(row.outcome, Outcome::Refused(_))
+        {
+            for warning in warnings(validator) {
+                print(&format!(
+                    "validator {}: warning: {warning}",
+                    validator.index
+                ));
+            }
+        }
     }
+}
+
+fn in_eth(gwei: u64) -> String {
+    let thousandths = gwei % GWEI_PER_ETH / (GWEI_PER_ETH / 1_000);
+    format!("{}.{thousandths:03} ETH", gwei / GWEI_PER_ETH)
+}
+
+/// Where an exit does more, or less, than the table suggests.
+fn warnings(validator: &Validator) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(sources @ [_, ..]) = validator.consolidation_sources.as_deref() {
+        warnings.push(format!(
+            "the validators {sources:?} are being consolidated into it, so their stake leaves too"
+        ));
+    }
+    if validator.withdrawal_credentials.is_some() && validator.withdrawal_address().is_none() {
+        warnings.push(
+            "it has BLS credentials, so nothing is paid until you set a withdrawal address"
+                .to_owned(),
+        );
+    }
+    if let Standing::NotYet(reason) = &validator.standing {
+        warnings.push(format!(
+            "its file becomes valid only later, because {reason}"
+        ));
+    }
+    warnings
 }
 
 pub(super) fn print_outcome(row: &Row) {
@@ -88,7 +149,7 @@ pub(super) fn print_outcome(row: &Row) {
 
 fn describe(row: &Row) -> String {
     let name = row
-        .index
+        .index()
         .map_or_else(|| row.key.to_string(), |index| format!("validator {index}"));
     match row.outcome.status_and_message() {
         (status, Some(message)) => format!("{name}: {status}: {message}"),
@@ -99,9 +160,14 @@ fn describe(row: &Row) -> String {
 pub(super) fn print_end(rows: &[Row], access: &AccessArgs) {
     let data = Vec::from_iter(rows.iter().map(|row| {
         let (status, message) = row.outcome.status_and_message();
+        let validator = row.validator.as_ref();
+        let sources = validator.and_then(|it| it.consolidation_sources.as_ref());
         json!({
-            "pubkey": row.key, "index": row.index.map(|index| index.to_string()),
-            "validator_status": row.chain_status, "status": status, "message": message,
+            "pubkey": row.key, "index": row.index().map(|index| index.to_string()),
+            "validator_status": validator.map(|it| &it.status), "status": status, "message": message,
+            "balance": validator.and_then(|it| it.balance_gwei).map(|gwei| gwei.to_string()),
+            "withdrawal_address": validator.and_then(Validator::withdrawal_address),
+            "consolidation_sources": sources.map(|it| Vec::from_iter(it.iter().map(u64::to_string))),
         })
     }));
     if access.print_if_json(&json!({ "data": data })) {
@@ -121,7 +187,10 @@ pub(super) fn print_end(rows: &[Row], access: &AccessArgs) {
 }
 
 pub(super) fn exit_code(rows: &[Row]) -> Exit {
-    if count(rows, |it| matches!(it, Outcome::Unknown(_))) > 0 {
+    if count(rows, |it| {
+        matches!(it, Outcome::Unknown(_) | Outcome::InPool)
+    }) > 0
+    {
         return Exit::Partly;
     }
     Exit::from_failures(count(rows, |it| !it.is_done()), rows.len())

@@ -32,6 +32,8 @@ pub struct Beacon {
     /// By index, a field in which a validator differs from one that can exit.
     pub oddities: BTreeMap<usize, (&'static str, Value)>,
     pub withdrawing: Option<usize>,
+    /// The source and the target of a pending consolidation.
+    pub consolidating: Option<(usize, usize)>,
     /// The status with which it turns exits away.
     pub refuses_exits: Option<u16>,
     /// The exits that it has taken. Clones share them.
@@ -76,11 +78,12 @@ impl Beacon {
     fn entry(&self, index: usize, key: &PublicKey) -> Value {
         let mut validator = json!({
             "pubkey": key, "slashed": false, "activation_epoch": "0", "exit_epoch": u64::MAX.to_string(),
+            "withdrawal_credentials": format!("0x02{}{}", "00".repeat(11), "12".repeat(20)),
         });
         if let Some((field, value)) = self.oddities.get(&index) {
             validator[field] = value.clone();
         }
-        json!({"index": index.to_string(), "status": "active_ongoing", "validator": validator})
+        json!({"index": index.to_string(), "status": "active_ongoing", "balance": "1900050000000", "validator": validator})
     }
 
     fn answer(&self, mut stream: impl Read + Write) {
@@ -165,6 +168,10 @@ impl Beacon {
                 pending
                     .map(|index| json!({"validator_index": index.to_string()}))
                     .collect()
+            }
+            "/eth/v1/beacon/states/head/pending_consolidations" => {
+                let pending = self.consolidating.iter();
+                pending.map(|(from, to)| json!({"source_index": from.to_string(), "target_index": to.to_string()})).collect()
             }
             POOL => self.exits().into(),
             _ => return None,

@@ -7,6 +7,7 @@ use consigner_base::time::now_ms;
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// The cluster has the first eight keys, and the chain the first nine.
 fn key(index: u64) -> PublicKey {
@@ -59,6 +60,9 @@ fn one_command_exits_whole_keys() {
     files_are_secret_and_never_overwritten(&site, &beacon);
     a_repeat_finishes_a_list(&site, &beacon);
     a_client_needs_the_role(&site, &beacon);
+    the_stake_is_shown_before_the_question(&site, &beacon);
+    files_are_signed_ahead(&site, &beacon);
+    another_beacon_node_gets_an_exit_that_is_stuck(&site, &beacon);
     assert_says(
         &site.ends(0, "policy token list --dir cluster"),
         &["0 tokens"],
@@ -76,6 +80,82 @@ fn on_another_network(beacon: &Beacon) -> Beacon {
     }
 }
 
+/// It says that it is synced, and at no distance.
+fn stalled(beacon: &Beacon) -> Beacon {
+    Beacon {
+        slots_ahead: -40,
+        ..beacon.clone()
+    }
+}
+
+fn the_stake_is_shown_before_the_question(site: &Site, beacon: &Beacon) {
+    let mut beacon = Beacon {
+        consolidating: Some((6, 1)),
+        pool: Arc::default(),
+        ..beacon.clone()
+    };
+    let bls = json!(format!("0x00{}", "12".repeat(31)));
+    beacon.oddities.insert(0, ("withdrawal_credentials", bls));
+    let address = format!("0x{}", "12".repeat(20));
+
+    let target = site.ends(2, &exit(&beacon, &[1], ""));
+    assert_says(
+        &target,
+        &[
+            "1900.050 ETH",
+            &address,
+            "[6] are being consolidated into it",
+        ],
+    );
+    let source = site.ends(1, &exit(&beacon, &[6], ""));
+    assert_says(&source, &["into validator 1, so its stake stays staked"]);
+
+    let other = site.ends(2, &exit(&beacon, &[0], ""));
+    assert_says(&other, &["BLS credentials"]);
+    assert!(
+        !other.contains("consolidat") && !other.contains(&address),
+        "{other}"
+    );
+
+    let output = site.command(&exit(&beacon, &[1], "--yes --json")).output();
+    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    assert_eq!(report["data"][0]["balance"], "1900050000000");
+    assert_eq!(report["data"][0]["withdrawal_address"], address);
+    assert_eq!(report["data"][0]["consolidation_sources"], json!(["6"]));
+}
+
+fn files_are_signed_ahead(site: &Site, beacon: &Beacon) {
+    site.ends(1, &exit(beacon, &[3, 6, 9], "--yes --out ahead"));
+
+    let said = site.ends(0, &exit(beacon, &[4, 5, 7], "--yes --out ahead"));
+    assert_eq!(said.matches("valid only later").count(), 3, "{said}");
+    for index in [4, 5, 7] {
+        let file = site.read(&format!("ahead/exit-{index}.json"));
+        assert_valid_exit(mainnet().network(), &key(index), &file.parse().unwrap());
+    }
+}
+
+fn another_beacon_node_gets_an_exit_that_is_stuck(site: &Site, stuck: &Beacon) {
+    let line = format!("keys exit --dir cluster --yes {}", key(0));
+    assert_says(&site.ends(2, &line), &["give --beacon-url"]);
+
+    let before = stuck.exits();
+    let other = Beacon {
+        pool: Arc::default(),
+        ..stuck.clone()
+    };
+    let urls = [stalled(&other), stuck.clone(), other.clone()]
+        .map(Beacon::serve)
+        .join(",");
+    site.ends(0, &format!("init update --dir cluster --beacon-url {urls}"));
+    assert_says(&site.ends(0, &line), &["has stalled", "0: published"]);
+
+    let repeated = site.ends(3, &format!("{line} --beacon-url {urls}"));
+    assert_says(&repeated, &["0: in_pool", "name another beacon node"]);
+    assert_eq!(other.exits().len(), 1);
+    assert_eq!(stuck.exits(), before);
+}
+
 fn refusals_come_before_any_signature(site: &Site, beacon: &Beacon) {
     // A token would raise its version, and without one the administrator signs nothing.
     let policy = site.ends(0, "policy show --dir cluster --json");
@@ -87,6 +167,7 @@ fn refusals_come_before_any_signature(site: &Site, beacon: &Beacon) {
     for (beacon, index, reason) in [
         (&on_another_network(beacon), 0, "another network"),
         (&syncing, 0, "is syncing"),
+        (&stalled(beacon), 0, "has stalled"),
         (beacon, 3, "was slashed"),
         (beacon, 4, "not active yet"),
         (beacon, 5, "too new"),
@@ -128,8 +209,8 @@ fn a_repeat_finishes_a_list(site: &Site, beacon: &Beacon) {
         (Some(400), [0, 1], 1, ["refused", "refused"]),
         (Some(504), [0, 1], 3, ["unknown", "not_tried"]),
         (None, [3, 0], 3, ["refused", "published"]),
-        (None, [0, 1], 0, ["already_exiting", "published"]),
-        (None, [1, 6], 0, ["already_exiting", "already_exiting"]),
+        (None, [0, 1], 3, ["in_pool", "published"]),
+        (None, [1, 6], 3, ["in_pool", "already_exiting"]),
     ] {
         let beacon = Beacon {
             refuses_exits,
@@ -148,6 +229,7 @@ fn a_repeat_finishes_a_list(site: &Site, beacon: &Beacon) {
         );
     }
 
+    site.ends(0, &exit(beacon, &[6], ""));
     assert_eq!(beacon.exits().len(), 2);
     for (index, exit) in (0..).zip(beacon.exits()) {
         assert_eq!(exit["message"]["validator_index"], format!("{index}"));
@@ -164,6 +246,7 @@ fn a_client_needs_the_role(site: &Site, beacon: &Beacon) {
 
     site.ends(0, "policy apply --dir cluster --grant validator=exits");
     assert_says(&site.ends(1, &line(&on_another_network(beacon))), &["abab"]);
+    assert_says(&site.ends(1, &line(&stalled(beacon))), &["has stalled"]);
     assert_eq!(beacon.exits().len(), 2);
     site.ends(0, &line(beacon));
     assert_eq!(beacon.exits().len(), 3);

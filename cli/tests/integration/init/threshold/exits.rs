@@ -73,7 +73,8 @@ async fn holders_follow_their_own_lists_of_exits() {
 
     site.write(file, &sound);
     until_read(&cluster, &nodes[..1], "allows all");
-    exit(0, &format!("{first} {second}"));
+    let said = exit(3, &format!("{first} {second}"));
+    assert_says(&said, &["0: in_pool", "1: published"]);
 
     assert_eq!(beacon.exits().len(), 2);
     for (key, exit) in [first, second].iter().zip(beacon.exits()) {
