@@ -71,6 +71,13 @@ pub struct DiskStatus {
 /// segment, a snapshot and sled's background writes.
 pub(crate) const STOP_FREE: u64 = 32 * 1024 * 1024;
 
+/// Free space with which a node goes on although [`STOP_PERCENT`] is reached. The last 5 % of a disk
+/// that also holds the chain would last a node for years.
+const AMPLE_FREE: u64 = 6 << 30;
+
+/// The same with hysteresis.
+const AMPLE_FREE_TO_RESUME: u64 = 8 << 30;
+
 /// Free space below which a node refuses appends: the next segment might not fit.
 pub(crate) const STARVED_FREE: u64 = 12 * 1024 * 1024;
 
@@ -110,6 +117,17 @@ impl fmt::Debug for DiskOptions {
 }
 
 impl DiskOptions {
+    /// A threshold below the default is the operator's reserve for others, whatever the disk's size.
+    const fn is_full(&self, used_percent: u8, free_bytes: u64, margin: u8) -> bool {
+        let ample = if margin == 0 {
+            AMPLE_FREE
+        } else {
+            AMPLE_FREE_TO_RESUME
+        };
+        is_reached(used_percent, self.stop_percent, margin)
+            && (free_bytes < ample || self.stop_percent < STOP_PERCENT)
+    }
+
     /// The level after a measurement, given the level before.
     fn next_level(&self, previous: DiskLevel, space: &DiskSpace) -> DiskLevel {
         let used = space.used_percent();
@@ -120,7 +138,7 @@ impl DiskOptions {
             (0, STOP_FREE)
         };
 
-        if is_reached(used, self.stop_percent, margin) || space.free < min_free_bytes {
+        if self.is_full(used, space.free, margin) || space.free < min_free_bytes {
             return DiskLevel::Stopped;
         }
 
@@ -222,7 +240,9 @@ impl DiskGuard {
     /// that stays at 85 % would otherwise never be repaired.
     pub(crate) fn has_room_for_repair(&self) -> bool {
         let status = self.latest.lock();
-        let is_near_stop = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
+        let is_near_stop = self
+            .options
+            .is_full(status.used_percent, status.free_bytes, MARGIN);
         let is_size_unknown = status.total_bytes == 0;
         let has_headroom = status.free_bytes >= STOP_FREE * 2;
         !is_near_stop && (is_size_unknown || has_headroom)
@@ -357,6 +377,36 @@ mod tests {
             guard.record_measurement(&space(STOP_FREE * 2), None, 0).1,
             DiskLevel::Fine
         );
+    }
+
+    #[test]
+    fn a_large_disk_is_used_to_its_last_gibibytes_unless_the_operator_keeps_a_reserve() {
+        use DiskLevel::{Stopped, Warned};
+        let space = |free| DiskSpace {
+            total: 2000 * GIB,
+            used: (2000 - free) * GIB,
+            free: free * GIB,
+        };
+
+        let guard = guard();
+        for (free, level) in [
+            (100, Warned),
+            (6, Warned),
+            (5, Stopped),
+            (7, Stopped),
+            (8, Warned),
+        ] {
+            assert_eq!(guard.record_measurement(&space(free), None, 0).1, level);
+            assert_eq!(guard.has_room_for_repair(), free >= 8);
+        }
+
+        for (stop_percent, level) in [(90, Stopped), (99, Warned)] {
+            let options = DiskOptions {
+                stop_percent,
+                ..DiskOptions::default()
+            };
+            assert_eq!(options.next_level(Warned, &space(10)), level);
+        }
     }
 
     #[test]

@@ -593,7 +593,8 @@ section! {
     Disk {
         /// Disk usage at which the node warns.
         warn_percent: Defaulted<u64> = defaulted(positive(), DiskOptions::default().warn_percent),
-        /// Disk usage at which the node gives up leadership and stops accepting proposals.
+        /// Disk usage at which the node gives up leadership and stops accepting proposals. From 95
+        /// on, it does so only with under 6 GiB free.
         stop_percent: Defaulted<u64> = defaulted(positive(), DiskOptions::default().stop_percent),
     }
 }
