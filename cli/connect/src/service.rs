@@ -311,6 +311,9 @@ impl Denied {
             Self::Surface(RouteError::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));
             }
+            Self::Surface(RouteError::Reload) => {
+                headers.insert(ALLOW, HeaderValue::from_static(surface::GET_ONLY));
+            }
             Self::Body(BodyError::NoRoom)
             | Self::Overloaded
             | Self::NoAnswer { .. }

@@ -70,6 +70,13 @@ pub(crate) enum RouteError {
     /// The path is forwarded, but not with this method.
     #[error("method not allowed; allowed: {0}")]
     Method(&'static str),
+    /// Web3Signer's users stop a key this way, and must not take it for done.
+    #[error(
+        "nothing was reloaded: only an administrator may ask a node for that. Nodes notice changes in \
+         their key folders by themselves. A key still signs while /api/v1/eth2/publicKeys lists it; \
+         `consigner keys delete` removes it"
+    )]
+    Reload,
     /// The request names no host, or several.
     #[error("the request must have exactly one Host header")]
     NoHost,
@@ -86,7 +93,7 @@ impl RouteError {
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
             Self::NoSuchPath | Self::NoKeyManager | Self::OnlyKeyManager => StatusCode::NOT_FOUND,
-            Self::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Method(_) | Self::Reload => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoHost => StatusCode::BAD_REQUEST,
             Self::Host | Self::WebPage => StatusCode::FORBIDDEN,
         }
@@ -121,6 +128,7 @@ pub(crate) fn check_request(
         Method::GET | Method::HEAD => Method::GET,
         Method::POST if allowed_methods == GET_AND_POST || manages_keys => Method::POST,
         Method::DELETE if manages_keys => Method::DELETE,
+        Method::POST if path == "/reload" => return Err(RouteError::Reload),
         _ => return Err(RouteError::Method(allowed_methods)),
     };
 
@@ -136,7 +144,7 @@ pub(crate) fn check_request(
     })
 }
 
-const GET_ONLY: &str = "GET, HEAD";
+pub(crate) const GET_ONLY: &str = "GET, HEAD";
 const GET_AND_POST: &str = "GET, HEAD, POST";
 const GET_POST_AND_DELETE: &str = "GET, HEAD, POST, DELETE";
 
@@ -258,7 +266,7 @@ mod tests {
                 "/reload",
                 Ok(("GET", "/reload", RetryPolicy::OneRound)),
             ),
-            ("POST", "/reload", Err(RouteError::Method(GET_ONLY))),
+            ("POST", "/reload", Err(RouteError::Reload)),
             ("POST", "/upcheck", Err(RouteError::Method(GET_ONLY))),
             ("DELETE", sign, Err(RouteError::Method(GET_AND_POST))),
             (
@@ -340,7 +348,7 @@ mod tests {
                 Err(RouteError::OnlyKeyManager),
             ),
             ("GET", "/upcheck", alone, Ok(false)),
-            ("POST", "/reload", both, Err(RouteError::Method(GET_ONLY))),
+            ("POST", "/reload", both, Err(RouteError::Reload)),
             ("GET", "/admin/v1/keys", both, Err(RouteError::NoSuchPath)),
             (
                 "GET",
