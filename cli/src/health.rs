@@ -41,6 +41,7 @@ Exit codes: 0 ready (with --live: it answers), 1 otherwise (the reason is printe
 /// Runs the command.
 pub async fn main(args: HealthArgs) -> CommandResult {
     let stand_in = stand_in::Mode::read().map_err(failed)?;
+    let checks_floors = stand_in.is_some() && !args.live;
     let listener = match (args.url, stand_in, args.config) {
         (Some(url), ..) => url,
         (None, Some(stand_in), _) => stand_in.health_url()?,
@@ -66,6 +67,10 @@ pub async fn main(args: HealthArgs) -> CommandResult {
             str::to_owned,
         );
         return Err(failed(format!("not {state}: {reason}")));
+    }
+
+    if checks_floors {
+        stand_in::check_floors(listener).await?;
     }
 
     output::line(state);

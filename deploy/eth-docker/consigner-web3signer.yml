@@ -3,7 +3,9 @@
 # Then copy this file into eth-docker's folder, and set these in .env:
 #   CUSTOM_FILES=consigner-web3signer.yml
 #   WEB3SIGNER=true
+#   DOPPELGANGER=true
 # It works with or without web3signer.yml in CORE_FILES. Keep its name: `ethd keys` looks for that ending.
+# Before you take it out again, run `./ethd keys delete all`, or the keys stay in its volume.
 
 x-consigner: &consigner
   image: consigner:0.4.0
@@ -24,6 +26,9 @@ services:
     environment:
       CONSIGNER_STAND_IN: "true"
       CONSIGNER_STAND_IN_HOST: ${CONSIGNER_STAND_IN_HOST:-web3signer}
+      CONSIGNER_STAND_IN_ACCEPT_DELETED: ${CONSIGNER_STAND_IN_ACCEPT_DELETED:-false}
+      # Commands in this container ask there whether a key signs elsewhere. The node itself does not.
+      CONSIGNER_BEACON_URL: ${CL_NODE:-}
     command:
       - --http-host-allowlist=*
       - --metrics-enabled
@@ -61,6 +66,8 @@ services:
     cap_add: [DAC_READ_SEARCH]
     healthcheck: {disable: true}
     entrypoint: [/usr/bin/consigner, keys]
+    environment:
+      CONSIGNER_BEACON_URL: ${CL_NODE:-}
     volumes:
       - consigner-data:/var/lib/consigner:ro
       - web3signer-keys:/var/lib/web3signer:ro

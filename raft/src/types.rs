@@ -104,6 +104,9 @@ pub struct TimeSettings {
     pub clock: Option<SlotClock>,
     /// [`TimeRules::pauses`], if the operator has chosen.
     pub pauses: Option<bool>,
+    /// Whether this node stands in for Web3Signer. While it is the only member, and the operator has
+    /// not chosen, it pauses only after a day.
+    pub is_stand_in: bool,
 }
 
 impl TimeSettings {

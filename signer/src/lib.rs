@@ -11,6 +11,7 @@
 //! | `import` | which keys may come in, and with which history and floor |
 //! | `delete`, `history`, `watermarks` | keys that leave; merged, raised and exported histories |
 //! | `resume` | the one way to lower a floor |
+//! | `stand_in` | keys that are withheld in Web3Signer's place |
 //! | `data_key` | the data keys under which keys are sealed |
 //! | `admin` | policy, tokens and members |
 //! | `keys` | the keyring, and what others may know of it |
@@ -26,6 +27,7 @@ mod orders;
 mod resume;
 mod sign;
 mod signer;
+mod stand_in;
 mod threshold;
 pub mod waits;
 mod watermarks;
@@ -43,6 +45,6 @@ pub use keys::view::{KeyView, KeyholderView, SealerSummary};
 pub use keys::wiring::NodeKeys;
 pub use resume::{ResumePlan, ResumeRequest};
 pub use sign::NotSigned;
-pub use signer::Signer;
+pub use signer::{Signer, SourceKeys};
 pub use threshold::{HolderSettings, HoldersError, NO_WHOLE_KEYS, WRONG_PARTIALS};
 pub use watermarks::{Marks, RaisePlan};

@@ -44,6 +44,11 @@ impl Signer {
             return Vec::new();
         }
 
+        let admit: Admit<'_> = &|state, request| {
+            admit(state, request)?;
+            self.check_not_withheld(state, &request.public_key)
+        };
+
         let requests = Vec::from_iter(requests.iter().map(|parsed| SignRequest::clone(parsed)));
         let authorize = self.cluster.authorize(&requests, client, routing, admit);
         let permits = Span::child("authorize", Kind::Internal)

@@ -8,7 +8,9 @@ use consigner_raft::{Cluster, Committer};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Rejection;
 use consigner_rules::threshold::limits::Exits;
-use consigner_rules::{Network, Root};
+use consigner_rules::{Network, PublicKey, Root};
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Signs, and makes every change to keys, histories, floors, policy and members.
@@ -18,6 +20,16 @@ pub struct Signer {
     pub(crate) floor: KeyFloor,
     pub(crate) network: Arc<Network>,
     pub(crate) threshold: Option<Threshold>,
+    pub(crate) stand_in: Option<StandIn>,
+}
+
+/// Keys, each with how often it had been deleted when a source last had it. After a further deletion
+/// it can only have come back by another way, and no longer depends on a source.
+pub type SourceKeys = BTreeMap<PublicKey, u64>;
+
+#[derive(Default)]
+pub(crate) struct StandIn {
+    pub(crate) withheld: RwLock<SourceKeys>,
 }
 
 impl Signer {
@@ -34,6 +46,7 @@ impl Signer {
             floor,
             network,
             threshold: None,
+            stand_in: None,
         }
     }
 

@@ -26,7 +26,11 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::PublicKey)?;
     let (keys, policy) = app.cluster.read(|state| {
-        let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
+        let keys: Vec<PublicKey> = state
+            .keys()
+            .map(|sealed| sealed.public_key)
+            .filter(|key| !app.signer.withholds(state, key))
+            .collect();
         (keys, state.policy().cloned())
     });
 

@@ -8,12 +8,14 @@
 
 mod certificates;
 mod genesis;
-mod mode;
+mod health;
+pub(crate) mod mode;
 mod old_keys;
 mod options;
 mod sidecar;
 mod volume;
 
+pub(crate) use health::check_floors;
 pub(crate) use mode::Mode;
 
 use crate::exit::{CommandResult, Exit};
@@ -21,6 +23,7 @@ use crate::platform::require_linux;
 use crate::run::{self, RunArgs};
 use crate::{init, output};
 use consigner_node::config::{self, Settings};
+use consigner_node::serve::sources::register;
 use futures::FutureExt as _;
 use options::Options;
 use rustix::process::{Signal, getpid, kill_process};
@@ -42,8 +45,17 @@ pub(crate) fn main(mode: &Mode, args: &RunArgs) -> CommandResult {
     let volume = Volume::lock(mode)?;
     let host = runtime.block_on(prepare(mode, &options, &volume).boxed_local())?;
     let settings = options.node_settings(&volume, args.flags())?;
+    // The node reports a configuration that does not resolve.
+    if let Ok(loaded) = config::resolve(&settings) {
+        register::create_if_missing(&loaded.config)?;
+    }
 
-    let beside = serve(&options, &volume, &settings, &host, stop);
+    let beside = async {
+        tokio::select! {
+            result = serve(&options, &volume, &settings, stop) => result,
+            never = certificates::keep_renewing(&volume, &host) => match never {},
+        }
+    };
     run::node(args, &settings, runtime, beside.boxed_local())
 }
 
@@ -66,6 +78,13 @@ async fn prepare(mode: &Mode, options: &Options, volume: &Volume) -> CommandResu
         volume.fill(&options.network, port).await?;
     }
 
+    // The stand-in's own node does not depend on this.
+    if let Err(error) = volume.restore_pause().await {
+        output::stderr_line(&format!(
+            "warning: added nodes may not pause after an outage, because {error}"
+        ));
+    }
+
     let host = init::place_first_node(&volume.cluster(), mode.host.as_ref())?;
     certificates::renew_if_due(volume, &host).await;
     Ok(host)
@@ -76,7 +95,6 @@ async fn serve(
     options: &Options,
     volume: &Volume,
     settings: &Settings,
-    host: &str,
     stop: impl Future<Output = ()>,
 ) -> CommandResult<()> {
     let config = config::resolve(settings)?.config;
@@ -94,6 +112,6 @@ async fn serve(
 
     tokio::select! {
         result = sidecar::serve(sidecar, options, volume, &config) => result,
-        never = certificates::keep_renewing(volume, host) => match never {},
+        never = health::keep_reporting(&config) => match never {},
     }
 }

@@ -9,6 +9,10 @@ use std::path::PathBuf;
 pub(super) const SWITCH: &str = "CONSIGNER_STAND_IN";
 pub(super) const DIR: &str = "CONSIGNER_STAND_IN_DIR";
 const HOST: &str = "CONSIGNER_STAND_IN_HOST";
+pub(super) const ACCEPT_DELETED: &str = "CONSIGNER_STAND_IN_ACCEPT_DELETED";
+
+/// The volume's directory of `consigner init`.
+pub(super) const CLUSTER: &str = "cluster";
 
 /// The image's volume.
 const DEFAULT_DIR: &str = "/var/lib/consigner";
@@ -33,10 +37,7 @@ impl Mode {
             return Ok(None);
         }
 
-        let is_on = variable(SWITCH)
-            .map_or(Some(false), |text| values::switch(&text))
-            .ok_or_else(|| usage(format!("{SWITCH} must be true or false")))?;
-        if !is_on {
+        if !is_on(SWITCH)? {
             return Ok(None);
         }
 
@@ -48,6 +49,11 @@ impl Mode {
         Ok(Some(Self { dir, host }))
     }
 
+    /// The directory that commands in the container use if they are given no cluster.
+    pub(crate) fn cluster(&self) -> PathBuf {
+        self.dir.join(CLUSTER)
+    }
+
     /// Where `consigner health` asks.
     pub(crate) fn health_url(&self) -> CommandResult<String> {
         let url = consigner_node::batch::read(&self.dir.join(HEALTH_FILE)).map_err(|_| {
@@ -55,6 +61,12 @@ impl Mode {
         })?;
         Ok(url.trim().to_owned())
     }
+}
+
+pub(super) fn is_on(name: &str) -> CommandResult<bool> {
+    variable(name)
+        .map_or(Some(false), |text| values::switch(&text))
+        .ok_or_else(|| usage(format!("{name} must be true or false")))
 }
 
 /// Compose passes a variable that is not set as an empty one.

@@ -1,7 +1,7 @@
 //! Divides Web3Signer's options between the sidecar and the node.
 
 use super::genesis;
-use super::mode::SWITCH;
+use super::mode::{self, ACCEPT_DELETED, SWITCH};
 use super::volume::Volume;
 use crate::exit::{CommandResult, usage};
 use crate::run::RunArgs;
@@ -9,7 +9,7 @@ use consigner_net::HostAllowlist;
 use consigner_node::config::keys::{KEYS, Key, TABLE};
 use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{
-    self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, values,
+    self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, StandIn, values,
 };
 use consigner_postgres::database::PasswordSource;
 use std::net::SocketAddr;
@@ -24,6 +24,8 @@ pub(super) struct Options {
     /// Its HTTP port.
     pub listen: SocketAddr,
     pub network: NetworkConfig,
+    /// Whether the key manager may bring back deleted keys.
+    pub accepts_deleted: bool,
 }
 
 impl Options {
@@ -69,6 +71,7 @@ impl Options {
             database,
             database_password,
             listen,
+            accepts_deleted: mode::is_on(ACCEPT_DELETED)?,
         })
     }
 
@@ -115,6 +118,21 @@ impl Options {
         }
         settings.remarks.extend_from_slice(&self.given.remarks);
         self.add_key_sources(&mut settings);
+
+        // 0.4.0 wrote this, and `init update` leaves it in a file that was edited.
+        let pause = TABLE.cluster.pause_after_outage.path;
+        let pauses = settings.text(pause).and_then(|text| values::switch(&text));
+        if pauses == Some(false) && matches!(settings.origin(pause), Origin::File { .. }) {
+            settings.unset_all(pause);
+        }
+
+        // The steps for growing took the sources out of the options, and left their keys signing.
+        let has_sources =
+            config::resolve(&settings).is_ok_and(|it| !it.config.keys.source.is_empty());
+        let follows_sources = has_sources || !volume.has_grown()?;
+        settings.stand_in = Some(StandIn {
+            source_keys: follows_sources.then(|| volume.cluster().join("source-keys.json")),
+        });
         Ok(settings)
     }
 
@@ -140,6 +158,14 @@ impl Options {
             settings.unset_all(key_folder);
             let remark = format!("{} does not exist, and is not watched", folder.display());
             settings.remarks.push(remark);
+        }
+
+        // A file that is taken away must stop its key soon, because the open port starts no reload.
+        let poll = &TABLE.keys.source.poll_interval;
+        let has_folder =
+            settings.is_set(key_folder) || settings.is_set("keys.source.keystores-path");
+        if has_folder && !settings.is_set(poll.path) {
+            settings.set(poll, "5s", Origin::Default);
         }
 
         // Launchers mount key files that everybody can read.

@@ -1,5 +1,6 @@
 //! `consigner connect` on Web3Signer's port.
 
+use super::mode::ACCEPT_DELETED;
 use super::old_keys;
 use super::options::Options;
 use super::volume::{CLIENT, KEY_MANAGER, Volume};
@@ -11,7 +12,6 @@ use consigner_base::error::one_line;
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, retry};
 use consigner_connect::{ConnectError, ConnectOptions, Sidecar};
 use consigner_node::config::Config;
-use consigner_node::config::profile::Profile;
 use consigner_rules::PublicKey;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) fn node_url(config: &Config) -> String {
     }
 }
 
-fn reachable(mut listen: SocketAddr) -> SocketAddr {
+pub(super) fn reachable(mut listen: SocketAddr) -> SocketAddr {
     if listen.ip().is_unspecified() {
         listen.set_ip(Ipv4Addr::LOCALHOST.into());
     }
@@ -50,10 +50,15 @@ pub(super) async fn prepare(
             tracing::warn!("{reason}");
         }
     }
-    if sidecar.endpoints.len() > 1 && !config.keys.source.is_empty() {
-        tracing::warn!(
-            "the cluster has grown: remove the key sources from the options. If its volume were \
-             lost, it would form a second cluster with the same keys"
+    if options.accepts_deleted {
+        tracing::warn!("imports bring back deleted keys until you take {ACCEPT_DELETED} out");
+    }
+    if volume.has_grown()? {
+        // No log level may hide this.
+        output::stderr_line(
+            "warning: this stand-in has grown into a cluster. If its volume were lost, the cluster's \
+             CAs would be lost too, and this container would form a second cluster. Follow \
+             docs/reference/web3signer.md#make-a-grown-stand-in-ordinary",
         );
     }
 
@@ -80,13 +85,13 @@ fn connect_options(
 
 fn flags(options: &Options, volume: &Volume, config: &Config) -> CommandResult<Vec<String>> {
     let cluster = volume.cluster();
-    let profile = cluster.join(KEY_MANAGER).join("profile.yaml");
-    let mut endpoints = Profile::default()
-        .complete(Some(&profile), false, &|_| None)
-        .map_err(usage)?
-        .endpoints;
+    let mut endpoints = volume.endpoints()?;
     endpoints.retain(|url| Some(url) != config.api.advertise_url.as_ref());
     endpoints.insert(0, node_url(config));
+    if !config.keys.source.is_empty() {
+        // Other nodes do not know which keys have left the sources.
+        endpoints.truncate(1);
+    }
 
     let cluster = cluster.display();
     let listen = options.listen;
@@ -108,6 +113,9 @@ fn flags(options: &Options, volume: &Volume, config: &Config) -> CommandResult<V
             format!("--keymanager-cert={cluster}/{KEY_MANAGER}/cert.pem"),
             format!("--keymanager-key={cluster}/{KEY_MANAGER}/key.pem"),
         ]);
+        if options.accepts_deleted {
+            flags.push("--keymanager-accept-deleted".to_owned());
+        }
     }
     Ok(flags)
 }
@@ -128,7 +136,7 @@ pub(super) async fn serve(
         }
 
         let powers = match sidecar.key_manager_listen {
-            Some(_) => "sign, and import and delete keys",
+            Some(_) => "sign, and import and delete keys (unless --key-manager-api-enabled=false)",
             None => "sign",
         };
         // No log level may hide this.

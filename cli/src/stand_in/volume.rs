@@ -4,12 +4,13 @@
 //! cluster to be formed, and it is gone before Web3Signer's port first opens. So a first start can
 //! be killed at any point, and no loss of files makes a used directory look new.
 
-use super::mode::{DIR, HEALTH_FILE, Mode, SWITCH};
+use super::mode::{CLUSTER, DIR, HEALTH_FILE, Mode, SWITCH};
 use crate::exit::{CommandResult, failed, usage};
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::Context as _;
 use consigner_node::batch;
 use consigner_node::config::NetworkConfig;
+use consigner_node::config::profile::Profile;
 use consigner_storage::identity::INITIALIZED;
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -18,7 +19,6 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
 
-const CLUSTER: &str = "cluster";
 const UNFINISHED: &str = "cluster.unfinished";
 const DATA: &str = "cluster/node1/data";
 
@@ -32,10 +32,13 @@ pub(super) const KEY_MANAGER: &str = "admins/key-manager";
 const KEY_MANAGER_ROLE: &str = "  key-manager: {keys: all, operations: [\"keymanager.*\"]}\n";
 
 const SHARED_SETTINGS: &str = "
-# As with Web3Signer, tools may manage keys, and signing resumes by itself after any outage.
+# As with Web3Signer, tools may manage keys.
 keymanager: {enabled: true}
-cluster: {pause-after-outage: false}
 ";
+
+/// What 0.4.0 also wrote there. It turned the pause off for good, and for every node.
+const RELEASED_SETTING: &str = "cluster: {pause-after-outage: false}";
+const RELEASED_COMMENT: &str = ", and signing resumes by itself after any outage";
 
 /// How far the node's own ports lie above Web3Signer's.
 const PORT_DISTANCE: u16 = 10;
@@ -115,6 +118,38 @@ impl Volume {
 
     pub(super) fn data(&self) -> PathBuf {
         self.dir.join(DATA)
+    }
+
+    /// The URLs of the directory's nodes.
+    pub(super) fn endpoints(&self) -> CommandResult<Vec<String>> {
+        let file = self.cluster().join(KEY_MANAGER).join("profile.yaml");
+        let profile = Profile::default().complete(Some(&file), false, &|_| None);
+        Ok(profile.map_err(usage)?.endpoints)
+    }
+
+    pub(super) fn has_grown(&self) -> CommandResult<bool> {
+        Ok(self.endpoints()?.len() > 1)
+    }
+
+    /// Takes [`RELEASED_SETTING`] out of the shared settings and the nodes' folders.
+    pub(super) async fn restore_pause(&self) -> CommandResult<()> {
+        let file = self.cluster().join("shared.yaml");
+        let shared = batch::read(&file)?;
+        let kept = shared
+            .split_inclusive('\n')
+            .filter(|line| line.trim_end() != RELEASED_SETTING);
+        let kept = String::from_iter(kept).replace(RELEASED_COMMENT, "");
+        if kept != *shared {
+            durable::replace(&file, kept.as_bytes(), PUBLIC)
+                .with_context(|| batch::write_error_context(&file))?;
+        }
+
+        // The plan has a copy of the settings, and is written last.
+        let plan = batch::read(&self.cluster().join("plan.json"))?;
+        if plan.contains(RELEASED_SETTING) && !kept.contains(RELEASED_SETTING) {
+            self.run(["init", "update", "--dir", CLUSTER]).await?;
+        }
+        Ok(())
     }
 
     /// Writes the directory of one node on loopback, where no name of the container matters.

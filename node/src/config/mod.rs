@@ -39,7 +39,7 @@ pub use node::{
     Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, NetworkConfig, NodeConfig,
 };
 pub use sealer::SealerConfig;
-pub use settings::{FlagValue, Settings};
+pub use settings::{FlagValue, Settings, StandIn};
 pub use source::{DecryptConfig, SourceConfig};
 pub use traces::TracesConfig;
 pub use tree::FILE_BYTES_MAX;

@@ -9,7 +9,7 @@ use super::keys::TABLE;
 use super::listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
 use super::resolve::Resolver;
 use super::sealer::SealerConfig;
-use super::settings::Settings;
+use super::settings::{Settings, StandIn};
 use super::source::{DecryptConfig, SourceConfig};
 use super::traces::TracesConfig;
 use super::values::LogFormat;
@@ -88,6 +88,8 @@ pub struct Config {
     /// Whether the cluster waits for its operator after a long gap. If `None`, the default depends
     /// on how the cluster was formed.
     pub pause_after_outage: Option<bool>,
+    /// Set if this node runs in Web3Signer's place.
+    pub stand_in: Option<StandIn>,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
     /// From the command line only: see [`consigner_raft::ClusterOptions::accept_digest`].
@@ -289,6 +291,7 @@ impl Resolver<'_> {
             disk: self.disk(),
             archive: self.archive(),
             accept_digest: None,
+            stand_in: self.settings.stand_in.clone(),
             node,
             cluster_id,
             network,

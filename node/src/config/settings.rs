@@ -40,8 +40,17 @@ pub struct Settings {
     /// Whether Web3Signer's options name a slashing database, which holds the histories of the
     /// sources' keys.
     pub has_slashing_database: bool,
+    /// Set only by the stand-in for Web3Signer.
+    pub stand_in: Option<StandIn>,
     /// Where systemd has put the credentials of this service.
     pub credentials_dir: Option<PathBuf>,
+}
+
+/// A node in Web3Signer's place.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StandIn {
+    /// The file that lists the keys which sign only while a key source has them.
+    pub source_keys: Option<PathBuf>,
 }
 
 /// Credentials for key sources, taken from Web3Signer's options.

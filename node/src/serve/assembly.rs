@@ -162,6 +162,7 @@ pub(super) fn cluster_options(
         member: config.member(),
         data_dir: config.node.data_dir.clone(),
         peer_tls: parts.peer_tls.config(),
+        peer_tls_settings: Some(config.peer.outgoing.clone()),
         timing: config.raft.clone(),
         snapshot_every: config.snapshot_every,
         disk: disk_options(config.disk),
@@ -202,7 +203,8 @@ pub(super) fn signer(
         is_development: config.is_development(),
         archive: archive.map(archive_reader),
     };
-    let signer = Signer::new(committer, parts.keys.clone(), floor, chain.clone());
+    let signer = Signer::new(committer, parts.keys.clone(), floor, chain.clone())
+        .standing_in(config.stand_in.is_some());
     let Some(settings) = config.keys.threshold.clone() else {
         return Arc::new(signer);
     };

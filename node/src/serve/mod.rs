@@ -31,6 +31,7 @@ pub mod sealers;
 pub mod sources;
 mod starting;
 mod stop;
+mod stuck_floors;
 mod tasks;
 mod telemetry;
 pub mod token;
@@ -53,6 +54,7 @@ use preflight::Prepared;
 use readiness::Readiness;
 use reload::Reload;
 use sources::Sources;
+use sources::register::Register;
 use starting::Probes;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -124,6 +126,8 @@ impl Node {
             ..
         } = prepared;
 
+        let register = Register::open(&config)?;
+
         Phase::Audit.begin(None);
         let probes = Probes::start(config.metrics.clone());
 
@@ -155,7 +159,7 @@ impl Node {
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
         let signer = signer(&config, &parts, committer, &chain, archive.clone());
-        let sources = Sources::new(&config, signer.clone(), &parts);
+        let sources = Sources::new(&config, signer.clone(), &parts, register);
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
         let app = Arc::new(app(
             &config, &parts, &reload, signer, archive, chain, identity,
@@ -199,6 +203,11 @@ impl Node {
         tokio::spawn(background.clone().run_until_cancelled_owned(progress));
         start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
+        // An operator who asks for the ordinary pause also wants to be asked about floors.
+        if config.stand_in.is_some() && config.pause_after_outage != Some(true) {
+            let correcting = stuck_floors::correct(app.signer.clone(), parts.audit.clone());
+            spawn_essential("corrects floors", correcting, &background, &on_fatal);
+        }
         if let (Some(holder), Some(file)) = (&config.keys.threshold, exits_file) {
             let at_start = holder.limits.exits.clone();
             let following = exits::follow(file, at_start, app.signer.clone(), parts.audit.clone());

@@ -153,6 +153,7 @@ pub fn time_settings(config: &Config, network: &Network) -> TimeSettings {
             .clock()
             .filter(|_| has_clock(&config.network, network)),
         pauses: config.pause_after_outage,
+        is_stand_in: config.stand_in.is_some(),
     }
 }
 

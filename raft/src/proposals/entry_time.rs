@@ -9,6 +9,7 @@ use crate::same_network::SameNetwork;
 use crate::types::TimeSettings;
 use consigner_rules::Command;
 use consigner_safety::proposal::{Delay, LeaderView, Preamble, Proposer};
+use consigner_safety::timeline::stand_in;
 use std::sync::Arc;
 
 /// The leader's clock.
@@ -39,7 +40,7 @@ impl EntryClock {
     /// Returns the timestamp of the next entry, and the commands that the entry must start with.
     /// After an error, nothing may be proposed.
     pub async fn next(&mut self) -> Result<(u64, Vec<Command>), Failure> {
-        let (rules, timeline, has_validators) = self.consensus.applied.read(|state| {
+        let (mut rules, timeline, has_validators) = self.consensus.applied.read(|state| {
             (
                 self.settings.rules(state),
                 state.timeline().clone(),
@@ -51,6 +52,13 @@ impl EntryClock {
         let own_report = self.links.clocks.own_report();
         let mut reports = self.links.clocks.peer_reports();
         reports.insert(self.links.me().node_id, own_report);
+
+        if self.settings.is_stand_in
+            && self.settings.pauses.is_none()
+            && membership.nodes().count() == 1
+        {
+            rules = rules.map(|it| stand_in::rules_for_entry(it, &timeline, own_report.clock_ms));
+        }
 
         let view = LeaderView {
             now_ms: own_report.clock_ms,

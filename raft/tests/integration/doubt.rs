@@ -25,6 +25,7 @@ fn with_gap_rule() -> TimeSettings {
         is_enabled: true,
         clock: SlotClock::new(genesis_seconds, EPOCH_SECONDS * 1_000 / 32, 32),
         pauses: None,
+        is_stand_in: false,
     }
 }
 

@@ -25,6 +25,7 @@ async fn three_nodes() -> Lab {
         is_enabled: true,
         clock: SlotClock::new(0, 1_000, 1),
         pauses: None,
+        is_stand_in: false,
     };
     lab.build_roads().await;
     lab.found_without_key().await;

@@ -6,6 +6,7 @@
 
 pub mod operator;
 pub mod outlook;
+pub mod stand_in;
 #[cfg(test)]
 mod tests;
 

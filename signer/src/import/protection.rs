@@ -1,7 +1,6 @@
 //! Decides which keys of an operator's import may come in, from their histories and the cluster's.
 
 use super::candidate::{ImportCandidate, ImportSecret};
-use super::floor::KeyFloor;
 use crate::error::SignerError;
 use crate::history::raises_watermark;
 use crate::keys::held::Deletions;
@@ -22,6 +21,12 @@ const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that
 
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
      delete`, and import it again with the history that the deletion writes";
+
+const ACCEPT: &str = "list the key in \"accept\" (--accept), or start the tool's sidecar with \
+     --keymanager-accept-deleted";
+
+const ACCEPT_IN_STAND_IN: &str = "create the container with CONSIGNER_STAND_IN_ACCEPT_DELETED=true, repeat the import \
+     through its key manager, and take the variable out again";
 
 /// Refused keys, with the reasons.
 pub type Objections = BTreeMap<PublicKey, String>;
@@ -106,7 +111,7 @@ impl Protection {
         }
     }
 
-    fn objection(&self, floor: &KeyFloor, state: &State, key: &PublicKey) -> Option<String> {
+    fn objection(&self, signer: &Signer, state: &State, key: &PublicKey) -> Option<String> {
         if self.accepted.contains(key) || state.holds(key) {
             return None;
         }
@@ -115,7 +120,7 @@ impl Protection {
             Some(history) => {
                 validator.history.is_covered_by(history)
                     && !history.predates(validator.floor)
-                    && !floor.is_long_ago(history)
+                    && !signer.floor.is_long_ago(history)
             }
             // A key that never signed does not appear in the file that was exported when it was
             // deleted.
@@ -128,13 +133,16 @@ impl Protection {
             .validator(key)
             .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator));
         if may_have_signed_elsewhere && !self.accepts_deleted {
-            return Some(
+            let way_out = if signer.stand_in.is_some() {
+                ACCEPT_IN_STAND_IN
+            } else {
+                ACCEPT
+            };
+            return Some(format!(
                 "the key was deleted here and may have signed elsewhere since: import it with \
                  its up-to-date signing history (slashing_protection). If no other signer has the \
-                 key, list the key in \"accept\" (--accept), or start the tool's sidecar with \
-                 --keymanager-accept-deleted"
-                    .to_owned(),
-            );
+                 key, {way_out}"
+            ));
         }
 
         self.second_signer_warning(key).map(|warning| {
@@ -272,7 +280,7 @@ impl Screening<'_> {
             if self.import.signer.threshold.is_some() && state.holds_whole(key) {
                 return Err(Objection(HELD_WHOLE.to_owned()));
             }
-            if let Some(objection) = protection.objection(floor, state, key) {
+            if let Some(objection) = protection.objection(&self.import.signer, state, key) {
                 return Err(Objection(objection));
             }
 

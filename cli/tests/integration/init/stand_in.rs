@@ -9,8 +9,9 @@ use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_net::HttpsClient;
 use consigner_rules::{Network, PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
+use consigner_testkit::need;
 use consigner_testkit::process::Process;
-use consigner_testkit::wait::{Deadline, eventually};
+use consigner_testkit::wait::{Deadline, eventually, until};
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method};
 use rustix::process::Signal;
@@ -27,9 +28,14 @@ const KURTOSIS: &str = "--http-host-allowlist=* --metrics-enabled=true --metrics
     eth2 --network=config.yaml --keystores-path=teku-keys --keystores-passwords-path=teku-secrets \
     --slashing-protection-enabled=false";
 
+const WITHOUT_SOURCES: &str = "eth2 --network=config.yaml";
+
 /// Short epochs, so that floors end soon.
 const NETWORK: &str = "PRESET_BASE: minimal\nGENESIS_FORK_VERSION: 0x10000038\n\
     SLOT_DURATION_MS: 1000\nSLOTS_PER_EPOCH: 2\n";
+
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
 
 const ROOT: Root = Root([7; 32]);
 const KEYSTORES: &str = "/eth/v1/keystores";
@@ -55,6 +61,10 @@ fn keystore() -> String {
 
 impl Launcher {
     fn new() -> Self {
+        Self::with_chain_of_age(100 * DAY.unsigned_abs())
+    }
+
+    fn with_chain_of_age(seconds: u64) -> Self {
         let site = Site::new();
         for folder in ["old-keys", "teku-keys", "teku-secrets"] {
             fs::create_dir(site.path(folder)).unwrap();
@@ -62,7 +72,7 @@ impl Launcher {
         fs::write(site.path(&format!("teku-keys/{}.json", key())), keystore()).unwrap();
         fs::write(site.path(&format!("teku-secrets/{}.txt", key())), "secret").unwrap();
 
-        let genesis = now_secs() - 100;
+        let genesis = now_secs() - seconds;
         site.write("config.yaml", NETWORK);
         let state = [&genesis.to_le_bytes()[..], &ROOT.0].concat();
         fs::write(site.path("genesis.ssz"), state).unwrap();
@@ -110,6 +120,39 @@ impl Launcher {
         process
     }
 
+    fn start_ahead(&self, seconds: i64) -> Process {
+        self.start(self.command(KURTOSIS).envs(need::wrong_clock(seconds)))
+    }
+
+    fn until_health_says(&self, code: i32, words: &str) {
+        eventually(words, || {
+            let check = self.command("health").output().unwrap();
+            let said = String::from_utf8([check.stdout, check.stderr].concat()).unwrap();
+            (check.status.code() == Some(code) && said.contains(words)).then_some(())
+        });
+    }
+
+    fn until_log_says(&self, words: &str) {
+        eventually(words, || {
+            self.site.read("log").contains(words).then_some(())
+        });
+    }
+
+    fn epoch(&self) -> u64 {
+        self.chain.network().epoch_at_time(now_ms()).unwrap()
+    }
+
+    async fn vote_from_genesis(&self) -> (u16, String) {
+        let target = self.epoch();
+        let vote = Vote {
+            slot: self.chain.first_slot(target),
+            source: 0,
+            target,
+            head: 1,
+        };
+        self.sign(&self.chain.attestation(&vote)).await
+    }
+
     /// The status and the body of the first answer that is not 503.
     async fn call(&self, method: Method, path: &str, body: &[u8]) -> (u16, String) {
         let url = format!("http://{}{path}", self.site.host(1));
@@ -153,7 +196,7 @@ impl Launcher {
     async fn vote_now(&self) -> u64 {
         let deadline = Deadline::after(START);
         loop {
-            let epoch = self.chain.network().epoch_at_time(now_ms()).unwrap();
+            let epoch = self.epoch();
             match self.vote(epoch, 1).await {
                 (200, _) => return epoch,
                 (_, reason) => deadline.pause(reason).await,
@@ -200,11 +243,150 @@ async fn under_kurtosis_a_rival_is_refused_after_a_kill_and_after_growing_to_thr
     }
 
     stop(process);
-    let _process = launcher.start(&mut launcher.command(KURTOSIS));
+    let process = launcher.start(&mut launcher.command(KURTOSIS));
+    assert_says(
+        &launcher.site.read("log"),
+        &["make-a-grown-stand-in-ordinary"],
+    );
+    assert!(
+        !launcher
+            .site
+            .read("volume/cluster/node2/consigner.yaml")
+            .contains("pause-after")
+    );
     let status = format!("cluster status {CLUSTER} --wait 2m");
     assert_says(&launcher.site.ends(0, &status), &["node2", "node3"]);
     assert_eq!(launcher.vote(epoch, 2).await.0, 412);
+
+    fs::remove_file(launcher.site.path(&format!("teku-keys/{}.json", key()))).unwrap();
+    launcher.until_log_says("no longer in the key sources");
+    assert_eq!(launcher.vote(launcher.epoch(), 1).await.0, 403);
+
+    stop(process);
+    let _process = launcher.start(&mut launcher.command(WITHOUT_SOURCES));
+    launcher.site.ends(0, &status);
     launcher.site.kill("place3");
+    launcher.vote_now().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn a_power_cut_ends_by_itself_but_an_idle_volume_waits_however_often_it_starts() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    for ahead in [0, 23 * HOUR] {
+        let _killed = launcher.start_ahead(ahead);
+        launcher.until_health_says(0, "ready");
+    }
+
+    for ahead in [2 * DAY, 2 * DAY, 0] {
+        let _killed = launcher.start_ahead(ahead);
+        launcher.until_health_says(1, "the cluster is paused");
+        launcher.until_log_says("cluster resume");
+    }
+
+    let _process = launcher.start_ahead(0);
+    ended(0, &mut launcher.command("cluster resume --at-epoch now"));
+    launcher.vote_now().await;
+    launcher.until_health_says(0, "ready");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn neither_the_certificates_nor_the_floor_of_a_fast_clock_outlast_it() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    let process = launcher.start_ahead(0);
+    let epoch = launcher.vote_now().await;
+    stop(process);
+
+    let process = launcher.start_ahead(8 * HOUR);
+    launcher.until_health_says(0, "ready");
+    stop(process);
+
+    // A first start under that clock would have dated the CAs too.
+    for group in ["nodes", "clients", "admins"] {
+        for step in ["add", "switch", "drop"] {
+            let mut renew = launcher.command(&format!("init renew {CLUSTER} --{step}-ca {group}"));
+            ended(0, renew.envs(need::wrong_clock(8 * HOUR)));
+        }
+    }
+
+    let _process = launcher.start_ahead(0);
+    assert!(launcher.vote_now().await > epoch);
+    assert_eq!(launcher.vote(epoch, 2).await.0, 412);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_young_chain_gets_votes_from_genesis_and_an_old_one_a_failing_health_check() {
+    wait_for_room();
+    let young = Launcher::with_chain_of_age(100);
+    let process = young.start(&mut young.command(KURTOSIS));
+    until("a vote", async || young.vote_from_genesis().await.0 == 200).await;
+    stop(process);
+
+    let old = Launcher::new();
+    let _process = old.start(&mut old.command(KURTOSIS));
+    until("a refusal of the source", async || {
+        let (status, reason) = old.vote_from_genesis().await;
+        assert_eq!(status, 412, "{reason}");
+        reason.contains("is below the floor")
+    })
+    .await;
+    old.until_health_says(1, "cluster resume");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_key_from_a_file_signs_only_while_the_file_is_there() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    let site = &launcher.site;
+    let file = site.path(&format!("teku-keys/{}.json", key()));
+    let assert_withheld = async || {
+        let (status, reason) = launcher.vote(launcher.epoch(), 1).await;
+        assert_eq!(status, 403, "{reason}");
+        assert_says(&reason, &["keys delete"]);
+        assert!(!launcher.lists_key(PUBLIC_KEYS).await);
+        launcher.until_log_says(&format!("validator={}", key()));
+    };
+
+    let process = launcher.start(&mut launcher.command(KURTOSIS));
+    fs::remove_file(&file).unwrap();
+    launcher.until_log_says("no longer in the key sources");
+    assert_withheld().await;
+    drop(process);
+
+    // As on a volume of 0.4.0.
+    fs::remove_file(site.path("volume/cluster/source-keys.json")).unwrap();
+    let process = launcher.start(&mut launcher.command(KURTOSIS));
+    assert_withheld().await;
+    fs::write(&file, keystore()).unwrap();
+    launcher.vote_now().await;
+    stop(process);
+
+    let process = launcher.start(&mut launcher.command(WITHOUT_SOURCES));
+    assert_withheld().await;
+    let delete = format!(
+        "keys delete --pubkey {} --without-slashing-protection",
+        key()
+    );
+    ended(0, &mut launcher.command(&delete));
+
+    let import = json!({"keystores": [keystore()], "passwords": ["secret"]}).to_string();
+    let import = async || {
+        launcher
+            .call(Method::POST, KEYSTORES, import.as_bytes())
+            .await
+            .1
+    };
+    let variable = "CONSIGNER_STAND_IN_ACCEPT_DELETED";
+    assert_says(&import().await, &["error", variable]);
+    stop(process);
+
+    let _process = launcher.start(launcher.command(WITHOUT_SOURCES).env(variable, "true"));
+    assert_says(&import().await, &["imported"]);
     launcher.vote_now().await;
 }
 

@@ -2,7 +2,9 @@
 //!
 //! Four keys came through the key manager API and signed, and the last of them was deleted.
 
-use super::directory::{Directory, GENESIS_ROOT, has_the_remaining_keys, until_floors_pass};
+use super::directory::{
+    Directory, GENESIS_ROOT, has_the_remaining_keys, succeeds, until_floors_pass,
+};
 use super::init_directory::{FIRST_PORT, LastSigned, audit_logs_verify, has_histories};
 use super::unpack;
 use crate::common::{START, consigner};
@@ -11,7 +13,7 @@ use consigner_net::HttpsClient;
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::ports::Reservation;
 use consigner_testkit::process::Process;
-use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::{eventually, until};
 use http::{Method, StatusCode};
 use std::fs;
 
@@ -19,15 +21,23 @@ use std::fs;
 const HOST: &str = "127.0.0.1:19410";
 const LAST_SIGNED: LastSigned = (400_028, 100_006, 100_007);
 
+/// A day after the volume's last signature.
+const IDLE_FROM_SLOT: u64 = LAST_SIGNED.0 + 86_400;
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tar and xz"]
-async fn the_volume_of_a_stand_in_opens_whole_and_signs_without_a_command() {
+async fn the_volume_of_a_stand_in_opens_whole_and_gets_the_pause() {
     wait_for_room();
     let _ports = Reservation::wait_for(FIRST_PORT, 4);
     let directory = Directory::read(unpack("57e19009", ".stand-in.tar.xz"), &[HOST]);
     std::os::unix::fs::symlink("volume/cluster", directory.path("cluster")).unwrap();
 
     let _stand_in = start(&directory);
+    for file in ["cluster/shared.yaml", "cluster/node1/consigner.yaml"] {
+        let settings = fs::read_to_string(directory.path(file)).unwrap();
+        assert!(!settings.contains("pause-after-outage"), "{settings}");
+    }
+    resume_if_idle(&directory).await;
     has_the_remaining_keys(&directory, HOST).await;
     has_histories(&directory, HOST, |_| LAST_SIGNED).await;
 
@@ -44,6 +54,24 @@ async fn the_volume_of_a_stand_in_opens_whole_and_signs_without_a_command() {
         }
     }
     audit_logs_verify(&directory);
+}
+
+/// Asking for a rival moves no watermark.
+async fn resume_if_idle(directory: &Directory) {
+    let [rival, _] = directory.duties(directory.remaining_keys()[0], LAST_SIGNED.0, 2);
+    let mut is_paused = false;
+    until("a verdict or a pause", async || {
+        let (status, text) = sign(&rival).await;
+        is_paused = text.contains("the cluster is paused");
+        is_paused || status == StatusCode::PRECONDITION_FAILED
+    })
+    .await;
+
+    if is_paused {
+        assert!(directory.current_slot() >= IDLE_FROM_SLOT);
+        let cluster = directory.text("cluster");
+        succeeds(&["cluster", "resume", "--dir", &cluster, "--at-epoch", "now"]);
+    }
 }
 
 fn start(directory: &Directory) -> Process {

@@ -1,13 +1,15 @@
 //! Imports new keys from a node's own sources: at startup, on `POST /reload`, and when files
 //! change.
 //!
-//! A source never removes or disables a key, and never brings back one that was deleted from the
-//! cluster. Sources have no slashing history, so a floor stands in for it.
+//! A source never removes a key, and never brings back one that was deleted from the cluster. Only a
+//! stand-in [withholds](register) the keys that have left. Sources have no slashing history, so a
+//! floor takes its place.
 
 mod access;
 mod fingerprint;
 mod first_run;
 pub mod memory;
+pub mod register;
 mod run;
 mod state;
 mod summary;
@@ -23,7 +25,9 @@ use consigner_raft::Cluster;
 use consigner_signer::Signer;
 use first_run::FirstRun;
 use parking_lot::{Mutex, MutexGuard};
+use register::Register;
 use state::SourceState;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -43,23 +47,37 @@ pub struct Sources {
     signer: Arc<Signer>,
     decrypt: DecryptPool,
     audit: Auditor,
+    register: Option<Register>,
     first_run: Mutex<FirstRun>,
     last_run: Mutex<ReloadStatus>,
     reload_requested: Notify,
 }
 
 impl Sources {
-    /// Audits the secret files that were opened at startup. Nothing else happens before
-    /// [`Self::run`].
-    pub(super) fn new(config: &Config, signer: Arc<Signer>, parts: &Parts) -> Arc<Self> {
+    /// Audits the secret files that were opened at startup, and withholds the registered keys. Nothing
+    /// else happens before [`Self::run`].
+    pub(super) fn new(
+        config: &Config,
+        signer: Arc<Signer>,
+        parts: &Parts,
+        register: Option<Register>,
+    ) -> Arc<Self> {
         access::record_startup_files(&parts.audit, config);
+
+        let mut first_run = FirstRun::NothingNew;
+        if let Some(register) = &register {
+            register.withhold_all_but(&signer, &BTreeSet::new());
+            first_run.expect_keys(Instant::now());
+        }
+
         Arc::new(Self {
             config: config.keys.source.clone(),
             cluster: signer.cluster().clone(),
             signer,
             decrypt: DecryptPool::clone(&parts.decrypt),
             audit: parts.audit.clone(),
-            first_run: Mutex::new(FirstRun::NothingNew),
+            register,
+            first_run: Mutex::new(first_run),
             last_run: Mutex::default(),
             reload_requested: Notify::new(),
         })
@@ -75,6 +93,7 @@ impl Sources {
     /// returns.
     pub async fn run(self: Arc<Self>) {
         if self.is_empty() {
+            self.withhold_absent_keys(&[]).await;
             return std::future::pending().await;
         }
 
@@ -109,6 +128,8 @@ impl Sources {
             }
 
             self.import_new(&mut sources).await;
+            self.withhold_absent_keys(&sources).await;
+            self.register_keys(&sources).await;
             *self.first_run.lock() = FirstRun::Ended;
             *self.last_run() = state::status(&sources);
             is_retry = self
@@ -179,6 +200,9 @@ impl Sources {
                     .for_each(SourceState::reset);
                 return false;
             }
+
+            // A key may have been deleted and imported again while its file stayed.
+            self.register_keys(sources).await;
             if sources.iter().any(SourceState::is_due) {
                 return true;
             }

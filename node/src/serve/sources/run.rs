@@ -3,9 +3,10 @@
 //! Keys are imported in batches while later ones are still being decrypted, so an interrupted run
 //! loses nothing.
 
-use super::state::SourceState;
+use super::register::IMPORT_REASON;
+use super::state::{SourceState, offered_keys};
 use super::summary::{NAMED_MAX, Summary};
-use super::{Sources, access};
+use super::{CATCH_UP_TIMEOUT, Sources, access};
 use crate::source;
 use consigner_api::audit::{self, AuditError};
 use consigner_base::error::one_line;
@@ -35,6 +36,32 @@ impl Sources {
         }
 
         summary.log();
+    }
+
+    pub(super) async fn register_keys(&self, sources: &[SourceState]) {
+        if let Some(register) = &self.register
+            && let Err(error) = register.add(&self.signer, &offered_keys(sources)).await
+        {
+            tracing::error!(%error, "the keys of the key sources cannot be registered");
+        }
+    }
+
+    pub(super) async fn withhold_absent_keys(&self, sources: &[SourceState]) {
+        let Some(register) = &self.register else {
+            return;
+        };
+
+        // A node that is behind would withhold the right keys, but name the wrong ones.
+        let _best_effort = self.cluster.barrier(CATCH_UP_TIMEOUT).await;
+        let withheld = register.withhold_all_but(&self.signer, &offered_keys(sources));
+        for key in withheld.iter().take(NAMED_MAX) {
+            tracing::error!(
+                validator = %key,
+                withheld = withheld.len(),
+                "a key is no longer in the key sources, so this node does not sign with it: put it \
+                 back, or remove it and get its history with `consigner keys delete`"
+            );
+        }
     }
 
     async fn import_from(self: &Arc<Self>, state: &SourceState, summary: &mut Summary) {
@@ -112,6 +139,14 @@ impl Sources {
             tracing::warn!(origin, "{warning}");
         }
 
+        if self.register.is_some()
+            && !matches!(outcome, Outcome::Failed(_))
+            && let Some(key) = public_key
+        {
+            summary.reading.offered.insert(key);
+            self.signer.stop_withholding(&key);
+        }
+
         match (outcome, public_key) {
             // A keystore without a public key is identified only after decryption.
             (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.cluster_has_key(&key) => {
@@ -165,12 +200,20 @@ impl Sources {
         }
 
         let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+        if let Some(register) = &self.register
+            && let Err(error) = register.add(&self.signer, &summary.reading.offered).await
+        {
+            return origins
+                .iter()
+                .for_each(|origin| summary.record_key_failure(origin, &error.to_string(), true));
+        }
+
         let actor = audit::Actor::node();
         let begun = audit::Event::new(
             &actor,
             audit::Operation::KeyImport,
             audit::Outcome::Begun,
-            "from a source of this node",
+            IMPORT_REASON,
         );
         let events = keys
             .iter()

@@ -5,7 +5,8 @@
 
 use crate::config::SourceConfig;
 use consigner_api::{BulkLoad, ReloadState, ReloadStatus};
-use std::collections::HashSet;
+use consigner_rules::PublicKey;
+use std::collections::{BTreeSet, HashSet};
 use std::time::SystemTime;
 
 /// The longest pause between two retries, in poll intervals.
@@ -50,6 +51,7 @@ pub(super) struct Reading {
     /// Set if it could not be read as a whole.
     pub(super) unreadable: Option<Entry>,
     pub(super) keys: Vec<Entry>,
+    pub(super) offered: BTreeSet<PublicKey>,
 }
 
 impl Reading {
@@ -185,7 +187,8 @@ impl SourceState {
 
     /// Records a reading of everything that was not [settled](Self::settled_origins), and
     /// schedules the next one.
-    pub(super) fn record(&mut self, reading: Reading) {
+    pub(super) fn record(&mut self, mut reading: Reading) {
+        reading.offered.append(&mut self.reading.offered);
         let mut keys = std::mem::take(&mut self.reading.keys);
         if reading.unreadable.is_none() {
             let read_again: HashSet<&String> = reading.keys.iter().map(|key| &key.origin).collect();
@@ -201,6 +204,12 @@ impl SourceState {
             .any(Entry::needs_retry)
             .then_some(self.pause);
     }
+}
+
+/// The keys that the sources had when they were last read.
+pub(super) fn offered_keys(sources: &[SourceState]) -> BTreeSet<PublicKey> {
+    let keys = sources.iter().flat_map(|source| &source.reading.offered);
+    keys.copied().collect()
 }
 
 /// The state of all sources, as `/reload` and `/healthcheck` show it.
@@ -260,8 +269,8 @@ mod tests {
     fn reading(keys: Vec<Entry>) -> Reading {
         Reading {
             check_id: Some("bulk"),
-            unreadable: None,
             keys,
+            ..Reading::default()
         }
     }
 

@@ -1,0 +1,123 @@
+//! Remembers which of a stand-in's keys belong to its key sources.
+//!
+//! Web3Signer's users move a validator away by removing its file. So such a key is withheld from the
+//! start on, and signs only while a source has it.
+
+use crate::batch::write_error_context;
+use crate::config::Config;
+use consigner_base::durable::{self, PUBLIC};
+use consigner_base::error::{Context as _, Result};
+use consigner_rules::PublicKey;
+use consigner_signer::{Signer, SourceKeys};
+use consigner_storage::audit::{AuditError, read_lines};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+/// Stands in the audit logs of released versions too.
+pub(super) const IMPORT_REASON: &str = "from a source of this node";
+
+pub(in crate::serve) struct Register {
+    file: PathBuf,
+    /// What the file holds.
+    keys: Mutex<SourceKeys>,
+}
+
+/// Writes a missing register from the audit log, which is all that a volume of 0.4.0 has.
+pub fn create_if_missing(config: &Config) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Line {
+        key: PublicKey,
+        reason: String,
+    }
+
+    let Some(file) = file_of(config).filter(|file| !file.exists()) else {
+        return Ok(());
+    };
+
+    let mut keys = SourceKeys::new();
+    if let Some(audit) = &config.audit {
+        let read = read_lines(&audit.dir, None, |line: Line, _| {
+            if line.reason == IMPORT_REASON {
+                // A source imports no key that was ever deleted.
+                keys.insert(line.key, 0);
+            }
+            ControlFlow::Continue(())
+        });
+        if !matches!(read, Err(AuditError::Nothing(_))) {
+            read?;
+        }
+    }
+    write(file, &keys)
+}
+
+fn file_of(config: &Config) -> Option<&Path> {
+    config.stand_in.as_ref()?.source_keys.as_deref()
+}
+
+fn write(file: &Path, keys: &SourceKeys) -> Result<()> {
+    durable::replace(file, &serde_json::to_vec_pretty(keys)?, PUBLIC)
+        .with_context(|| write_error_context(file))
+}
+
+impl Register {
+    pub(in crate::serve) fn open(config: &Config) -> Result<Option<Self>> {
+        let Some(file) = file_of(config) else {
+            return Ok(None);
+        };
+
+        let problem = || {
+            format!(
+                "{} cannot be read (remove it, and the next start rebuilds it)",
+                file.display()
+            )
+        };
+        let bytes = std::fs::read(file).with_context(problem)?;
+        Ok(Some(Self {
+            file: file.to_owned(),
+            keys: Mutex::new(serde_json::from_slice(&bytes).with_context(problem)?),
+        }))
+    }
+
+    /// Records durably that a source has these keys.
+    pub(super) async fn add(&self, signer: &Signer, offered: &BTreeSet<PublicKey>) -> Result<()> {
+        let mut keys = self.keys.lock().clone();
+        signer.cluster().read(|state| {
+            for key in offered {
+                // The state may be behind after a start.
+                let deletions = keys.entry(*key).or_default();
+                *deletions = state.deletions(key).max(*deletions);
+            }
+        });
+        if keys == *self.keys.lock() {
+            return Ok(());
+        }
+
+        let file = self.file.clone();
+        let keys =
+            tokio::task::spawn_blocking(move || write(&file, &keys).map(|()| keys)).await??;
+        *self.keys.lock() = keys;
+        Ok(())
+    }
+
+    /// Withholds all registered keys but the `offered` ones, and returns those that the cluster has.
+    pub(super) fn withhold_all_but(
+        &self,
+        signer: &Signer,
+        offered: &BTreeSet<PublicKey>,
+    ) -> Vec<PublicKey> {
+        let mut absent = self.keys.lock().clone();
+        absent.retain(|key, _| !offered.contains(key));
+        signer.withhold(absent.clone());
+
+        signer.cluster().read(|state| {
+            Vec::from_iter(
+                absent
+                    .into_keys()
+                    .filter(|key| signer.withholds(state, key)),
+            )
+        })
+    }
+}
