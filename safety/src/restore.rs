@@ -1,0 +1,93 @@
+//! What a restore may conclude from the remains of a cluster, and when it may be taken back.
+
+use crate::primitives::ClusterId;
+use crate::quorum::majority;
+use crate::timeline::LONG_GAP_MS;
+use std::collections::BTreeSet;
+
+/// Whether the disks of these nodes hold every deletion that the members have committed. `age_ms`
+/// is that of the newest disk: after a long outage, a key may have moved without a deletion.
+pub fn knows_all_deletions(members: &BTreeSet<u64>, disks: &BTreeSet<u64>, age_ms: u64) -> bool {
+    has_majority(members, disks) && age_ms < LONG_GAP_MS
+}
+
+pub fn has_majority(members: &BTreeSet<u64>, nodes: &BTreeSet<u64>) -> bool {
+    members.intersection(nodes).count() >= majority(members.len())
+}
+
+/// What a machine shows of the clusters that have used it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Traces {
+    /// The cluster of its node's configuration.
+    pub installed: Option<ClusterId>,
+    pub is_running: bool,
+    /// The cluster whose node was last moved away.
+    pub set_aside: Option<ClusterId>,
+    /// The clusters for whose sake its nodes were stopped.
+    pub successors: Vec<ClusterId>,
+}
+
+/// What a restore does about a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Clearance {
+    /// It has a node of the new cluster.
+    Restored,
+    /// Its node is stopped for good, and the files are moved away.
+    SetAside,
+    /// No old node is found. One may yet run there, as in a container.
+    NotFound,
+    /// A cluster that this restore does not know may have the same keys.
+    Rival(ClusterId),
+}
+
+impl Traces {
+    /// `replaced` are the clusters whose place the `new` one takes.
+    pub fn clearance(self, new: ClusterId, replaced: &BTreeSet<ClusterId>) -> Clearance {
+        if self.installed == Some(new) {
+            return Clearance::Restored;
+        }
+
+        let running = self.installed.filter(|_| self.is_running);
+        let is_unknown = |id: &ClusterId| *id != new && !replaced.contains(id);
+        if let Some(rival) = self.successors.into_iter().chain(running).find(is_unknown) {
+            return Clearance::Rival(rival);
+        }
+
+        match self.installed.or(self.set_aside) {
+            Some(old) if replaced.contains(&old) => Clearance::SetAside,
+            Some(_) | None => Clearance::NotFound,
+        }
+    }
+}
+
+/// A machine on which a restore has put a node, or would have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NewHost {
+    /// It has no such node, or one that still waits for its floor.
+    NeverSigned,
+    /// It does not answer, or its disk cannot be read.
+    Unknown,
+    Resumed,
+}
+
+/// The old cluster knows nothing of what a resumed one has signed or deleted.
+pub fn may_go_back(host: NewHost, is_switched_off: bool) -> bool {
+    match host {
+        NewHost::NeverSigned => true,
+        NewHost::Resumed => false,
+        NewHost::Unknown => is_switched_off,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_fresh_disks_of_most_members_know_all_deletions() {
+        let members = [1, 2, 3].into();
+        assert!(knows_all_deletions(&members, &[1, 3].into(), 0));
+        assert!(!knows_all_deletions(&members, &[1, 4].into(), 0));
+        assert!(!knows_all_deletions(&members, &members, LONG_GAP_MS));
+    }
+}
