@@ -81,7 +81,7 @@ pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::activity;
 pub use status::description::{
     CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, HolderStatus, JoinTokenHash,
-    SealerHealth, Sealing, TimeStatus,
+    OtherSigner, SealerHealth, Sealing, TimeStatus,
 };
 pub use status::floor::FloorStatus;
 pub use types::{

@@ -6,7 +6,7 @@ use crate::keyring::updates::OnKeys;
 use crate::keyring::{OnKeyholderCall, OnSettle};
 use crate::status::description::{Describe, JoinTokenHash};
 use crate::types::{Member, OnFatal, OnPolicy, TimeSettings, Timing};
-use consigner_net::tls::ClientConfig;
+use consigner_net::tls::{ClientConfig, OutgoingTls};
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
 use std::path::PathBuf;
@@ -29,6 +29,8 @@ pub struct ClusterOptions {
     pub data_dir: PathBuf,
     /// The TLS configuration for connecting to the other nodes (ALPN h2).
     pub peer_tls: Arc<ClientConfig>,
+    /// What that was made from. With it, a restored cluster also calls the old nodes that are revoked.
+    pub peer_tls_settings: Option<OutgoingTls>,
     /// Timers.
     pub timing: Timing,
     /// Entries between snapshots.

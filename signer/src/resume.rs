@@ -123,6 +123,11 @@ impl Signer {
             // Do not resume yet: the next log entry may pause the cluster, and the operator must
             // see a pause before ending it.
             return Err(SignerError::Unavailable(reason.to_owned()));
+        } else if cluster.read(State::awaiting_floor) {
+            cluster
+                .check_sole_signer()
+                .await
+                .map_err(|why| SignerError::Conflict(why.to_string()))?;
         }
 
         let (is_awaiting_floor, current_floor) =

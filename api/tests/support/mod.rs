@@ -402,6 +402,7 @@ impl Site {
             member: member.clone(),
             data_dir: self.dir.path().join(&name),
             peer_tls: self.pki.client_tls(&name),
+            peer_tls_settings: None,
             timing: timing(lease),
             snapshot_every: 10_000,
             disk: any_disk(),

@@ -36,7 +36,9 @@ use crate::rejoin::greet::Greeter;
 use crate::rejoin::handshake::Rejoiner;
 use crate::rejoin::positions::PositionRecorder;
 use crate::rejoin::watch_voters::VoterWatch;
-use crate::restore::old_members::ResumeCheck;
+use crate::restore::fence::Fence;
+use crate::restore::lookout::Lookout;
+use crate::restore::resume_check::ResumeCheck;
 use crate::same_network::SameNetwork;
 use crate::same_network::compare::NetworkWatch;
 use crate::status::StatusReporter;
@@ -96,6 +98,8 @@ pub struct Parts {
     pub eraser: Eraser,
     pub fetcher: RowFetcher,
     pub outbox_keeper: OutboxKeeper,
+    pub fence: Fence,
+    pub lookout: Lookout,
     pub resume_check: ResumeCheck,
 }
 
@@ -359,11 +363,26 @@ impl Parts {
             storage: Arc::clone(storage),
             repair,
         };
-        let resume_check = ResumeCheck {
+        let fence = Fence {
+            consensus: consensus.clone(),
+            peers: Arc::clone(peers),
+            rejoin: Arc::clone(rejoin),
+            storage: Arc::clone(storage),
+            tasks: Arc::clone(tasks),
+            started_ms: consigner_base::time::now_ms(),
+        };
+        let lookout = Lookout {
+            local: Arc::clone(local),
             consensus: consensus.clone(),
             peers: Arc::clone(peers),
             storage: Arc::clone(storage),
+            readiness: readiness.clone(),
+            resumed_ms: Arc::default(),
+        };
+        let resume_check = ResumeCheck {
+            peers: Arc::clone(peers),
             reporter: reporter.clone(),
+            lookout: lookout.clone(),
         };
 
         Self {
@@ -395,6 +414,8 @@ impl Parts {
             eraser,
             fetcher,
             outbox_keeper,
+            fence,
+            lookout,
             resume_check,
         }
     }

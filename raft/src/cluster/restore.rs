@@ -48,6 +48,11 @@ impl Cluster {
         self.parts.resume_check.may_resume(now_ms).await
     }
 
+    /// Fails while any member meets a node of another cluster that has the same keys.
+    pub async fn check_sole_signer(&self) -> Result<(), Error> {
+        self.parts.resume_check.check_sole_signer().await
+    }
+
     /// Checks that every member accepts a floor that is lower than some validator's history. Older
     /// releases, recognisable by not reporting their network, reject such a floor, so their state
     /// would diverge.

@@ -13,6 +13,7 @@ use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::CorruptRecord;
 use consigner_rules::{State, codec};
+use consigner_storage::backup::Superseded;
 use consigner_storage::identity::ARCHIVE;
 use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::progress::Phase;
@@ -91,6 +92,11 @@ pub fn recover(
 
     Phase::Log.begin(None);
     let dir = DataDir::open(Arc::new(RealDisk), path, identity).context(DATA_DIR)?;
+    if let Some(mark) =
+        Superseded::read(path).context("the marker file `superseded` cannot be read")?
+    {
+        bail!("{DATA_DIR}: {mark}");
+    }
     if let Some(reason) = dir
         .note(ROLLED_BACK)
         .read()

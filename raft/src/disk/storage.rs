@@ -4,6 +4,8 @@ use crate::disk::recover::Recovered;
 use crate::types::Unavailable;
 use consigner_storage::Outbox;
 use parking_lot::Mutex;
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The stores of the data directory.
@@ -22,6 +24,12 @@ impl OpenStorage {
     pub fn read<T>(&self, read: impl FnOnce(&Recovered) -> T) -> Option<T> {
         let recovered = self.recovered.lock();
         recovered.as_ref().map(read)
+    }
+
+    /// The data directory, until the node stops.
+    pub fn path(&self) -> io::Result<PathBuf> {
+        let path = self.read(|recovered| recovered.dir.path().to_path_buf());
+        path.ok_or_else(|| io::Error::other("the node is stopping"))
     }
 
     /// The outbox, until the node stops.

@@ -169,6 +169,7 @@ impl Cluster {
                     incarnation: recovered.boot.incarnation_hex(),
                     ..options.member
                 },
+                peer_tls_settings: options.peer_tls_settings,
                 rules_max: options.rules_max.min(consigner_rules::supported_rules()),
                 time: options.time,
                 describe: options.describe,
@@ -253,6 +254,10 @@ impl Cluster {
         );
         self.tasks
             .spawn("membership", finish_joint_changes(parts.changer.clone()));
+        self.tasks
+            .spawn("fence", parts.fence.clone().obey_successor());
+        self.tasks
+            .spawn("lookout", parts.lookout.clone().watch_old_members());
         self.tasks.spawn("metrics", publish_metrics(self.clone()));
         self.tasks.spawn("raft watch", watch_raft(self.clone()));
         self.tasks

@@ -1,7 +1,7 @@
 //! Checks who may call, and what an append must satisfy before openraft sees it.
 //!
 //! A caller can stop this node in only a few cases, and only if it has proved to be a member: see
-//! [`Refusal::is_fatal_here`].
+//! [`Refusal::is_fatal_here`]. The one exception is its cluster's successor ([`crate::restore::fence`]).
 
 use crate::consensus::raft_types::{self, InstallRequest};
 use crate::consensus::state_machine::SharedState;

@@ -11,6 +11,7 @@ use crate::peer::moved::Moved;
 use crate::peer::probe::Probes;
 use crate::peer::refusal::is_expulsion;
 use crate::peer::sequence::Calls;
+use crate::peer::strangers::Strangers;
 use crate::peer::tunnel::Tunnels;
 use crate::peer::wire;
 use crate::rejoin::guard::RejoinGuard;
@@ -60,6 +61,8 @@ pub struct Links {
     pub clocks: Arc<Clocks>,
     /// Link quality.
     pub probes: Probes,
+    /// Nodes of other clusters that have called or answered.
+    pub strangers: Strangers,
     /// Number of the next call.
     sequence: AtomicU64,
     /// The calls received from each node.
@@ -85,6 +88,7 @@ impl Links {
     ) -> Arc<Self> {
         let on_fatal = Arc::clone(on_fatal);
         Arc::new_cyclic(|myself| Self {
+            strangers: Strangers::new(me.cluster_id),
             me,
             incarnations,
             rejoin_guard,
@@ -308,6 +312,7 @@ impl Links {
 
         let (answer, _server) =
             response.map_err(|source| CallError::Channel { node: to.0, source })?;
+        self.strangers.record_answer(&to.1.peer_addr, &answer);
         match sender_boot(answer.headers()) {
             Some(boot) if answer.status() == StatusCode::OK => Ok(boot),
             Some(_) | None => Err(CallError::refused(to.0, &answer)),

@@ -17,6 +17,7 @@ pub mod refusal;
 pub mod relay;
 pub mod sequence;
 pub mod service;
+pub mod strangers;
 pub mod tunnel;
 pub mod wire;
 

@@ -12,7 +12,6 @@ use crate::peer::refusal::Refusal;
 use crate::peer::relay::accept_tunnel;
 use crate::peer::wire;
 use crate::rejoin::announced_floor::accept_announced_floor;
-use crate::restore::old_members::read_restore_record;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -131,11 +130,15 @@ impl PeerService {
         let (result, headers) = match self.admit(&name, &parts.headers, path) {
             // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
-                let headers = if refusal.is_to_stranger() {
+                let mut headers = if refusal.is_to_stranger() {
                     vec![me.node_header()]
                 } else {
                     own_headers().collect()
                 };
+                if let Refusal::OtherCluster { theirs, .. } = &refusal {
+                    self.record_stranger(theirs, &parts);
+                    headers.extend(self.cluster.parts.lookout.notice());
+                }
                 (Err(self.handle_refusal(&name, refusal)), headers)
             }
             Ok(from) => {
@@ -161,6 +164,16 @@ impl PeerService {
         *response.status_mut() = status;
         response.headers_mut().extend(headers);
         response
+    }
+
+    fn record_stranger(&self, cluster: &str, call: &http::request::Parts) {
+        if let Ok(cluster) = cluster.parse()
+            && let Some(peer) = call.extensions.get::<Peer>()
+        {
+            let host = peer.addr.ip().to_canonical().to_string();
+            let strangers = &self.cluster.peers.links.strangers;
+            strangers.record_call(cluster, &host, &call.headers);
+        }
     }
 
     async fn answer_member(
@@ -355,8 +368,8 @@ impl PeerService {
                     .await,
             ),
             wire::SERVING_BOOT => encode_response(&()),
-            wire::RESTORED => match read_restore_record(&cluster.storage).await {
-                Ok(restored) => encode_response(&restored),
+            wire::RESTORED => match parts.lookout.own_record().await {
+                Ok(restored) => Ok(codec::encode_named(&restored).into()),
                 Err(error) => Err(ErrorResponse(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     one_line(&error),

@@ -46,6 +46,10 @@ pub const HEADER_SEEN: &str = "x-consigner-seen";
 /// entry>`, the times in milliseconds since the Unix epoch. Every version with rules 5 sends it.
 pub const HEADER_TIME: &str = "x-consigner-time";
 
+/// Header of calls and refusals to another cluster: a [`consigner_safety::succession::Notice`] with
+/// named fields, hexadecimal. 0.4.0 and earlier ignore it.
+pub const HEADER_SUCCESSOR: &str = "x-consigner-successor";
+
 /// Header of a CONNECT call: the id of the tunnel's destination node. The receiver relays the bytes
 /// to that node. If the id is the sender's own, the receiver keeps the tunnel for calling the
 /// sender.
@@ -107,8 +111,8 @@ pub const SERVING_BOOT: &str = "/cluster/who";
 pub const LOG_STATUS: &str = "/cluster/holdings";
 /// A floor that the caller wants set before anything is signed. Only 0.2.0 and earlier send it.
 pub const FLOOR_DUE: &str = "/cluster/floor-due";
-/// The record left by the restore that created a member's disk. Unknown to builds of 0.1 that
-/// predate such records.
+/// The record of the restore that created the cluster, with named fields. Unknown to builds of 0.1
+/// that predate such records.
 pub const RESTORED: &str = "/cluster/restored";
 /// Rows of a member's outbox, for a member that lacks some. Unknown to builds of 0.1 that predate
 /// the archive.

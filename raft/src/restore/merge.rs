@@ -12,9 +12,11 @@ use consigner_base::error::Error;
 use consigner_rules::command::{ClusterIdentity, DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, CommandBatch, HistoryImport, Outcome, PublicKey, Root, State};
+use consigner_safety::restore::knows_all_deletions;
 use consigner_storage::LogPosition;
-use consigner_storage::backup::Restored;
+use consigner_storage::backup::{Restored, Superseded};
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// The merged content of all sources.
 #[derive(Debug, Clone)]
@@ -33,6 +35,36 @@ pub struct Combined {
     pub removed: Vec<PublicKey>,
     /// Keys that the old cluster held at its end, but that no source contains.
     pub missing: Vec<PublicKey>,
+    /// The nodes whose disks are among the sources.
+    pub disks: BTreeSet<u64>,
+    /// A successor that one of them has met.
+    pub superseded: Option<Superseded>,
+}
+
+impl Combined {
+    /// Every member of the old cluster that a source names, unless the base has seen it leave.
+    pub fn members(&self) -> BTreeSet<u64> {
+        let cluster = self.identity.as_ref().map(|it| it.cluster_id);
+        let named = self.restored.old_members.iter();
+        named
+            .filter(|it| Some(it.cluster) == cluster)
+            .map(|it| it.node)
+            .filter(|node| self.state.node_record(*node).is_none_or(|it| !it.retired))
+            .collect()
+    }
+
+    /// Whether no key of the state can have been deleted, or have got another signer.
+    pub fn knows_all_deletions(&self, now_ms: u64) -> bool {
+        let mut reports = self.reports.iter();
+        let base = reports.find(|it| it.base && it.kind == "survivor" && self.superseded.is_none());
+        base.is_some_and(|base| {
+            knows_all_deletions(
+                &self.members(),
+                &self.disks,
+                now_ms.saturating_sub(base.newest_ms),
+            )
+        })
+    }
 }
 
 /// A source that contains only histories, and no keys.
@@ -115,6 +147,9 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         .and_then(|base| base.position)
         .map(|position| position.index);
 
+    let disks = sources.iter().filter_map(|it| it.node).collect();
+    let superseded = sources.iter().find_map(|it| it.superseded.clone());
+
     let mut restored = Restored::default();
     let mut remaining_sources = sources.into_iter();
     let (mut state, identity, mut reports) = match remaining_sources.next() {
@@ -137,15 +172,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
 
     let mut removed = Vec::new();
     for source in remaining_sources {
-        let saw_deletion = |key: &PublicKey| {
-            source.state.deletions(key) > state.deletions(key) && !source.state.holds(key)
-        };
-        let deleted: Vec<PublicKey> = source
-            .state
-            .validators()
-            .map(|(key, _)| *key)
-            .filter(saw_deletion)
-            .collect();
+        let deleted = deleted_since(&source.state, &state);
 
         removed.extend(deleted.iter().filter(|key| state.holds(key)));
         delete_keys(&mut state, &deleted);
@@ -193,6 +220,12 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         });
     }
 
+    // The archive names its cluster, but no members.
+    restored
+        .further
+        .clusters
+        .extend(identity.as_ref().map(|it| it.cluster_id));
+
     let maxima = Maxima::of(&state);
     Ok(Combined {
         identity,
@@ -202,7 +235,16 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         restored,
         removed,
         missing,
+        disks,
+        superseded,
     })
+}
+
+/// The keys that stay deleted in `state`, by a deletion that `base` has not seen.
+pub fn deleted_since(state: &State, base: &State) -> Vec<PublicKey> {
+    let keys = state.validators().map(|(key, _)| *key);
+    keys.filter(|key| state.deletions(key) > base.deletions(key) && !state.holds(key))
+        .collect()
 }
 
 /// An empty state that accepts histories. Its identity does not matter: it is replaced by the new

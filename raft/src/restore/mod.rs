@@ -9,10 +9,13 @@
 
 pub(crate) mod backup;
 mod clock;
+pub(crate) mod fence;
 mod floor;
+pub(crate) mod lookout;
 mod merge;
 pub(crate) mod old_members;
 mod report;
+pub(crate) mod resume_check;
 mod source;
 pub(crate) mod take_backup;
 #[cfg(test)]
@@ -22,7 +25,9 @@ mod write;
 pub use crate::consensus::digests::Divergence;
 pub use clock::check_clock;
 pub use floor::{ResumeAt, Resumption, ahead, check_ahead, newest_epoch, resume_floor};
-pub use merge::{Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys};
+pub use merge::{
+    Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys, deleted_since,
+};
 pub use report::{AHEAD_MAX, Ahead, FarAhead, FloorError, Wait};
 pub use source::{Source, SourceKind};
 pub use write::{NewNode, check_vacant, write};

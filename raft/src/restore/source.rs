@@ -13,7 +13,7 @@ use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{CommandBatch, State, codec};
 use consigner_storage::LogPosition;
-use consigner_storage::backup::{OldMember, Restored, Survivor};
+use consigner_storage::backup::{OldMember, Restored, Superseded, Survivor};
 use consigner_storage::snapshot_body;
 use openraft::{EntryPayload, Membership};
 use std::collections::BTreeMap;
@@ -49,6 +49,10 @@ pub struct Source {
     pub restored: Restored,
     /// Set if its entries produce a different state than their leader had.
     pub diverged: Option<Divergence>,
+    /// The node whose disk it is.
+    pub node: Option<u64>,
+    /// The successor that this node has met.
+    pub superseded: Option<Superseded>,
 }
 
 impl Source {
@@ -75,6 +79,8 @@ impl Source {
                 state,
                 restored,
                 diverged: None,
+                node: None,
+                superseded: None,
             },
             summary,
         ))
@@ -143,7 +149,15 @@ impl Source {
             let earlier = Restored::read(dir)
                 .context("the file `restored`, left by an earlier restore, cannot be read")?;
             restored.merge(earlier.unwrap_or_default());
+        } else if let Ok(Some(earlier)) = Restored::read(dir) {
+            restored.further = earlier.predecessors();
         }
+
+        let superseded = Superseded::read(dir).context("the file `superseded` cannot be read")?;
+        restored
+            .further
+            .clusters
+            .extend(superseded.as_ref().map(|it| it.by));
 
         Ok(Self {
             name,
@@ -154,6 +168,8 @@ impl Source {
             state,
             restored,
             diverged,
+            node: Some(survivor.identity.node_id),
+            superseded,
         })
     }
 
@@ -305,5 +321,6 @@ fn describe_origin(
         newest_ms,
         newest_of: name.to_owned(),
         old_members: members.collect(),
+        ..Restored::default()
     }
 }

@@ -3,8 +3,10 @@
 
 use crate::status::floor::FloorStatus;
 use consigner_rules::network::NetworkSpec;
+use consigner_rules::primitives::ClusterId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 /// Facts about a node from outside this crate.
@@ -67,6 +69,29 @@ pub struct Description {
     /// Set if it holds shares of threshold keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holder: Option<HolderStatus>,
+    /// The nodes of other clusters with the same keys that it has met within a day.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_signers: Vec<OtherSigner>,
+}
+
+/// A node of another cluster that has this cluster's keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherSigner {
+    pub cluster: ClusterId,
+    pub node: u64,
+    pub host: String,
+    /// Whether it has called or answered in the last seconds.
+    pub is_running: bool,
+}
+
+impl fmt::Display for OtherSigner {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "node {} of cluster {} on {}",
+            self.node, self.cluster, self.host
+        )
+    }
 }
 
 /// A node's shares of threshold keys.

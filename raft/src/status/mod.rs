@@ -57,6 +57,7 @@ impl StatusReporter {
             network: self.network.own.clone(),
             time: Some(time_status(&self.local, &self.consensus)),
             is_in_contact: Some(self.keeps_up()),
+            other_signers: self.peers.links.strangers.other_signers(),
             ..self.measurements()
         };
         if let Some(holder) = &mut description.holder {

@@ -28,6 +28,7 @@ pub fn start_at_zero() {
         "consigner_outbox_conflicts_total",
         "consigner_outbox_failures_total",
         "consigner_elections_total",
+        "consigner_other_signer_meetings_total",
     ] {
         metrics::counter!(name).increment(0);
     }

@@ -105,6 +105,7 @@ impl Plan {
             member: self.member(),
             data_dir: dir.join("data"),
             peer_tls: anonymous_client(Some(&ca)).unwrap(),
+            peer_tls_settings: None,
             timing: Timing::default(),
             snapshot_every: self.snapshot_every,
             disk: DiskOptions {

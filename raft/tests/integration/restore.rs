@@ -65,6 +65,7 @@ async fn open_with_service(lab: &Lab, node: &NewNode) -> (Committer, PeerService
         member: node.member.clone(),
         data_dir: node.data_dir.clone(),
         peer_tls: client_config(&tls(lab), ALPN_PEER).unwrap(),
+        peer_tls_settings: None,
         timing: Timing::default(),
         snapshot_every: 1_000,
         disk: disk_at(Arc::new(AtomicU64::new(10))),

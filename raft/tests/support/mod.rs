@@ -219,6 +219,7 @@ impl Lab {
             member: member.clone(),
             data_dir,
             peer_tls: outgoing.config(),
+            peer_tls_settings: None,
             timing: self.timing.clone(),
             snapshot_every: self.snapshot_every,
             disk: self

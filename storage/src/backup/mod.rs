@@ -10,6 +10,7 @@
 
 mod overlay;
 mod restored;
+mod superseded;
 mod survivor;
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,8 @@ use consigner_rules::state::Record;
 
 use crate::snapshot_body::{self, KeyValue};
 
-pub use restored::{OldMember, Restored};
+pub use restored::{OldMember, Predecessors, Restored};
+pub use superseded::Superseded;
 pub use survivor::Survivor;
 
 /// The decoded content of a backup.

@@ -1,5 +1,4 @@
-//! `DIR/restored`: what `cluster restore` knew when it created this directory. `cluster resume`
-//! checks it later.
+//! `DIR/restored`: what `cluster restore` knew when it created this node's cluster.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,6 +21,26 @@ pub struct Restored {
     pub newest_of: String,
     /// Nodes that may still hold the same keys.
     pub old_members: BTreeSet<OldMember>,
+    /// What is known beside those members, such as the clusters of earlier restores.
+    #[serde(default)]
+    pub further: Predecessors,
+    /// When the cluster was first resumed.
+    #[serde(default)]
+    pub resumed_ms: Option<u64>,
+}
+
+/// Clusters that have had the same keys, and the peer addresses of their nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessors {
+    pub clusters: BTreeSet<ClusterId>,
+    pub addresses: BTreeSet<String>,
+}
+
+impl Predecessors {
+    pub fn extend(&mut self, other: Self) {
+        self.clusters.extend(other.clusters);
+        self.addresses.extend(other.addresses);
+    }
 }
 
 /// A member of a cluster that was lost.
@@ -43,6 +62,17 @@ impl Restored {
             self.newest_of = other.newest_of;
         }
         self.old_members.extend(other.old_members);
+        self.further.extend(other.further);
+    }
+
+    /// All clusters and addresses that it names.
+    pub fn predecessors(&self) -> Predecessors {
+        let mut all = self.further.clone();
+        for member in &self.old_members {
+            all.clusters.insert(member.cluster);
+            all.addresses.insert(member.peer_addr.clone());
+        }
+        all
     }
 
     /// Writes it into a data directory, durably.

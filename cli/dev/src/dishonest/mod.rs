@@ -216,6 +216,7 @@ fn cluster_options(config: &Config) -> Result<ClusterOptions> {
         member: config.member(),
         data_dir: config.node.data_dir.clone(),
         peer_tls: ReloadableClientTls::load(config.peer.outgoing.clone(), ALPN_PEER)?.config(),
+        peer_tls_settings: None,
         timing: config.raft.clone(),
         snapshot_every: config.snapshot_every,
         // It runs only briefly, on whatever disk the honest nodes accept.

@@ -113,6 +113,8 @@ fn source(name: &str, term: u64, index: u64, state: State) -> Source {
         state,
         restored,
         diverged: None,
+        node: None,
+        superseded: None,
     }
 }
 
@@ -804,6 +806,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
         newest_ms: 7,
         newest_of: "a".to_owned(),
         old_members: [member].into(),
+        ..Restored::default()
     };
     write(&node, &state, &restored).unwrap();
 

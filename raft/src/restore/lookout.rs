@@ -1,0 +1,268 @@
+//! A node of a restored cluster keeps the restore's record, and keeps calling the old members.
+
+use crate::consensus::Consensus;
+use crate::disk::storage::OpenStorage;
+use crate::local::LocalNode;
+use crate::peer::error::CallError;
+use crate::peer::strangers::notice_header;
+use crate::peer::{Peers, wire};
+use crate::restore::old_members::{PROBE_TIMEOUT, call_stranger};
+use crate::status::readiness::Readiness;
+use consigner_base::backoff::Backoff;
+use consigner_base::dial;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::time::now_ms;
+use consigner_net::tls::{ALPN_PEER, ClientConfig};
+use consigner_net::{ChannelError, ReloadableClientTls};
+use consigner_rules::slashing::FloorCause;
+use consigner_safety::succession::{Descent, Notice};
+use consigner_storage::backup::Restored;
+use http::{HeaderName, HeaderValue, StatusCode};
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// An old cluster that returns signs nothing slashable for 12 s, because of its own floor.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// By then the old nodes pause by themselves, and their addresses may be somebody else's.
+const LOOK_OFTEN_FOR_MS: u64 = 24 * 3_600_000;
+const LATER_LOOK_EVERY: Duration = Duration::from_secs(60);
+
+/// One dead name must not delay the calls to the others.
+const RESOLVE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The state announces neither that this node has joined, nor that its cluster was resumed.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Clone)]
+pub struct Lookout {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub storage: Arc<OpenStorage>,
+    pub readiness: Readiness,
+    pub resumed_ms: Arc<OnceLock<u64>>,
+}
+
+impl Lookout {
+    /// Runs until it is cancelled, if this cluster was restored.
+    pub async fn watch_old_members(self) {
+        let Some(mut record) = self.await_record().await else {
+            return;
+        };
+        self.adopt(&record);
+        self.keep(&record).await;
+
+        let is_resumed = || {
+            self.consensus
+                .read(|state| state.identity().is_some() && !state.awaits_first_resume())
+        };
+        tokio::select! {
+            () = until(is_resumed) => {}
+            never = self.keep_looking(&record) => match never {},
+        }
+
+        // Once a later floor has replaced that of the resumption, the restore's time must do.
+        let floor = self.consensus.read(|state| state.timeline().floor());
+        let floor = floor.filter(|it| it.cause == FloorCause::Resume);
+        let time_ms = floor.map_or(record.newest_ms, |it| it.set_at_ms);
+        let resumed_ms = *record.resumed_ms.get_or_insert(time_ms);
+        self.resumed_ms.get_or_init(|| resumed_ms);
+        self.keep(&record).await;
+        self.keep_looking(&record).await;
+    }
+
+    async fn keep_looking(&self, record: &Restored) -> Infallible {
+        let since_ms = record.resumed_ms.unwrap_or(record.newest_ms);
+        loop {
+            let is_urgent = now_ms().saturating_sub(since_ms) < LOOK_OFTEN_FOR_MS
+                || !self.peers.links.strangers.other_signers().is_empty();
+            let interval = if is_urgent {
+                LOOK_EVERY
+            } else {
+                LATER_LOOK_EVERY
+            };
+            tokio::join!(self.look(record), sleep(interval));
+        }
+    }
+
+    /// What this node tells the nodes of other clusters.
+    pub fn notice(&self) -> Option<(HeaderName, HeaderValue)> {
+        Some(notice_header(&Notice {
+            resumed_ms: *self.resumed_ms.get()?,
+            descent: self.peers.links.strangers.descent(),
+            is_signing: self.readiness.ready_to_sign().is_ok(),
+        }))
+    }
+
+    /// Calls every old address that no member has taken over.
+    pub async fn look(&self, record: &Restored) {
+        let addresses = record.predecessors().addresses.into_iter();
+        let calls = addresses.map(|address| async move {
+            if self.member_at(&address).await.is_none() {
+                self.call(&address).await;
+            }
+        });
+        futures::future::join_all(calls).await;
+    }
+
+    /// The address of the member that has taken over this one, perhaps under another name.
+    pub async fn member_at(&self, address: &str) -> Option<String> {
+        let resolve = |address: String| async move {
+            let found = timeout(RESOLVE_TIMEOUT, dial::resolve(&address)).await;
+            found.ok().and_then(io::Result::ok).unwrap_or_default()
+        };
+        let old = resolve(address.to_owned()).await;
+        for member in self.consensus.members().into_values() {
+            if member.peer_addr == address
+                || resolve(member.peer_addr.clone())
+                    .await
+                    .iter()
+                    .any(|it| old.contains(it))
+            {
+                return Some(member.peer_addr);
+            }
+        }
+        None
+    }
+
+    async fn call(&self, address: &str) {
+        let links = &self.peers.links;
+        let cluster = links.me().cluster_id;
+        let headers = Vec::from_iter(self.notice().into_iter().chain([links.me().node_header()]));
+        let mut answer = call_stranger(address, cluster, &headers, links.tls()).await;
+
+        // Operators revoke the certificates of lost hosts. Such a node must still hear of its
+        // successor, but its own notice does not count.
+        if let Err(ChannelError::Tls { .. }) = answer
+            && let Some(tls) = self.tls_without_revocations().await
+        {
+            answer = call_stranger(address, cluster, &headers, &tls).await;
+            if let Ok(answer) = &mut answer {
+                answer.headers_mut().remove(wire::HEADER_SUCCESSOR);
+            }
+        }
+        match answer {
+            Ok(answer) => links.strangers.record_answer(address, &answer),
+            Err(_) => links.strangers.record_silence(address),
+        }
+    }
+
+    async fn tls_without_revocations(&self) -> Option<Arc<ClientConfig>> {
+        let mut settings = self
+            .local
+            .peer_tls_settings
+            .clone()
+            .filter(|it| !it.crls.is_empty())?;
+        settings.crls.clear();
+        let loaded = tokio::task::spawn_blocking(|| ReloadableClientTls::load(settings, ALPN_PEER));
+        Some(loaded.await.ok()?.ok()?.config())
+    }
+
+    /// The restore's record on this node's disk.
+    pub async fn own_record(&self) -> io::Result<Option<Restored>> {
+        let dir = self.storage.path()?;
+        tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
+    }
+
+    /// The record of this node or of another member. The earliest releases wrote none.
+    pub async fn fetch_record(&self) -> Result<Option<Restored>> {
+        let own = self.own_record().await;
+        if let Some(record) =
+            own.context("the file `restored` in the data directory cannot be read")?
+        {
+            return Ok(Some(record));
+        }
+
+        let mut members = self.consensus.applied_members();
+        members.remove(&self.consensus.node_id);
+        let links = &self.peers.links;
+        let calls = members.into_iter().map(|(id, member)| async move {
+            let call = links.call::<_, Option<Restored>>(
+                (id, &member),
+                wire::RESTORED,
+                &(),
+                PROBE_TIMEOUT,
+            );
+            (id, call.await)
+        });
+
+        let mut unreachable_member = None;
+        for (node, answer) in futures::future::join_all(calls).await {
+            match answer {
+                Ok(Some(record)) => return Ok(Some(record)),
+                // An older release answers 404 to this call, and never has the record.
+                Ok(None)
+                | Err(CallError::Refused {
+                    status: StatusCode::NOT_FOUND,
+                    ..
+                }) => {}
+                Err(error) => unreachable_member = Some((node, error)),
+            }
+        }
+
+        let Some((node, error)) = unreachable_member else {
+            return Ok(None);
+        };
+        Err(error).with_context(|| {
+            format!(
+                "cannot check that it is safe to resume: this node lacks the record of the \
+                 restore, and node {node} does not answer. Start that node and retry"
+            )
+        })
+    }
+
+    /// `None` if the cluster was not restored.
+    async fn await_record(&self) -> Option<Restored> {
+        match self.own_record().await {
+            Ok(None) => until(|| self.readiness.is_in_contact()).await,
+            Ok(record) => return record,
+            Err(error) => {
+                tracing::error!(%error, "this node cannot look for the old cluster: delete the file `restored`, and restart it");
+                return None;
+            }
+        }
+
+        let mut backoff = Backoff::new(POLL_INTERVAL, LATER_LOOK_EVERY);
+        loop {
+            if let Ok(record) = self.fetch_record().await {
+                return record;
+            }
+            sleep(backoff.next_pause()).await;
+        }
+    }
+
+    /// Lets this node recognise the clusters that have its keys.
+    pub fn adopt(&self, record: &Restored) {
+        let links = &self.peers.links;
+        links.strangers.set_descent(Descent {
+            cluster: links.me().cluster_id,
+            predecessors: record.predecessors().clusters,
+            restored_ms: record.newest_ms,
+        });
+    }
+
+    /// Every node keeps a copy, because the first one may be replaced.
+    async fn keep(&self, record: &Restored) {
+        let write = async {
+            if self.own_record().await?.as_ref() == Some(record) {
+                return Ok(());
+            }
+            let dir = self.storage.path()?;
+            let record = record.clone();
+            tokio::task::spawn_blocking(move || record.write(&dir)).await?
+        };
+        if let Err(error) = write.await {
+            tracing::warn!(%error, "the file `restored` cannot be written; the next start tries again");
+        }
+    }
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,75 @@
+//! Looks for reasons why a restored or paused cluster must not sign yet.
+
+use crate::peer::Peers;
+use crate::restore::check_clock;
+use crate::restore::lookout::Lookout;
+use crate::restore::old_members::ask_old_members;
+use crate::status::StatusReporter;
+use consigner_base::bail;
+use consigner_base::error::Error;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub struct ResumeCheck {
+    pub peers: Arc<Peers>,
+    pub reporter: StatusReporter,
+    pub lookout: Lookout,
+}
+
+impl ResumeCheck {
+    /// See [`crate::Cluster::may_resume`].
+    pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
+        let Some(restored) = self.lookout.fetch_record().await? else {
+            return Ok(());
+        };
+
+        check_clock(&restored, now_ms)?;
+        self.lookout.adopt(&restored);
+
+        // A new node's certificate has only its own name for the machine.
+        let mut old_members = BTreeSet::new();
+        for mut member in restored.old_members.clone() {
+            if let Some(address) = self.lookout.member_at(&member.peer_addr).await {
+                member.peer_addr = address;
+            }
+            old_members.insert(member);
+        }
+        let links = &self.peers.links;
+        let asked = ask_old_members(&old_members, links.me().cluster_id, links.tls());
+        let (asked, ()) = tokio::join!(asked, self.lookout.look(&restored));
+        asked?;
+        self.check_sole_signer().await
+    }
+
+    /// See [`crate::Cluster::check_sole_signer`].
+    pub async fn check_sole_signer(&self) -> Result<(), Error> {
+        let statuses = self.reporter.cluster_status().await.into_values().flatten();
+        let mut others = statuses.flat_map(|status| status.description.other_signers);
+        match others.find(|it| it.is_running) {
+            None => Ok(()),
+            Some(other) => bail!(
+                "{other} runs, and has the same keys. Stop one of the two clusters for good. If \
+                 this one is to sign, retry half a minute later"
+            ),
+        }
+    }
+
+    /// See [`crate::Cluster::may_resume_below_histories`].
+    pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
+        let mut members = self.reporter.cluster_status().await.into_iter();
+        let incompatible = members.find(|(_, status)| {
+            !status
+                .as_ref()
+                .is_ok_and(|status| status.description.network.is_some())
+        });
+
+        let Some((node, _)) = incompatible else {
+            return Ok(());
+        };
+        bail!(
+            "some validators have records above the floor, which older versions cannot resume \
+             with, and node {node} does not answer or runs such a version. Start, upgrade or \
+             remove that node, and retry"
+        )
+    }
+}
