@@ -5,7 +5,7 @@
 //! serves, so the commands can also judge a cluster of older nodes.
 
 use crate::holder_health::HolderHealth;
-use crate::wire::{ClusterStatus, Finding, MemberStatus};
+use crate::wire::{ClusterStatus, Finding, Level, MemberStatus};
 use consigner_raft::{FloorStatus, NodeStatus, Sealing, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,6 +108,35 @@ impl<'a> ClusterHealth<'a> {
     #[must_use]
     pub fn holder_findings(&self) -> &[Finding] {
         self.holders.as_ref().map_or(&[], |it| &it.findings)
+    }
+
+    /// Names the nodes of other clusters with the same keys that the members have met.
+    #[must_use]
+    pub fn other_signer_finding(&self) -> Option<Finding> {
+        let met = Vec::from_iter(self.reports().flat_map(|it| &it.description.other_signers));
+        let is_running = met.iter().map(|it| it.is_running).max()?;
+        let named = met.iter().filter(|it| it.is_running == is_running);
+        let names = BTreeMap::from_iter(named.map(|it| ((it.cluster, it.node), it.to_string())));
+        let names = Vec::from_iter(names.into_values()).join(", ");
+
+        let page = "docs/runbooks/restore.md#if-old-hosts-return";
+        Some(if is_running {
+            Finding {
+                level: Level::Critical,
+                what: "another cluster with the same keys runs".to_owned(),
+                why: format!("This cluster has just met {names}"),
+                cure: format!(
+                    "Two signers get the keys slashed. If this lasts over half a minute, stop one of the clusters for good ({page})."
+                ),
+            }
+        } else {
+            Finding {
+                level: Level::Warning,
+                what: "another cluster with the same keys has run".to_owned(),
+                why: format!("Within the last day, this cluster met {names}"),
+                cure: format!("Make sure that those nodes never start again ({page})."),
+            }
+        })
     }
 
     /// How many members are ready to sign.

@@ -236,6 +236,19 @@ groups:
             refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
             (docs/runbooks/members.md#replace-a-host). If most disks were rolled back, see docs/runbooks/restore.md#restore.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskrefused
+      - alert: ConsignerOtherSigner
+        # A node that the fence stops is met only once, which may be before the first scrape of its series.
+        expr: |
+          increase(consigner_other_signer_meetings_total[15m]) > 0
+          or (consigner_other_signer_meetings_total > 0 unless consigner_other_signer_meetings_total offset 15m)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has met a node on {{ $labels.host }} of another cluster with the same keys"
+          description: >-
+            One of the two clusters was restored from the other, or both from a third. They share no history, so they can get validators
+            slashed. `consigner cluster status` says whether that node still runs. If it does, stop one of the clusters at once. See
+            docs/runbooks/restore.md#if-old-hosts-return.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerothersigner
       - alert: ConsignerFloorNeedsOperator
         expr: max by (job, cluster_id) (consigner_floor_needs_operator * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
         for: 1m

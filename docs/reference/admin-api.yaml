@@ -900,6 +900,17 @@ components:
           anyOf: [{$ref: "#/components/schemas/TimeStatus"}, {type: "null"}]
           description: "The ceiling and the gap rule; earlier versions have neither."
         is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease; earlier versions do not report it."}
+        other_signers:
+          description: The nodes of other clusters with the same keys that it has met within a day; absent if there are none.
+          type: array
+          items:
+            type: object
+            required: [cluster, node, host, is_running]
+            properties:
+              cluster: {type: string, description: That node's cluster.}
+              node: {type: integer, description: Its id there.}
+              host: {type: string, description: Its name or address.}
+              is_running: {type: boolean, description: Whether it has called or answered in the last seconds.}
         holder:
           description: Its shares; only with threshold keys.
           type: object

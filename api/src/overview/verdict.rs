@@ -65,6 +65,12 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     };
     findings.extend(facts.maintenance_findings());
     findings.extend(facts.whole_keys_finding());
+    let other_signer = health.other_signer_finding();
+    let has_rival = other_signer
+        .as_ref()
+        .is_some_and(|it| it.level == Level::Critical);
+    let place = if has_rival { 0 } else { findings.len() };
+    findings.splice(place..place, other_signer);
     findings.sort_by_key(|finding| Reverse(finding.level));
 
     let validators = &overview.validators;
@@ -72,6 +78,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     let is_signing = is_signing && facts.quiet_minutes().is_none();
 
     let (level, headline) = match findings.first() {
+        Some(worst) if has_rival => (worst.level, format!("Risk of slashing: {}", worst.what)),
         Some(worst) if is_outage => (worst.level, format!("Not signing: {}", worst.what)),
         Some(worst) if facts.does_floor_hold_all() => {
             (worst.level, format!("Waiting: {}", facts.floor_problem()))

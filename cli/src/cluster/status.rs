@@ -64,7 +64,8 @@ timeout for an append or a vote; LEASE is raft.lease. Below the tables are the r
 is not ready, and warnings about links and disks.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member
 is not ready, a floor needs `cluster resume`, threshold keys have no holder to spare or are missing
-from the log, or the endpoints belong to different clusters. With --may-stop: 0 yes, 3 no.";
+from the log, the endpoints belong to different clusters, or another cluster with the same keys
+runs. With --may-stop: 0 yes, 3 no.";
 
 /// The interval of `--watch` and `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -199,6 +200,9 @@ fn is_healthy(status: &Status) -> bool {
     let health = ClusterHealth::of(&status.cluster);
     health.ready_count() == health.members.len()
         && health.floor_alert.is_none()
+        && health
+            .other_signer_finding()
+            .is_none_or(|it| it.level < Level::Critical)
         && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
         && status
             .holder_findings
@@ -429,6 +433,17 @@ fn problem_lines(member: &MemberHealth<'_>) -> Vec<String> {
 
 fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
     let mut lines = Vec::from_iter(health.floor_alert.map(|alert| format!("critical: {alert}")));
+    if let Some(Finding {
+        level, what, why, ..
+    }) = health.other_signer_finding()
+    {
+        let level = if level == Level::Critical {
+            "critical"
+        } else {
+            "warning"
+        };
+        lines.push(overview::join_escaped(&[format!("{level}: {what}. {why}")]));
+    }
 
     for node in health.reports() {
         for warning in &node.description.warnings {

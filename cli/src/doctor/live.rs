@@ -158,6 +158,7 @@ fn check_members(health: &ClusterHealth<'_>) -> Vec<Finding> {
 
     vec![
         CheckResult::pass(reached).into_finding(&catalog::REACHED, CLUSTER),
+        cluster::check_other_signers(health).into_finding(&catalog::OTHER_SIGNERS, CLUSTER),
         cluster::check_size(health).into_finding(&catalog::SIZE, CLUSTER),
         cluster::check_ready(health).into_finding(&catalog::READY, CLUSTER),
         keys::check_unsealing(health).into_finding(&catalog::OPENING, CLUSTER),

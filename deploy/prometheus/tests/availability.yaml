@@ -149,6 +149,19 @@ tests:
         expr: *firing
         exp_samples:
           - {labels: '{alertname="ConsignerNoNodeToSpare", cluster_id="b"}', value: 1}
+  - name: an old node is met once
+    interval: 1m
+    input_series:
+      - {series: 'consigner_other_signer_meetings_total{instance="bad",host="old"}', values: _x3 1x25}
+      - {series: 'consigner_other_signer_meetings_total{instance="good"}', values: 0x28}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerOtherSigner", instance="bad"}', value: 1}
+      - eval_time: 25m
+        expr: *firing
+        exp_samples: []
   - name: a floor blocks votes in one cluster
     interval: 1m
     input_series:

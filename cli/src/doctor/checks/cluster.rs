@@ -36,6 +36,29 @@ pub fn check_single_cluster(endpoints: &[Endpoint]) -> CheckResult {
     }
 }
 
+/// Checks that no member has met a cluster that was restored from this one, or the reverse.
+pub fn check_other_signers(health: &ClusterHealth<'_>) -> CheckResult {
+    match health.other_signer_finding() {
+        Some(finding) => objection(&finding),
+        None => CheckResult::pass("no node reports one"),
+    }
+}
+
+fn objection(
+    Finding {
+        level,
+        what,
+        why,
+        cure,
+    }: &Finding,
+) -> CheckResult {
+    if *level == Level::Critical {
+        CheckResult::fail(format!("{what}. {why}"), cure)
+    } else {
+        CheckResult::warn(format!("{what}. {why}"), cure)
+    }
+}
+
 /// Checks that enough voters are available, and enough holders of threshold keys.
 pub fn check_size(health: &ClusterHealth<'_>) -> CheckResult {
     let quorum = health.quorum;
@@ -53,15 +76,7 @@ pub fn check_size(health: &ClusterHealth<'_>) -> CheckResult {
         quorum.available
     );
     match health.holder_findings().first() {
-        Some(Finding {
-            level: Level::Critical,
-            what,
-            why,
-            cure,
-        }) => CheckResult::fail(format!("{what}. {why}"), cure),
-        Some(Finding {
-            what, why, cure, ..
-        }) => CheckResult::warn(format!("{what}. {why}"), cure),
+        Some(finding) => objection(finding),
         None if quorum.available < voters => {
             CheckResult::warn(margin, "bring the unavailable nodes back online")
         }
