@@ -56,7 +56,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
         "apply",
         7,
         &[
-            "base", "safety", "rules", "net", "raft", "api", "client", "node",
+            "base", "safety", "rules", "net", "storage", "raft", "api", "client", "node",
         ],
     ),
     ("connect", 3, &["base", "rules", "net"]),

@@ -2,7 +2,7 @@
 
 use crate::checksum;
 use crate::cluster::Cluster;
-use crate::goal::{NODE_SETTINGS, Service, text_of};
+use crate::goal::{NODE_SETTINGS, PROFILE, Service, text_of};
 use crate::package::Build;
 use crate::revisions::{self, Revision};
 use crate::settings;
@@ -14,7 +14,7 @@ use consigner_safety::hosts::Occupant;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Facts {
     /// An entry for each target. An error says why nothing is known.
     pub services: BTreeMap<Service, Result<Found>>,
@@ -114,6 +114,16 @@ impl Found {
     pub fn revision(&self, service: &Service) -> Option<Revision> {
         let list = self.text(&service.own_file(revisions::FILE));
         list.lines().rev().find_map(Revision::parse)
+    }
+
+    /// The cluster from which a sidecar, HAProxy or the timer has its files, if they name one.
+    pub fn cluster_of_client(&self, service: &Service) -> Option<String> {
+        let head = self.text(PROFILE).lines().next().unwrap_or_default();
+        let named = head
+            .strip_prefix("# Client ")
+            .and_then(|it| it.split_once(" of cluster "));
+        let named = named.map(|(_, cluster)| cluster.trim().to_owned());
+        named.or(self.revision(service).map(|it| it.cluster))
     }
 
     /// The cluster and the id that a node's configuration names.

@@ -17,6 +17,7 @@ pub mod goal;
 pub mod package;
 pub mod plan;
 pub mod remote;
+pub mod restore;
 pub mod revisions;
 mod run;
 pub mod settings;

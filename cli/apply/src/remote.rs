@@ -15,8 +15,8 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
-/// The tasks that stop a node and move its data. `restore.sh` uses them too.
-pub const DATA_SCRIPT: &str = include_str!("scripts/on-host.sh");
+/// The tasks that stop a node and move its data.
+const DATA_SCRIPT: &str = include_str!("scripts/on-host.sh");
 const SERVICE_SCRIPT: &str = include_str!("scripts/service.sh");
 
 /// Where [`DATA_SCRIPT`] keeps the files of former nodes.
@@ -57,7 +57,11 @@ pub(crate) const LONG_TASK_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Above the largest configuration in Base64.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
+/// Above a node's log and snapshots.
+const DATA_BYTES_MAX: u64 = 4 << 30;
 const ERROR_LINES_MAX: usize = 8;
+
+type Output = Zeroizing<Vec<u8>>;
 
 /// How to log in. Everything else, host keys included, is left to SSH's own configuration.
 #[derive(Default)]
@@ -85,26 +89,55 @@ impl Login {
         limit: Duration,
     ) -> Result<String> {
         let script = ["sh", "-c", SERVICE_SCRIPT, "service.sh", service.unit()];
-        self.run(host, &[&IN_TURN, &script, task].concat(), input, limit)
-            .await
+        let output = self
+            .run(
+                host,
+                &[&script, task].concat(),
+                input,
+                limit,
+                OUTPUT_BYTES_MAX,
+            )
+            .await?;
+        Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    /// Runs a task of [`DATA_SCRIPT`].
-    pub(crate) async fn data_task(&self, goal: &Goal, host: &str, task: &str) -> Result<()> {
-        let old = format!("{OLD_FILES}/latest");
-        let script = [
-            "sh",
-            "-c",
-            DATA_SCRIPT,
-            "on-host.sh",
-            &goal.data_dir,
-            &old,
-            "",
-            task,
-        ];
-        let words = [&IN_TURN[..], &script].concat();
-        self.run(host, &words, &[], LONG_TASK_TIMEOUT).await?;
-        Ok(())
+    /// Runs a task of [`DATA_SCRIPT`], and returns its output.
+    pub(crate) async fn data_task(
+        &self,
+        goal: &Goal,
+        host: &str,
+        task: &[&str],
+        input: &[u8],
+    ) -> Result<Output> {
+        self.run(
+            host,
+            &data_command(goal, task),
+            input,
+            LONG_TASK_TIMEOUT,
+            DATA_BYTES_MAX,
+        )
+        .await
+    }
+
+    pub(crate) async fn survey_data(&self, goal: &Goal, host: &str) -> Result<String> {
+        let output = self
+            .run(
+                host,
+                &data_command(goal, &["survey"]),
+                &[],
+                ANSWER_TIMEOUT,
+                OUTPUT_BYTES_MAX,
+            )
+            .await?;
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
+    /// For a host that somebody may have broken into.
+    pub(crate) fn without_password(&self) -> Self {
+        Self {
+            user: self.user.clone(),
+            ..Self::default()
+        }
     }
 
     /// `None` if another run has the lock.
@@ -138,8 +171,9 @@ impl Login {
         words: &[&str],
         input: &[u8],
         limit: Duration,
-    ) -> Result<String> {
-        let (mut child, mut pipe) = self.start(host, words).await?;
+        bytes_max: u64,
+    ) -> Result<Output> {
+        let (mut child, mut pipe) = self.start(host, &[&IN_TURN, words].concat()).await?;
         let output = child.stdout.take();
         let errors = child.stderr.take();
         let write = async move {
@@ -148,12 +182,16 @@ impl Login {
         };
 
         within(limit, async {
-            let ((), output, errors) = tokio::join!(write, read_all(output), read_all(errors));
+            let ((), output, errors) = tokio::join!(
+                write,
+                read_all(output, bytes_max),
+                read_all(errors, OUTPUT_BYTES_MAX)
+            );
             let status = child.wait().await?;
             if status.success() {
                 return output;
             }
-            Err(self.explain(host, status.code(), &errors?))
+            Err(self.explain(host, status.code(), &String::from_utf8_lossy(&errors?)))
         })
         .await
     }
@@ -249,10 +287,25 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Re
     }
 }
 
-async fn read_all(pipe: Option<impl AsyncRead + Unpin>) -> Result<String> {
-    let mut bytes = Vec::new();
+fn data_command<'a>(goal: &'a Goal, task: &[&'a str]) -> Vec<&'a str> {
+    [
+        &[
+            "sh",
+            "-c",
+            DATA_SCRIPT,
+            "on-host.sh",
+            &goal.data_dir,
+            OLD_FILES,
+        ],
+        task,
+    ]
+    .concat()
+}
+
+async fn read_all(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -> Result<Output> {
+    let mut bytes = Output::default();
     if let Some(pipe) = pipe {
-        pipe.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes).await?;
+        pipe.take(bytes_max).read_to_end(&mut bytes).await?;
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(bytes)
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The cluster is polled, because nodes do not announce that they are ready.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a node that runs may take to serve, as after the restart by a run that was killed.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(20);

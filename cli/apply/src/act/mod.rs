@@ -10,23 +10,21 @@ use crate::goal::{
     BALANCER_SETTINGS, Goal, MASTER_KEY, NODE_SETTINGS, Orders, PROFILE, STARTED_FOR, Service,
 };
 use crate::plan::{Action, Delivery, Step};
-use crate::remote::{LONG_TASK_TIMEOUT, Login, OLD_FILES, TASK_TIMEOUT};
+use crate::remote::{LONG_TASK_TIMEOUT, OLD_FILES, TASK_TIMEOUT};
 use crate::settings::exits;
-use crate::survey::{POLL_INTERVAL, look_at};
-use crate::tools::Tools;
+use crate::survey::look_at;
+use crate::tools::{JOIN_TOKEN, Tools};
 use crate::{checksum, revisions};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::{bail, file, time};
-use consigner_node::batch;
+use consigner_client::retry;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::hosts::Capacity;
-use std::ffi::OsString;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use zeroize::Zeroizing;
 
 const PACKAGE_BYTES_MAX: u64 = 1 << 30;
-const JOIN_TOKEN: &str = "join-token";
 const NOT_SPARE: &str = "the cluster cannot spare it now";
 
 pub(crate) struct Actor<'a> {
@@ -58,21 +56,19 @@ impl Actor<'_> {
             Action::Form => {
                 formation::advance(&self.goal.dir, Formation::Forming)?;
                 let wait = self.tools.wait.as_secs();
-                self.order(&format!("cluster init --wait {wait}s"), &[])
+                self.tools
+                    .order(self.goal, &format!("cluster init --wait {wait}s"), &[])
                     .await
             }
             Action::Add(id) => {
-                self.admit(*id, &format!("add --id {id} --no-promote"))
+                self.tools
+                    .admit(self.goal, *id, &format!("add --id {id} --no-promote"))
                     .await
             }
-            Action::Promote(ids) => {
-                let ids = Vec::from_iter(ids.iter().map(u64::to_string)).join(",");
-                self.order(&format!("cluster promote --id {ids}"), &[])
-                    .await
-            }
+            Action::Promote(ids) => self.tools.promote(self.goal, ids).await,
             Action::Replace { old, new } => {
                 let verb = format!("replace --id {old} --with {new} {}", self.holder_flag());
-                self.admit(*new, &verb).await
+                self.tools.admit(self.goal, *new, &verb).await
             }
             Action::Remove(id) => {
                 self.await_cluster(|it| {
@@ -83,13 +79,17 @@ impl Actor<'_> {
                 })
                 .await?;
                 let line = format!("cluster remove --id {id} {}", self.holder_flag());
-                self.order(&line, &[]).await
+                self.tools.order(self.goal, &line, &[]).await
             }
             Action::Dismiss(id) => {
                 self.dismiss(*id, host).await;
                 Ok(())
             }
-            Action::Repair => self.order("keys repair", &self.tools.repair_flags).await,
+            Action::Repair => {
+                self.tools
+                    .order(self.goal, "keys repair", &self.tools.repair_flags)
+                    .await
+            }
             Action::StartSidecar {
                 service,
                 is_running,
@@ -138,7 +138,7 @@ impl Actor<'_> {
 
     async fn set_aside(&mut self, id: u64, former: Option<u64>) -> Result<()> {
         // If the cluster refuses the new id, the old node must still run.
-        self.make_token(id).await?;
+        self.tools.make_token(self.goal, id).await?;
         self.await_cluster(|it| {
             self.relevant(it)
                 .may_stop(former.as_slice())
@@ -149,7 +149,7 @@ impl Actor<'_> {
         let host = self.goal.host_of(id);
         self.tools
             .login
-            .data_task(self.goal, host, "set-aside")
+            .data_task(self.goal, host, &["set-aside", ""], &[])
             .await?;
         self.notes
             .push(format!("Erase {OLD_FILES} on {host} once node {id} serves"));
@@ -159,7 +159,7 @@ impl Actor<'_> {
     async fn install(&self, id: u64) -> Result<()> {
         let node = &Service::Node(id);
         let token = if self.goal.node(id).is_some_and(|it| it.joins) {
-            Some(self.make_token(id).await?)
+            Some(self.tools.make_token(self.goal, id).await?)
         } else {
             formation::advance(&self.goal.dir, Formation::Installing)?;
             None
@@ -173,51 +173,24 @@ impl Actor<'_> {
         }
         self.tools
             .login
-            .data_task(self.goal, self.goal.host_of(id), "date-old-files")
+            .data_task(self.goal, self.goal.host_of(id), &["date-old-files"], &[])
             .await
-    }
-
-    /// The file also tells `init update --cancel` that the node may have joined.
-    async fn make_token(&self, id: u64) -> Result<Zeroizing<Vec<u8>>> {
-        let file = self.goal.dir.join(format!("node{id}/{JOIN_TOKEN}"));
-        if file.exists() {
-            std::fs::remove_file(&file)?;
-        }
-        let flags = ["--to".into(), file.clone().into()];
-        if let Err(error) = self
-            .order(&format!("cluster join-token --id {id}"), &flags)
-            .await
-        {
-            bail!("{error}. If that id is used up, run `consigner init node HOST --replaces {id}`");
-        }
-        batch::read_bytes(&file)
-    }
-
-    async fn admit(&self, id: u64, verb: &str) -> Result<()> {
-        let peer = &self.goal.node(id).context("no such node")?.peer_addr;
-        let wait = self.tools.wait.as_secs();
-        let line = format!("cluster {verb} --peer-addr {peer} --wait {wait}s");
-        if let Err(error) = self.order(&line, &[]).await {
-            let host = self.goal.host_of(id);
-            bail!("{error}. See `journalctl -u consigner` on {host}; the others must reach {peer}");
-        }
-        Ok(())
+            .map(drop)
     }
 
     /// Its host is often lost, so this is tried only once.
     async fn dismiss(&mut self, id: u64, host: &str) {
-        // Without any password, because somebody may have broken into that host.
-        let login = Login {
-            user: self.tools.login.user.clone(),
-            ..Login::default()
-        };
+        let login = self.tools.login.without_password();
         let stop = async {
             let found = look_at(&login, self.goal, host, &Service::Node(id)).await?;
             // The machine may have another node by now, under another name.
             if found.node() != Some((self.goal.cluster.clone(), id)) {
                 return Ok(());
             }
-            login.data_task(self.goal, host, "stop").await
+            login
+                .data_task(self.goal, host, &["stop"], &[])
+                .await
+                .map(drop)
         };
         if stop.await.is_err() {
             self.notes.push(format!(
@@ -272,14 +245,11 @@ impl Actor<'_> {
 
     /// Polls until `check` passes, and fails with its last error.
     async fn await_cluster(&self, check: impl Fn(&Cluster) -> Result<()>) -> Result<Cluster> {
-        let deadline = Instant::now() + self.tools.wait;
-        loop {
+        let ask = || async {
             let cluster = Cluster::ask(&self.tools.client).await;
-            match check(&cluster) {
-                Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-                result => return result.map(|()| cluster),
-            }
-        }
+            check(&cluster).map(|()| cluster)
+        };
+        retry(self.tools.wait, |_| true, ask).await
     }
 
     /// What a change of members must preserve.
@@ -297,24 +267,6 @@ impl Actor<'_> {
         } else {
             ""
         }
-    }
-
-    /// Standard output is kept for the plan and the result.
-    async fn order(&self, line: &str, flags: &[OsString]) -> Result<()> {
-        let mut command = self.tools.command(self.goal, line);
-        if !command
-            .args(flags)
-            .stdout(std::io::stderr())
-            .status()
-            .await?
-            .success()
-        {
-            bail!(
-                "`consigner {}` has failed for the reason above",
-                line.trim()
-            );
-        }
-        Ok(())
     }
 
     fn found(&self, service: &Service) -> Result<&Found> {

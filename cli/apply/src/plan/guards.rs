@@ -2,7 +2,7 @@
 
 use super::{Planner, Verdict, refuse};
 use crate::facts::Found;
-use crate::goal::{MASTER_KEY, PROFILE, Service, Target};
+use crate::goal::{MASTER_KEY, Service, Target};
 use consigner_base::pem;
 use consigner_net::tls::{CertificateInfo, last_issued};
 use consigner_safety::hosts::Occupant;
@@ -54,13 +54,8 @@ impl Planner<'_> {
             return false;
         }
 
-        let head = found.text(PROFILE).lines().next().unwrap_or_default();
-        let named = head
-            .strip_prefix("# Client ")
-            .and_then(|it| it.split_once(" of cluster "));
-        let named = named.map(|(_, cluster)| cluster.trim().to_owned());
         // A restore keeps all keys, so those decide only where no cluster is named.
-        if let Some(cluster) = named.or(found.revision(service).map(|it| it.cluster)) {
+        if let Some(cluster) = found.cluster_of_client(service) {
             return cluster == self.goal.cluster || self.goal.former_clusters.contains(&cluster);
         }
         ["key.pem", "ca.pem"].into_iter().any(|name| {
@@ -73,7 +68,7 @@ impl Planner<'_> {
     fn other_directory(&self) -> String {
         if self.goal.is_restore_unfinished {
             format!(
-                "To restore this one in its place, run `sh {}/restore.sh`",
+                "To restore this one in its place, run `consigner restore --dir {}`",
                 self.dir
             )
         } else {

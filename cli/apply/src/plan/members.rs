@@ -70,7 +70,7 @@ impl Planner<'_> {
         let dir = &self.dir;
         let restore = format!("If it is lost, run `consigner init restore --dir {dir} --to NEW`");
         reasons.push(if self.goal.is_restore_unfinished {
-            format!("a restored cluster is not formed: run `sh {dir}/restore.sh`")
+            format!("a restored cluster is not formed: run `consigner restore --dir {dir}`")
         } else if self.goal.nodes.iter().all(|it| it.joins) && self.goal.dismissed.values().any(Option::is_some) {
             format!(
                 "no node of {dir} reports a cluster, and those that are to leave are not asked. Keep \
@@ -240,7 +240,7 @@ impl Planner<'_> {
         // Only the restore gives a holder the watermarks of its old disk.
         if has_joins && goal.is_restore_unfinished && self.orders.scope == Scope::All {
             return refuse(format!(
-                "the restore has not finished: run `sh {dir}/restore.sh` again. If you have restored \
+                "the restore has not finished: run `consigner restore --dir {dir}` again. If you have restored \
                  by hand, create the file {dir}/restore-finished"
             ));
         }

@@ -60,15 +60,7 @@ fn offer_files(refusal: Refusal) -> Refusal {
 }
 
 pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal> {
-    let mut planner = Planner {
-        goal,
-        orders,
-        facts,
-        dir: shell_path(&goal.dir),
-        capacity: facts.cluster.capacity.clone(),
-        settled: BTreeSet::new(),
-        plan: Plan::default(),
-    };
+    let mut planner = Planner::new(goal, orders, facts);
     planner.check_machines()?;
     // First, so that an outdated copy is refused even if this run is killed.
     planner.record_revisions();
@@ -84,8 +76,19 @@ pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, 
     planner.repair_keys().map_err(offer_files)?;
     planner.restart_nodes();
     planner.upgrade_sidecars();
-    planner.report_the_rest();
+    planner.report_unreached();
+    if orders.scope != Scope::Files {
+        planner.report_health();
+    }
     Ok(planner.plan)
+}
+
+/// Only the steps for the sidecars, HAProxy and the backup timer.
+pub(crate) fn for_clients(goal: &Goal, orders: &Orders, facts: &Facts) -> Plan {
+    let mut planner = Planner::new(goal, orders, facts);
+    planner.update_clients();
+    planner.report_unreached();
+    planner.plan
 }
 
 struct Planner<'a> {
@@ -102,6 +105,18 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
+    fn new(goal: &'a Goal, orders: &'a Orders, facts: &'a Facts) -> Self {
+        Self {
+            goal,
+            orders,
+            facts,
+            dir: shell_path(&goal.dir),
+            capacity: facts.cluster.capacity.clone(),
+            settled: BTreeSet::new(),
+            plan: Plan::default(),
+        }
+    }
+
     fn found(&self, id: u64) -> Option<&'a Found> {
         self.facts.services[&Service::Node(id)].as_ref().ok()
     }
@@ -165,7 +180,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn report_the_rest(&mut self) {
+    fn report_unreached(&mut self) {
         for (service, target) in &self.goal.targets {
             let Err(error) = &self.facts.services[service] else {
                 continue;
@@ -183,9 +198,5 @@ impl<'a> Planner<'a> {
         // There is a target for each administrator that the timer might use.
         self.plan.left.dedup();
         self.plan.notes.dedup();
-
-        if self.orders.scope != Scope::Files {
-            self.report_health();
-        }
     }
 }

@@ -1,39 +1,55 @@
 #!/bin/sh
-# on-host.sh DATA_DIR OLD WORK TASK [ARGUMENT...]: what restore.sh and `consigner apply` do to a node's data, as root.
-# The files of a former node are moved to OLD, never erased. That folder gets a dated name once the next node runs,
-# so a restore that is started again still finds them. New files arrive in WORK. Each task may be repeated.
+# on-host.sh DATA_DIR OLD_FILES TASK [ARGUMENT...]: what `consigner apply` and `restore` do to a node's data, as root.
+# The files of a former node are moved to OLD_FILES/latest, never erased. That folder gets a dated name once the next
+# node runs. Each task may be repeated.
 set -eu
 umask 077
-data=$1 old=$2 work=$3 task=$4
-shift 4
+data=$1 old_files=$2 old=$2/latest task=$3
+shift 3
 config=/etc/consigner/consigner.yaml
-# In memory, so that an interrupted run leaves no passphrase on the disk.
-secrets=/run/consigner-restore
 
-cluster_of() { grep -oE '[0-9a-f]{32}' "$1" | head -n 1; }
-
-# Prints "none", or the ids of the cluster and of the node.
-installed_node() {
-    if [ ! -s $config ]; then
-        echo none
-        return
-    fi
-    node=$(sed -n 's/^ *id: *["'\'']\{0,1\}\([0-9][0-9]*\).*/\1/p' $config | head -n 1)
-    echo "$(cluster_of $config) $node"
+# text NAME: reports its input.
+text() {
+    encoded=$(base64 -w 0)
+    printf 'fact text %s %s\n' "$encoded" "$1"
 }
 
-# Prints the cluster of the data that set_aside leaves in OLD, or "unknown". Prints nothing if there is none.
-cluster_of_disk() {
-    disk=$data disk_config=$config
-    if [ ! -s $config ]; then
-        disk_config=$old/config/consigner.yaml
-        if [ -e "$old/data" ]; then disk=$old/data; fi
-    fi
-    [ -e "$disk/initialized" ] || return 0
-    if [ -s "$disk_config" ]; then cluster_of "$disk_config"; else echo unknown; fi
+survey() {
+    echo
+    # Containers share the first of these.
+    { cat /proc/sys/kernel/random/boot_id && stat -c '%d %i' /run/consigner-setup.lock; } | text machine
+    if [ -d "$old_files" ]; then ls -t "$old_files"; fi | text folders
+    for file in "$data/initialized" "$data/past" "$old_files"/*/data/initialized "$old_files"/*/data/past \
+        "$old_files"/*/config/consigner.yaml "$old_files"/*/successor "$old_files"/*/was-disabled; do
+        # shellcheck disable=SC2094
+        if [ -f "$file" ]; then text "$file" <"$file"; fi
+    done
+    echo fact end
 }
 
-date_old_files() { [ ! -e "$old" ] || mv -T "$old" "$(mktemp -d "${old%/*}/$(date +%F).XXXXXX")"; }
+# send_disk DIR: the keyholder's files stay behind, because no machine may have two hosts' shares.
+send_disk() {
+    cd "$1"
+    printf '\nfiles follow\n'
+    for file in initialized network restored superseded snapshots/* log/*; do
+        [ -f "$file" ] || continue
+        size=$(stat -L -c %s "$file")
+        echo "$size $file"
+        head -c "$size" "$file"
+    done
+    echo end
+}
+
+# receive DIR [EMPTY_FOLDER]: reads a line "SIZE NAME" and the content of each file, and then the line "end".
+receive() {
+    rm -rf "$1"
+    mkdir -p "$1/${2:-}"
+    while IFS= read -r line || exit; [ "$line" != end ]; do
+        head -c "${line%% *}" | install -D -m 0600 /dev/stdin "$1/${line#* }"
+    done
+}
+
+date_old_files() { [ ! -e "$old" ] || mv -T "$old" "$(mktemp -d "$old_files/$(date +%F).XXXXXX")"; }
 
 # The node needs its keyholder until it has stopped. That one holds the open keys, and would refuse the next node.
 stop() {
@@ -70,11 +86,42 @@ move_out() {
     files_in "$1" -print0 | xargs -0 rm -rf
 }
 
-set_aside() {
+# move_back DIR NAME: the reverse. What DIR holds is kept, like the remains of an interrupted run.
+move_back() {
+    if [ ! -d "$old/$2" ] || [ -z "$(files_in "$old/$2" -print)" ]; then return; fi
+    move_out "$1" "$2"
+    [ ! -e "$1/environment" ] || rm -f "$old/$2/environment"
+    cp -al "$old/$2/." "$1/" 2>/dev/null || cp -a --remove-destination "$old/$2/." "$1/"
+    sync -f "$1"
+    rm -rf "$old/$2.part"
+    mv -T "$old/$2" "$old/$2.part"
+    rm -rf "$old/$2.part"
+}
+
+# put_back FOLDER
+put_back() {
+    old=$1
     stop
+    move_back "$data" data
+    move_back /var/lib/consigner-keyholder keyholder
+    move_back /etc/consigner config
+}
+
+# set_aside [SUCCESSOR]
+set_aside() {
     # A node was installed since an earlier run, or the operator went back, so the present files are the newer ones.
     if [ -s $config ] && [ -e "$old/data" ]; then date_old_files; fi
     mkdir -p "$old"
+    if [ -n "$1" ]; then
+        if [ -s $config ] && [ ! -e "$old/successor" ] && ! systemctl --quiet is-enabled consigner 2>/dev/null &&
+            ! systemctl --quiet is-active consigner; then
+            : >"$old/was-disabled"
+        fi
+        echo "$1" >"$old/successor.new"
+        sync "$old/successor.new"
+        mv "$old/successor.new" "$old/successor"
+    fi
+    stop
     move_out /etc/consigner config
     move_out "$data" data
     # Whatever a later run finds in the data directory is then not taken for the old node's.
@@ -82,13 +129,16 @@ set_aside() {
     [ -d "$data" ] || install -d -m 0700 -o consigner -g consigner "$data"
 }
 
-# restore NODE FLAGS...
+# restore WORK SECRETS CONFIG: reads the further flags, one on each line.
 restore() {
-    trap 'rm -rf "$secrets" "$work/sources"' EXIT
+    work=$1 secrets=$2 new_config=$3
+    trap 'rm -rf "$secrets" "$work"' EXIT
     cd "$work"
-    new_config=$1/consigner.yaml
-    shift
-    set -- consigner cluster restore --config "$new_config" --resume-at-epoch now "$@"
+    set -f
+    IFS='
+'
+    # shellcheck disable=SC2046
+    set -- consigner cluster restore --config "$new_config" $(cat)
 
     hidden_key=/etc/consigner-keyholder/sealing.key
     if [ -e $hidden_key ] && ! grep -q key-file "$new_config"; then
@@ -100,9 +150,7 @@ restore() {
             --property EnvironmentFile=/etc/consigner/environment "$@"
     fi
 
-    "$@" >report
-    # The numbered steps are the script's job.
-    sed -e 's/^[0-9]*\. it signs/it signs/' -e '/^[0-9]*\. /d' report
+    "$@"
     chown -R consigner:consigner "$data/"
 }
 
@@ -110,33 +158,22 @@ restore() {
 keep_watermarks() {
     file=keyholder-watermarks
     if [ -e "$old/data/$file" ]; then cp -p "$old/data/$file" "$data/"; fi
-}
-
-# start NODE
-start() {
-    # An earlier run may have failed because of settings that have been corrected since.
-    if [ -e $config ]; then
-        stop
-        install -m 0640 -g consigner "$work/$1/consigner.yaml" $config.new
-        sync $config.new
-        mv $config.new $config
-    fi
-    sh "$work/$1/install.sh"
-    date_old_files
-    rm -rf "$work"
+    sync -f "$data"
 }
 
 # A lost connection does not cut a task in two.
 trap '' HUP
 case $task in
-installed-node) installed_node ;;
-cluster-of-disk) cluster_of_disk ;;
+survey) survey ;;
+send-disk) send_disk "$@" ;;
+receive) receive "$@" ;;
 stop) stop ;;
-set-aside) set_aside ;;
+set-aside) set_aside "$@" ;;
 date-old-files) date_old_files ;;
 forget-watermarks) move_out /var/lib/consigner-keyholder keyholder ;;
 keep-watermarks) keep_watermarks ;;
 restore) restore "$@" ;;
-start) start "$@" ;;
+put-back) put_back "$@" ;;
+unmark) rm -f "$1/successor" "$1/was-disabled" ;;
 *) exit 2 ;;
 esac

@@ -1,0 +1,240 @@
+//! Carries out one step. A step that an earlier run has taken is harmless.
+
+use super::facts::{Facts, Host, Progress};
+use super::go_back::{folder_to_put_back, is_of_lost_cluster, marked_folders};
+use super::job::Job;
+use super::plan::Plan;
+use super::record::{Record, STARTED, Stage, write_file};
+use super::site::Site;
+use super::step::{Action, Step};
+use super::survey::progress;
+use crate::act::Actor;
+use crate::goal::Scope;
+use crate::survey::survey;
+use crate::tools::Tools;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_client::{keys, retry};
+use consigner_rules::PublicKey;
+use consigner_storage::backup::Predecessors;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub(super) struct Restorer<'a, S> {
+    pub site: S,
+    pub tools: &'a Tools,
+    pub job: &'a Job,
+    /// What `cluster restore` has printed.
+    pub report: Option<String>,
+    /// The commands that the operator must run before the restore can go on.
+    pub by_hand: Vec<String>,
+    /// What has failed without holding up the rest.
+    pub left: Vec<String>,
+}
+
+impl<S: Site> Restorer<'_, S> {
+    pub async fn take(&mut self, step: &Step, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
+        let Self { tools, job, .. } = *self;
+        let host = &step.place;
+        match step.action {
+            Action::Package(id) => self.site.install_package(id).await,
+            Action::SetAside => self.site.set_aside(host, Some(job.cluster)).await,
+            Action::Restore(_) => self.restore(plan, facts).await,
+            Action::Start(id) => self.start(id, facts).await,
+            Action::Add(id) => {
+                if self.await_leader().await?.voters.contains(&id) {
+                    return Ok(());
+                }
+                tools
+                    .admit(&job.goal, id, &format!("add --id {id} --no-promote"))
+                    .await
+            }
+            Action::Promote => {
+                let mut learners = self.await_leader().await?.learners;
+                learners.retain(|id| job.goal.node(*id).is_some());
+                tools.promote(&job.goal, &learners).await
+            }
+            Action::Resume => self.resume(plan).await,
+            Action::Clients => {
+                self.update_clients().await;
+                Ok(())
+            }
+            Action::Repair => {
+                tools
+                    .order(
+                        &job.goal,
+                        "keys repair --old-holders-stopped",
+                        &tools.repair_flags,
+                    )
+                    .await
+            }
+            Action::Withdraw => self.site.set_aside(host, None).await,
+            Action::PutBack => self.put_back(host).await,
+        }
+    }
+
+    /// A key that is named too late must not look as if it were left out.
+    pub async fn check_are_absent(&self, deleted: &BTreeSet<PublicKey>) -> Result<()> {
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        let is_resumed = self.await_leader().await?.is_resumed;
+        let listed = keys::list(&self.tools.client.only(&self.job.first().url)).await?;
+        let Some(entry) = listed.iter().find(|it| deleted.contains(&it.pubkey)) else {
+            return Ok(());
+        };
+
+        let cure = if is_resumed {
+            "Run `consigner keys delete` now for each key that may sign elsewhere".to_owned()
+        } else {
+            format!(
+                "Nothing signs yet. {}; that restore leaves it out",
+                self.job.how_to_start_again()
+            )
+        };
+        bail!(
+            "The first node is already restored, and has the deleted key {}. {cure}",
+            entry.pubkey
+        )
+    }
+
+    async fn restore(&mut self, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
+        let job = self.job;
+        let predecessors = serde_json::to_string(&Predecessors {
+            clusters: job.replaced(),
+            addresses: facts
+                .members(job)
+                .into_iter()
+                .map(|it| it.peer_addr)
+                .collect(),
+        })?;
+
+        let mut flags = vec!["--yes".to_owned()];
+        flags.extend(job.allow_future.then(|| "--allow-future".to_owned()));
+        flags.extend(plan.deleted.iter().map(|key| format!("--deleted={key}")));
+        self.report = Some(self.site.restore(plan, &predecessors, &flags).await?);
+
+        Record::update(&job.goal.dir, |record| {
+            record.told.clone_from(&job.record.told);
+            record.backup = Some(
+                job.backup
+                    .as_ref()
+                    .map_or("none", |it| &it.checksum)
+                    .to_owned(),
+            );
+        })?;
+        write_file(&job.goal.dir.join(STARTED), "")
+    }
+
+    async fn start(&mut self, id: u64, facts: &Facts) -> Result<()> {
+        let job = self.job;
+        let host = job.goal.host_of(id);
+        let installed = facts.host(host).map(|it| &it.installed);
+        let installed = installed.filter(|it| it.node.is_some_and(|it| it.cluster == job.cluster));
+        if installed.is_none() && job.has_shares && job.reads_disk_of(host) {
+            self.site.keep_watermarks(id).await?;
+        }
+
+        // A node with data needs no token, and the leader may need that node.
+        let command = if id == job.first().id {
+            self.site.install(id).await?
+        } else if installed.is_some_and(|it| it.disk.is_some())
+            || self.await_leader().await?.has_member(id)
+        {
+            self.site.start(host).await?
+        } else {
+            self.site.install(id).await?
+        };
+        self.by_hand.extend(command);
+        Ok(())
+    }
+
+    async fn resume(&self, plan: &Plan<'_>) -> Result<()> {
+        self.check_are_absent(&plan.deleted).await?;
+        if self.await_leader().await?.is_resumed {
+            return Ok(());
+        }
+
+        let job = self.job;
+        let result = self
+            .tools
+            .order(
+                &job.goal,
+                "cluster resume --at-epoch now",
+                &job.resume_flags,
+            )
+            .await;
+        // The command also reports the holders' floors, which the repair sets anew.
+        if self.await_leader().await?.is_resumed {
+            return Record::update(&job.goal.dir, |it| it.stage = Stage::Resumed);
+        }
+        result
+    }
+
+    async fn update_clients(&mut self) {
+        let Self { tools, job, .. } = *self;
+        let mut goal = job.goal.clone();
+        goal.former_clusters = job.replaced().iter().map(|it| hex::encode(it.0)).collect();
+        let facts = survey(tools, &goal, Scope::Files, &BTreeMap::new(), Duration::ZERO).await;
+        let plan = crate::plan::for_clients(&goal, &job.orders, &facts);
+        self.left.extend(plan.left);
+
+        let mut actor = Actor {
+            tools,
+            goal: &goal,
+            orders: &job.orders,
+            facts: &facts,
+            notes: &mut Vec::new(),
+        };
+        let mut failed = Vec::new();
+        for step in &plan.steps {
+            if !failed.contains(&step.dispensable_service())
+                && let Err(error) = actor.take(step).await
+            {
+                failed.push(step.dispensable_service());
+                self.left.push(format!("{}: {step}: {error}", step.place()));
+            }
+        }
+    }
+
+    /// The marks go last, because they tell a repeated run what is left to do.
+    async fn put_back(&mut self, name: &str) -> Result<()> {
+        let host = self.look_again(name).await?;
+        if let Some(folder) = folder_to_put_back(self.job, &host) {
+            self.site.put_back(name, folder).await?;
+        }
+
+        let host = self.look_again(name).await?;
+        let installed = &host.installed;
+        let is_whole = installed.node.is_some() && installed.disk.is_some();
+        let was_disabled = marked_folders(self.job, &host).any(|it| it.was_disabled);
+        if is_whole && !was_disabled && is_of_lost_cluster(self.job, installed) && !host.is_running
+        {
+            self.by_hand.extend(self.site.start(name).await?);
+        }
+        for folder in marked_folders(self.job, &host) {
+            self.site.unmark(name, folder).await?;
+        }
+        Ok(())
+    }
+
+    async fn look_again(&mut self, name: &str) -> Result<Host> {
+        self.site
+            .look_at(name)
+            .await?
+            .context("it is another machine now")
+    }
+
+    async fn await_leader(&self) -> Result<Progress> {
+        let Self { tools, job, .. } = *self;
+        match retry(tools.wait, |_| true, || progress(tools, job)).await {
+            Ok(progress) => Ok(progress),
+            Err(error) => bail!(
+                "the new cluster does not answer: {error}. See the node's log on {}. If the restored \
+                 policy shuts you out, restore with --policy. {}",
+                job.goal.host_of(job.first().id),
+                job.how_to_start_again()
+            ),
+        }
+    }
+}

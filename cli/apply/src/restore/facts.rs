@@ -1,0 +1,217 @@
+//! What the old and the new hosts have.
+
+use super::job::Job;
+use consigner_base::error::Result;
+use consigner_raft::restore::Source;
+use consigner_rules::primitives::ClusterId;
+use consigner_safety::restore::Traces;
+use consigner_storage::backup::OldMember;
+use std::collections::{BTreeMap, BTreeSet};
+use zeroize::Zeroizing;
+
+/// The content of files, by their paths within some folder.
+pub(super) type Files = BTreeMap<String, Zeroizing<Vec<u8>>>;
+
+#[derive(Default)]
+pub(super) struct Facts {
+    /// Each machine once, under the first of its names. An error says why nothing is known.
+    pub hosts: BTreeMap<String, Result<Host>>,
+    /// The cluster that answers on a host that is said to be switched off.
+    pub answering: BTreeMap<String, ClusterId>,
+    /// The cluster that the sidecar on a machine was last given.
+    pub sidecars: BTreeMap<String, ClusterId>,
+    /// `None` unless the new cluster answers.
+    pub progress: Option<Progress>,
+    /// Whether this copy of the directory has restored the first node.
+    pub has_started: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Host {
+    pub has_program: bool,
+    /// The version of its program, if that is not this one's.
+    pub other_version: Option<String>,
+    pub is_running: bool,
+    /// A revocation list or a master key of its node that the directory lacks.
+    pub newer_file: Option<String>,
+    pub installed: Folder,
+    /// The nodes that were moved away, the latest first.
+    pub set_aside: Vec<Folder>,
+}
+
+/// The files of one node.
+#[derive(Clone, Default)]
+pub(super) struct Folder {
+    pub path: String,
+    /// The node that its configuration names.
+    pub node: Option<NodeName>,
+    pub disk: Option<Disk>,
+    /// The cluster for whose sake it was moved away.
+    pub successor: Option<ClusterId>,
+    /// Whether somebody had stopped its node for good before that.
+    pub was_disabled: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct NodeName {
+    pub cluster: ClusterId,
+    pub id: u64,
+}
+
+/// A data directory in which a node has voted or stored entries.
+#[derive(Clone)]
+pub(super) struct Disk {
+    pub path: String,
+    pub owner: NodeName,
+    /// `None` unless it has been read.
+    pub content: Option<Result<Source>>,
+    /// A copy, if it is on another machine.
+    pub files: Files,
+}
+
+/// How far the new cluster has come.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Progress {
+    pub voters: Vec<u64>,
+    pub learners: Vec<u64>,
+    pub is_resumed: bool,
+}
+
+impl Progress {
+    pub fn has_member(&self, id: u64) -> bool {
+        self.voters.contains(&id) || self.learners.contains(&id)
+    }
+}
+
+impl Folder {
+    /// `config` is the text of the node's configuration. `read` gives that of a file in `data_dir`.
+    pub fn new(config: &str, data_dir: &str, read: impl Fn(&str) -> String) -> Self {
+        let node = crate::settings::identity(config).and_then(|(cluster, id)| {
+            let cluster = cluster.parse().ok()?;
+            Some(NodeName { cluster, id })
+        });
+
+        let marker = read("initialized");
+        let value = |name| marker.lines().find_map(|line| line.strip_prefix(name));
+        let marked = || {
+            Some(NodeName {
+                cluster: value("cluster ")?.parse().ok()?,
+                id: value("node ")?.parse().ok()?,
+            })
+        };
+        let has_data = !marker.is_empty() && !read("past").is_empty();
+        let disk = marked().or(node).filter(|_| has_data).map(|owner| Disk {
+            path: data_dir.to_owned(),
+            owner,
+            content: None,
+            files: Files::new(),
+        });
+        Self {
+            node,
+            disk,
+            ..Self::default()
+        }
+    }
+
+    pub fn owner(&self) -> Option<NodeName> {
+        self.node.or(self.disk.as_ref().map(|it| it.owner))
+    }
+}
+
+impl Disk {
+    pub fn source(&self) -> Option<&Source> {
+        self.content.as_ref()?.as_ref().ok()
+    }
+}
+
+impl Host {
+    pub fn folders(&self) -> impl Iterator<Item = &Folder> {
+        [&self.installed].into_iter().chain(&self.set_aside)
+    }
+
+    pub fn disks(&self) -> impl Iterator<Item = &Disk> {
+        self.folders().flat_map(|it| &it.disk)
+    }
+
+    pub fn traces(&self, job: &Job) -> Traces {
+        let mut related = job.replaced();
+        related.insert(job.cluster);
+        // The machine may once have served a cluster with other keys.
+        let is_related = |it: &&Folder| it.owner().is_none_or(|it| related.contains(&it.cluster));
+        let marks = self
+            .set_aside
+            .iter()
+            .filter(is_related)
+            .flat_map(|it| it.successor);
+        let met = self
+            .disks()
+            .filter_map(|it| Some(it.source()?.superseded.as_ref()?.by));
+
+        Traces {
+            installed: self.installed.node.map(|it| it.cluster),
+            is_running: self.is_running,
+            set_aside: self
+                .set_aside
+                .iter()
+                .find_map(Folder::owner)
+                .map(|it| it.cluster),
+            successors: marks.chain(met).collect(),
+        }
+    }
+}
+
+impl Facts {
+    pub fn reached(&self) -> impl Iterator<Item = (&String, &Host)> {
+        self.hosts
+            .iter()
+            .filter_map(|(name, host)| Some((name, host.as_ref().ok()?)))
+    }
+
+    pub fn host(&self, name: &str) -> Option<&Host> {
+        self.hosts.get(name)?.as_ref().ok()
+    }
+
+    /// The backup, and the old disks that could be read.
+    pub fn sources<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a Source> {
+        let disks = self.reached().flat_map(|(_, host)| host.disks());
+        let disks = disks.filter(|it| it.owner.cluster != job.cluster);
+        disks
+            .filter_map(Disk::source)
+            .chain(job.backup.iter().map(|it| &it.source))
+    }
+
+    /// Every old member that the record or a source names.
+    pub fn members(&self, job: &Job) -> BTreeSet<OldMember> {
+        let replaced = job.replaced();
+        let sources = self
+            .sources(job)
+            .filter(|it| replaced.contains(&it.identity.cluster_id));
+        let named = sources.flat_map(|it| &it.restored.old_members);
+        named.chain(&job.record.members).cloned().collect()
+    }
+
+    /// Those of them that may run again, and that are on none of the hosts.
+    pub fn missing_members(&self, job: &Job) -> BTreeSet<OldMember> {
+        let unstopped = job.unstopped();
+        let folders = self.reached().flat_map(|(_, host)| host.folders());
+        let found = Vec::from_iter(folders.flat_map(|it| it.node));
+
+        let mut members = self.members(job);
+        members.retain(
+            |&OldMember {
+                 cluster, node: id, ..
+             }| {
+                let mut directories = job.record.earlier.iter().filter(|it| it.cluster == cluster);
+                let mut sources = self
+                    .sources(job)
+                    .filter(|it| it.identity.cluster_id == cluster);
+                let has_left = directories.any(|it| it.left.contains(&id))
+                    || sources.any(|it| it.state.node_record(id).is_some_and(|it| it.retired));
+                unstopped.contains(&cluster)
+                    && !has_left
+                    && !found.contains(&NodeName { cluster, id })
+            },
+        );
+        members
+    }
+}

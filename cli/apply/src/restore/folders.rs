@@ -1,0 +1,215 @@
+//! The folders of a trial cluster, whose nodes the operator starts and stops by hand.
+
+use super::facts::{Disk, Folder, Host};
+use super::job::Job;
+use super::plan::Plan;
+use super::record::{PREDECESSORS_FILE, STARTED, write_file};
+use super::site::{ByHand, SUCCESSOR, Site};
+use crate::goal::NODE_SETTINGS;
+use crate::tools::Tools;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::output::shell_path;
+use consigner_base::time::now_ms;
+use consigner_node::batch;
+use consigner_raft::restore::Source;
+use consigner_rules::primitives::ClusterId;
+use consigner_storage::backup::OldMember;
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+const DATA: &str = "data";
+const OLD: &str = "old";
+const WATERMARKS: &str = "keyholder-watermarks";
+
+pub(super) struct Folders<'a> {
+    pub tools: &'a Tools,
+    pub job: &'a Job,
+}
+
+impl Site for Folders<'_> {
+    fn host_of(&self, member: &OldMember) -> String {
+        let directories = self.job.record.earlier.iter();
+        let mut folders = directories.map(|it| it.dir.join(format!("node{}", member.node)));
+        let folder = folders.find(|it| {
+            describe(it, it)
+                .node
+                .is_some_and(|it| it.cluster == member.cluster)
+        });
+        folder.map_or_else(|| member.peer_addr.clone(), |it| it.display().to_string())
+    }
+
+    async fn look_at(&mut self, host: &str) -> Result<Option<Host>> {
+        let folder = Path::new(host);
+        if !folder.is_dir() {
+            bail!("its folder is not found");
+        }
+
+        let mut installed = describe(folder, folder);
+        let has_started = self.job.goal.dir.join(STARTED).exists()
+            && folder.join(DATA).join("initialized").exists();
+        if self.job.node_on(host).is_some() && !has_started {
+            installed.node = None;
+        }
+        let old = folder.join(OLD);
+        Ok(Some(Host {
+            has_program: true,
+            other_version: None,
+            is_running: is_running(folder),
+            newer_file: None,
+            installed,
+            set_aside: Vec::from_iter(old.exists().then(|| describe(folder, &old))),
+        }))
+    }
+
+    async fn read(&self, _: &str, disk: &mut Disk) -> Result<Source> {
+        Source::from_survivor(disk.path.as_ref())
+    }
+
+    async fn sidecars(&self) -> BTreeMap<String, ClusterId> {
+        BTreeMap::new()
+    }
+
+    /// The directory is locked, and two clusters could not have the same ports.
+    fn check_locks(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn install_package(&self, _: u64) -> Result<()> {
+        bail!("a trial needs no package")
+    }
+
+    async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()> {
+        let folder = Path::new(host);
+        if is_running(folder) {
+            bail!("its node still runs: stop it");
+        }
+
+        let mut target = folder.join(format!("unfinished.{}", now_ms()));
+        if let Some(successor) = successor.filter(|_| self.job.node_on(host).is_none()) {
+            let old = folder.join(OLD);
+            fs::create_dir_all(&old)?;
+            write_file(&old.join(SUCCESSOR), &format!("{successor}\n"))?;
+            if !old.join(DATA).exists() {
+                target = old.join(DATA);
+            }
+        }
+        if folder.join(DATA).exists() {
+            fs::rename(folder.join(DATA), target)?;
+        }
+        Ok(())
+    }
+
+    async fn restore(
+        &self,
+        plan: &Plan<'_>,
+        predecessors: &str,
+        flags: &[String],
+    ) -> Result<String> {
+        let told = &self.job.record.told;
+        let folder = Path::new(self.job.goal.host_of(self.job.first().id));
+        let config = folder.join(NODE_SETTINGS);
+        write_file(&folder.join(PREDECESSORS_FILE), predecessors)?;
+
+        let mut files = vec![("--config", config.as_path())];
+        files.extend(told.archive.then_some(("--archive", config.as_path())));
+        files.extend(told.policy.as_deref().map(|it| ("--policy", it)));
+        files.extend(
+            told.interchanges
+                .iter()
+                .map(|it| ("--interchange", it.as_path())),
+        );
+        files.extend(
+            plan.disks
+                .iter()
+                .map(|it| ("--survivor", Path::new(&it.path))),
+        );
+        if let Some(backup) = plan.backup {
+            files.extend([
+                ("--backup", &*backup.file),
+                ("--passphrase-file", &backup.passphrase_file),
+            ]);
+        }
+
+        let mut command = tokio::process::Command::new(&self.tools.program);
+        command.args(["cluster", "restore"]).args(flags);
+        for (flag, file) in files {
+            command.arg(flag).arg(file);
+        }
+        let output = command.kill_on_drop(true).output().await?;
+        if !output.status.success() {
+            bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    async fn keep_watermarks(&self, id: u64) -> Result<()> {
+        let directories = self.job.record.earlier.iter();
+        let folders = directories.map(|it| it.dir.join(format!("node{id}")));
+        let trusted = folders.filter(|it| self.job.reads_disk_of(&it.to_string_lossy()));
+        let data = Path::new(self.job.goal.host_of(id)).join(DATA);
+        if let Some(file) = trusted
+            .map(|it| it.join(OLD).join(DATA).join(WATERMARKS))
+            .find(|it| it.exists())
+        {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&data)?;
+            fs::copy(file, data.join(WATERMARKS))?;
+        }
+        Ok(())
+    }
+
+    async fn install(&self, id: u64) -> Result<ByHand> {
+        if id != self.job.first().id {
+            self.tools.make_token(&self.job.goal, id).await?;
+        }
+        self.start(self.job.goal.host_of(id)).await
+    }
+
+    async fn start(&self, host: &str) -> Result<ByHand> {
+        let folder = Path::new(host);
+        let [config, log] = [NODE_SETTINGS, "log"].map(|it| shell_path(&folder.join(it)));
+        Ok((!is_running(folder)).then(|| format!("consigner run --config {config} 2>>{log} &")))
+    }
+
+    async fn put_back(&self, host: &str, folder: &Folder) -> Result<()> {
+        let data = Path::new(&folder.path).join(DATA);
+        if data.exists() {
+            self.set_aside(host, None).await?;
+            fs::rename(data, Path::new(host).join(DATA))?;
+        }
+        Ok(())
+    }
+
+    async fn unmark(&self, _: &str, folder: &Folder) -> Result<()> {
+        let file = Path::new(&folder.path).join(SUCCESSOR);
+        fs::remove_file(&file).with_context(|| batch::write_error_context(&file))
+    }
+}
+
+/// The configuration stays in `folder` when the data is moved to another `place`.
+fn describe(folder: &Path, place: &Path) -> Folder {
+    let read = |file: &Path| {
+        batch::read(file)
+            .map(|it| it.to_string())
+            .unwrap_or_default()
+    };
+    let data = place.join(DATA);
+    Folder {
+        path: place.display().to_string(),
+        successor: read(&place.join(SUCCESSOR)).trim().parse().ok(),
+        ..Folder::new(
+            &read(&folder.join(NODE_SETTINGS)),
+            &data.to_string_lossy(),
+            |it| read(&data.join(it)),
+        )
+    }
+}
+
+fn is_running(folder: &Path) -> bool {
+    File::open(folder.join(DATA).join("lock")).is_ok_and(|lock| lock.try_lock().is_err())
+}

@@ -1,0 +1,106 @@
+//! Plans the way back to the old cluster. Its steps only move files, and stop or start nodes.
+
+use super::facts::{Facts, Folder, Host};
+use super::job::Job;
+use super::plan::Plan;
+use super::record::Stage;
+use super::step::{Action, Step};
+use consigner_base::bail;
+use consigner_base::error::Result;
+use consigner_safety::restore::{Clearance, NewHost, may_go_back};
+
+pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
+    let attempts = job.attempts();
+
+    let too_late = format!(
+        "the new cluster has been resumed, and the old one knows nothing of what it has signed. Finish \
+         this restore. {}",
+        job.how_to_start_again()
+    );
+    if !job.goal.is_restore_unfinished
+        || job.record.stage >= Stage::Resumed
+// The script of 0.4.0 has set the floor with the first node.
+|| (facts.has_started && job.record.backup.is_none())
+        || facts.sidecars.values().any(|it| attempts.contains(it))
+        || facts.progress.as_ref().is_some_and(|it| it.is_resumed)
+    {
+        bail!("{too_late}");
+    }
+
+    let mut plan = Plan::default();
+    for (name, host) in &facts.hosts {
+        // Only this attempt's own hosts can have its nodes.
+        let is_spared = attempts.len() == 1 && job.node_on(name).is_none();
+        let state = host
+            .as_ref()
+            .map_or(NewHost::Unknown, |it| state_of(job, it));
+        if !may_go_back(state, is_spared || job.switched_off.contains(name)) {
+            if state == NewHost::Resumed {
+                bail!("{too_late}");
+            }
+            bail!(
+                "{name} may have a node of the new cluster, but does not answer, or its disk cannot be \
+                 read. Repeat this, or make sure that no such node runs there, and add --switched-off {name}"
+            );
+        }
+        let Ok(host) = host else {
+            plan.warnings
+                .push(format!("{name} does not answer, and is left as it is"));
+            continue;
+        };
+
+        if let Clearance::Rival(other) = host.traces(job).clearance(job.cluster, &job.replaced()) {
+            bail!(
+                "{name} has been taken over by the restore of cluster {other}: use its directory"
+            );
+        }
+        if host
+            .installed
+            .owner()
+            .is_some_and(|it| attempts.contains(&it.cluster))
+        {
+            plan.steps.push(Step::on(name, Action::Withdraw));
+        }
+        if marked_folders(job, host).next().is_some() {
+            plan.steps.push(Step::on(name, Action::PutBack));
+        }
+    }
+    plan.steps.sort_by_key(|it| it.action == Action::PutBack);
+    plan.deleted.clone_from(&job.record.told.deleted);
+    Ok(plan)
+}
+
+/// The folders into which this restore has moved what it found.
+pub(super) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Item = &'a Folder> {
+    let attempts = job.attempts();
+    // The script of 0.4.0 has left no mark, and its directory has no record of earlier ones.
+    let is_of_script = job.record.earlier.is_empty() && host.installed.node.is_none();
+    host.set_aside.iter().filter(move |it| {
+        it.successor
+            .map_or(is_of_script, |id| attempts.contains(&id))
+    })
+}
+
+/// The one of them that has the lost cluster's node, unless that node runs again.
+pub(super) fn folder_to_put_back<'a>(job: &Job, host: &'a Host) -> Option<&'a Folder> {
+    marked_folders(job, host).find(|it| is_of_lost_cluster(job, it) && !host.is_running)
+}
+
+pub(super) fn is_of_lost_cluster(job: &Job, folder: &Folder) -> bool {
+    folder
+        .owner()
+        .is_some_and(|it| Some(it.cluster) == job.lost())
+}
+
+fn state_of(job: &Job, host: &Host) -> NewHost {
+    let attempts = job.attempts();
+    let disks = host
+        .disks()
+        .filter(|it| attempts.contains(&it.owner.cluster));
+    let states = disks.map(|disk| match disk.source() {
+        Some(source) if source.state.awaits_first_resume() => NewHost::NeverSigned,
+        Some(_) => NewHost::Resumed,
+        None => NewHost::Unknown,
+    });
+    states.max().unwrap_or(NewHost::NeverSigned)
+}

@@ -1,0 +1,414 @@
+//! The machines of a production cluster, which are reached as `apply` reaches them.
+
+use super::facts::{Disk, Files, Folder, Host};
+use super::job::Job;
+use super::plan::Plan;
+use super::record::PREDECESSORS_FILE;
+use super::site::{ByHand, SUCCESSOR, Site};
+use crate::act::Actor;
+use crate::facts::{Facts, Found, State};
+use crate::goal::{LOCALHOST, NODE_SETTINGS, Service, Target};
+use crate::plan::{Action, Step};
+use crate::remote::{Lock, Login, OLD_FILES, TASK_TIMEOUT};
+use crate::survey::look_at;
+use crate::tools::Tools;
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::{bail, file, host};
+use consigner_net::tls::last_issued;
+use consigner_node::batch;
+use consigner_raft::restore::Source;
+use consigner_rules::primitives::ClusterId;
+use consigner_storage::backup::OldMember;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Component, Path};
+use zeroize::Zeroizing;
+
+/// Where the first node's host gets the sources.
+const WORK: &str = "/var/lib/consigner-setup";
+/// In memory, so that an interrupted run leaves no passphrase on a disk.
+const SECRETS: &str = "/run/consigner-restore";
+const SOURCE_BYTES_MAX: u64 = 4 << 30;
+
+pub(super) struct Machines<'a> {
+    tools: &'a Tools,
+    job: &'a Job,
+    /// For the hosts that are said to be switched off.
+    wary: &'a Login,
+    /// The first name under which each machine has answered.
+    names: BTreeMap<String, String>,
+    /// `None` where another run has the lock.
+    locks: BTreeMap<String, Option<Lock>>,
+    /// Each of these has cost a time-out, so they are not tried again.
+    silent: BTreeMap<String, Error>,
+}
+
+impl<'a> Machines<'a> {
+    pub fn new(tools: &'a Tools, job: &'a Job, wary: &'a Login) -> Self {
+        Self {
+            tools,
+            job,
+            wary,
+            names: BTreeMap::new(),
+            locks: BTreeMap::new(),
+            silent: BTreeMap::new(),
+        }
+    }
+
+    fn login(&self, host: &str) -> &'a Login {
+        if self.job.switched_off.contains(host) {
+            self.wary
+        } else {
+            &self.tools.login
+        }
+    }
+
+    async fn task(&self, host: &str, task: &[&str]) -> Result<Zeroizing<Vec<u8>>> {
+        self.login(host)
+            .data_task(&self.job.goal, host, task, &[])
+            .await
+    }
+
+    /// The files go into the first of the folders. The others are made within it.
+    async fn send(&self, host: &str, folders: &[&str], files: &Files) -> Result<()> {
+        let task = [&["receive"], folders].concat();
+        self.tools
+            .login
+            .data_task(&self.job.goal, host, &task, &pack(files))
+            .await?;
+        Ok(())
+    }
+
+    /// Takes a step of `apply` that needs no facts.
+    async fn take(&self, id: u64, action: Action) -> Result<()> {
+        let mut actor = Actor {
+            tools: self.tools,
+            goal: &self.job.goal,
+            orders: &self.job.orders,
+            facts: &Facts::default(),
+            notes: &mut Vec::new(),
+        };
+        let host = Some(self.job.goal.host_of(id).to_owned());
+        actor.take(&Step { host, action }).await
+    }
+
+    async fn examine(&mut self, host: &str) -> Result<Option<Host>> {
+        let job = self.job;
+        let is_switched_off = job.switched_off.contains(host);
+        let login = self.login(host);
+
+        let mut data = survey_data(login, job, host).await?;
+        let first_name = self.names.entry(data.text("machine").to_owned());
+        if first_name.or_insert_with(|| host.to_owned()) != host {
+            return Ok(None);
+        }
+        if !is_switched_off && !self.locks.contains_key(host) {
+            self.locks.insert(host.to_owned(), login.lock(host).await?);
+            // The run that has just held the lock may have changed it.
+            data = survey_data(login, job, host).await?;
+        }
+
+        let node = Service::Node(job.first().id);
+        let service = look_at(login, &job.goal, host, &node).await?;
+        let folder = |config: &str, dir: &str| {
+            Folder::new(config, dir, |file| {
+                data.text(&format!("{dir}/{file}")).to_owned()
+            })
+        };
+        let set_aside = data.text("folders").lines().map(|name| {
+            let path = format!("{OLD_FILES}/{name}");
+            Folder {
+                successor: data
+                    .text(&format!("{path}/{SUCCESSOR}"))
+                    .trim()
+                    .parse()
+                    .ok(),
+                was_disabled: data.texts.contains_key(&format!("{path}/was-disabled")),
+                path: path.clone(),
+                ..folder(
+                    data.text(&format!("{path}/config/{NODE_SETTINGS}")),
+                    &format!("{path}/data"),
+                )
+            }
+        });
+
+        let installed = folder(service.text(NODE_SETTINGS), &job.goal.data_dir);
+        let is_old = installed
+            .node
+            .is_some_and(|it| job.replaced().contains(&it.cluster));
+        Ok(Some(Host {
+            has_program: service.program.is_some(),
+            other_version: Some(service.version.clone())
+                .filter(|it| !it.is_empty() && !it.starts_with(env!("CARGO_PKG_VERSION"))),
+            is_running: service.state == State::Running,
+            newer_file: newer_file(&job.goal.targets[&node], &service).filter(|_| is_old),
+            installed,
+            // The others have nodes that were replaced long ago, perhaps because they were damaged.
+            set_aside: set_aside
+                .filter(|it| it.successor.is_some() || it.path.ends_with("/latest"))
+                .collect(),
+        }))
+    }
+}
+
+impl Site for Machines<'_> {
+    fn host_of(&self, member: &OldMember) -> String {
+        let name = host::of(&member.peer_addr);
+        let is_local = name.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+        if is_local { LOCALHOST } else { name }.to_owned()
+    }
+
+    async fn look_at(&mut self, host: &str) -> Result<Option<Host>> {
+        if let Some(error) = self.silent.get(host) {
+            return Err(error.clone());
+        }
+        let found = self.examine(host).await;
+        if let Err(error) = &found {
+            self.silent.insert(host.to_owned(), error.clone());
+        }
+        found
+    }
+
+    async fn read(&self, host: &str, disk: &mut Disk) -> Result<Source> {
+        disk.files = unpack(&self.task(host, &["send-disk", &disk.path]).await?)
+            .context("its copy is incomplete")?;
+
+        let copy = tempfile::tempdir().context("no temporary folder can be made; set TMPDIR")?;
+        for folder in ["log", "snapshots"] {
+            std::fs::create_dir(copy.path().join(folder))?;
+        }
+        for (name, content) in &disk.files {
+            let file = copy.path().join(name);
+            consigner_base::durable::create(&file, content, consigner_base::durable::SECRET)
+                .with_context(|| batch::write_error_context(&file))?;
+        }
+        Source::from_survivor(copy.path())
+    }
+
+    async fn sidecars(&self) -> BTreeMap<String, ClusterId> {
+        let goal = &self.job.goal;
+        let mut clusters = BTreeMap::new();
+        for (service, target) in &goal.targets {
+            if matches!(service, Service::Sidecar(_))
+                && let Ok(found) = look_at(&self.tools.login, goal, &target.host, service).await
+                && let Some(Ok(cluster)) = found.cluster_of_client(service).map(|it| it.parse())
+            {
+                clusters.insert(target.host.clone(), cluster);
+            }
+        }
+        clusters
+    }
+
+    fn check_locks(&mut self) -> Result<()> {
+        for (host, lock) in &mut self.locks {
+            let Some(lock) = lock else {
+                bail!(
+                    "another restore or `consigner apply` is at work on {host}. Wait for it, and then use \
+                     its directory. The lock of a run that was cut off ends within a minute"
+                );
+            };
+            if !lock.is_held() {
+                bail!("the connection to {host} was lost");
+            }
+        }
+        Ok(())
+    }
+
+    async fn install_package(&self, id: u64) -> Result<()> {
+        self.take(id, Action::Package(Service::Node(id))).await
+    }
+
+    async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()> {
+        let mark = successor.map(|it| it.to_string()).unwrap_or_default();
+        self.task(host, &["set-aside", &mark]).await?;
+        if successor.is_none() {
+            self.task(host, &["date-old-files"]).await?;
+        } else if !self.job.reads_disk_of(host) {
+            self.task(host, &["forget-watermarks"]).await?;
+        }
+        Ok(())
+    }
+
+    async fn restore(
+        &self,
+        plan: &Plan<'_>,
+        predecessors: &str,
+        flags: &[String],
+    ) -> Result<String> {
+        let told = &self.job.record.told;
+        let target = &self.job.goal.targets[&Service::Node(self.job.first().id)];
+        let host = &target.host;
+        let config = format!("node/{NODE_SETTINGS}");
+        let mut flags = flags.to_vec();
+        flags.extend(told.archive.then(|| format!("--archive={config}")));
+
+        let own_files = target.files.iter();
+        let mut files = Files::from_iter(
+            own_files.map(|(name, it)| (format!("node/{name}"), it.content.clone())),
+        );
+        files.insert(
+            format!("node/{PREDECESSORS_FILE}"),
+            Vec::from(predecessors).into(),
+        );
+        let named = told.interchanges.iter().map(|it| ("interchange", it));
+        let named = named.chain(told.policy.iter().map(|it| ("policy", it)));
+        for (number, (flag, path)) in named
+            .chain(plan.backup.map(|it| ("backup", &it.file)))
+            .enumerate()
+        {
+            let name = format!(
+                "{number}-{}",
+                path.file_name().unwrap_or_default().display()
+            );
+            flags.push(format!("--{flag}={name}"));
+            add_files(&mut files, name, path)?;
+        }
+        self.send(host, &[WORK], &files).await?;
+
+        for (number, disk) in plan.disks.iter().enumerate() {
+            let name = format!("{number}-disk-of-node{}", disk.owner.id);
+            self.send(host, &[&format!("{WORK}/{name}"), "snapshots"], &disk.files)
+                .await?;
+            flags.push(format!("--survivor={name}"));
+        }
+        if let Some(backup) = plan.backup {
+            let passphrase = [(
+                "passphrase".to_owned(),
+                batch::read_bytes(&backup.passphrase_file)?,
+            )];
+            self.send(host, &[SECRETS], &passphrase.into()).await?;
+            flags.push(format!("--passphrase-file={SECRETS}/passphrase"));
+        }
+
+        // On standard input, because thousands of deleted keys exceed the command line of `ssh`.
+        let task = ["restore", WORK, SECRETS, &config];
+        let flags = flags.join("\n");
+        let report = self
+            .tools
+            .login
+            .data_task(&self.job.goal, host, &task, flags.as_bytes())
+            .await?;
+        Ok(String::from_utf8_lossy(&report).into_owned())
+    }
+
+    async fn keep_watermarks(&self, id: u64) -> Result<()> {
+        self.task(self.job.goal.host_of(id), &["keep-watermarks"])
+            .await
+            .map(drop)
+    }
+
+    async fn install(&self, id: u64) -> Result<ByHand> {
+        self.take(id, Action::Install(id)).await.map(|()| None)
+    }
+
+    async fn start(&self, host: &str) -> Result<ByHand> {
+        let node = Service::Node(self.job.first().id);
+        for task in ["enable", "restart"] {
+            self.tools
+                .login
+                .task(host, &node, &[task], &[], TASK_TIMEOUT)
+                .await?;
+        }
+        Ok(None)
+    }
+
+    async fn put_back(&self, host: &str, folder: &Folder) -> Result<()> {
+        self.task(host, &["put-back", &folder.path]).await.map(drop)
+    }
+
+    async fn unmark(&self, host: &str, folder: &Folder) -> Result<()> {
+        self.task(host, &["unmark", &folder.path]).await.map(drop)
+    }
+}
+
+fn newer_file(target: &Target, found: &Found) -> Option<String> {
+    let is_newer = |name: &&String| {
+        if ["tls/api-crl.pem", "tls/peer-crl.pem"].contains(&name.as_str()) {
+            return last_issued(found.text(name).as_bytes())
+                > last_issued(target.text(name).as_bytes());
+        }
+        let is_master_key =
+            name.starts_with("shared/master-") && found.text(NODE_SETTINGS).contains(*name);
+        is_master_key
+            && !target
+                .files
+                .values()
+                .any(|it| found.has_content(name, &it.content))
+    };
+    found.checksums.keys().find(is_newer).cloned()
+}
+
+async fn survey_data(login: &Login, job: &Job, host: &str) -> Result<Found> {
+    Found::parse(&login.survey_data(&job.goal, host).await?)
+}
+
+fn add_files(files: &mut Files, name: String, path: &Path) -> Result<()> {
+    if name.contains('\n') {
+        bail!("rename {path:?}: it has a line break");
+    }
+    if !path.is_dir() {
+        let content = file::read(path, SOURCE_BYTES_MAX)
+            .with_context(|| format!("{} cannot be read", path.display()))?;
+        files.insert(name, content);
+        return Ok(());
+    }
+    let mut entries = batch::list(path)?.into_iter();
+    entries.try_for_each(|entry| add_files(files, format!("{name}/{entry}"), &path.join(entry)))
+}
+
+/// A line `SIZE NAME` and the content of each file, and then the line `end`.
+fn pack(files: &Files) -> Zeroizing<Vec<u8>> {
+    let heads = Vec::from_iter(
+        files
+            .iter()
+            .map(|(name, content)| format!("{} {name}\n", content.len())),
+    );
+    let parts = heads
+        .iter()
+        .zip(files.values())
+        .flat_map(|(head, content)| [head.as_bytes(), content]);
+    Zeroizing::new(Vec::from_iter(parts.chain([&b"end\n"[..]])).concat())
+}
+
+/// The inverse of [`pack`], after whatever the login's shell has printed.
+fn unpack(output: &[u8]) -> Option<Files> {
+    const START: &[u8] = b"\nfiles follow\n";
+    let mut rest = &output[output.windows(START.len()).position(|it| it == START)? + START.len()..];
+
+    let mut files = Files::new();
+    while !rest.starts_with(b"end\n") {
+        let head = str::from_utf8(rest.split(|it| *it == b'\n').next()?).ok()?;
+        let (size, name) = head.split_once(' ')?;
+        // The host may have been broken into.
+        if !Path::new(name)
+            .components()
+            .all(|it| matches!(it, Component::Normal(_)))
+        {
+            return None;
+        }
+        let (content, after) = rest
+            .get(head.len() + 1..)?
+            .split_at_checked(size.parse().ok()?)?;
+        files.insert(name.to_owned(), content.to_vec().into());
+        rest = after;
+    }
+    Some(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_whole_and_stays_in_its_folder() {
+        let sent = |name: &str| {
+            let files = Files::from([(name.to_owned(), b"a\nend\n".to_vec().into())]);
+            [b"Welcome!\nfiles follow\n", &pack(&files)[..]].concat()
+        };
+
+        let whole = sent("log/1");
+        assert_eq!(*unpack(&whole).unwrap()["log/1"], b"a\nend\n");
+        assert!((0..whole.len()).all(|end| unpack(&whole[..end]).is_none()));
+        assert!(unpack(&sent("log/../../1")).is_none() && unpack(&sent("/1")).is_none());
+    }
+}

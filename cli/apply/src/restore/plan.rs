@@ -1,0 +1,428 @@
+//! Turns the job and the facts into steps, or into a refusal. Nothing here does any I/O.
+
+use super::facts::{Disk, Facts, Host};
+use super::job::{Backup, Job};
+use super::record::Told;
+use super::step::{Action, Step};
+use consigner_base::bail;
+use consigner_base::error::{Error, Result};
+use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::{PublicKey, State};
+use consigner_safety::restore::{Clearance, has_majority};
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+pub struct Plan<'a> {
+    pub steps: Vec<Step>,
+    /// What the operator must know before agreeing.
+    pub warnings: Vec<String>,
+    /// What the first node gets, unless it is restored already.
+    pub content: Option<Combined>,
+    /// The keys that the new cluster must not have.
+    pub deleted: BTreeSet<PublicKey>,
+    pub(super) backup: Option<&'a Backup>,
+    pub(super) disks: Vec<&'a Disk>,
+}
+
+pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
+    let mut planner = Planner {
+        job,
+        facts,
+        plan: Plan::default(),
+    };
+    planner.check_for_rivals()?;
+    planner.clear_hosts()?;
+
+    planner.plan.deleted.clone_from(&job.record.told.deleted);
+    if planner.has_new_node(job.first().id) {
+        planner.go_on()?;
+    } else {
+        planner.restore_first_node()?;
+    }
+    planner.complete_cluster();
+    Ok(planner.plan)
+}
+
+struct Planner<'a> {
+    job: &'a Job,
+    facts: &'a Facts,
+    plan: Plan<'a>,
+}
+
+impl Planner<'_> {
+    fn clearance(&self, host: &Host) -> Clearance {
+        host.traces(self.job)
+            .clearance(self.job.cluster, &self.job.replaced())
+    }
+
+    fn host_of(&self, id: u64) -> Option<&Host> {
+        self.facts.host(self.job.goal.host_of(id))
+    }
+
+    fn has_new_node(&self, id: u64) -> bool {
+        self.host_of(id)
+            .is_some_and(|it| self.clearance(it) == Clearance::Restored)
+    }
+
+    /// No word about a host outweighs the traces of another restore.
+    fn check_for_rivals(&self) -> Result<()> {
+        let Self { job, facts, .. } = self;
+        let mut traces = Vec::new();
+        for (name, host) in facts.reached() {
+            if let Clearance::Rival(cluster) = self.clearance(host) {
+                traces.push((
+                    format!("{name} runs, or was stopped for,"),
+                    cluster,
+                    ". If it has other keys, stop its node".to_owned(),
+                ));
+            }
+            if let Some(disk) = host
+                .installed
+                .disk
+                .as_ref()
+                .filter(|_| !job.record.told.ignored_disks.contains(name))
+            {
+                traces.push((
+                    format!("{name} has data of"),
+                    disk.owner.cluster,
+                    format!(". If it has other keys, add --ignore-disk {name}"),
+                ));
+            }
+        }
+        for (name, cluster) in &facts.sidecars {
+            traces.push((
+                format!("the sidecar on {name} belongs to"),
+                *cluster,
+                String::new(),
+            ));
+        }
+        if let Some(backup) = &job.backup {
+            traces.push((
+                "the backup is of".to_owned(),
+                backup.source.identity.cluster_id,
+                String::new(),
+            ));
+        }
+
+        let replaced = job.replaced();
+        match traces
+            .iter()
+            .find(|(_, id, _)| *id != job.cluster && !replaced.contains(id))
+        {
+            None => Ok(()),
+            Some((trace, cluster, otherwise)) => bail!(
+                "{trace} cluster {cluster}, which this directory does not know. Somebody may have \
+                 restored these keys already: with that restore's directory, go on, use --go-back, or run \
+                 `consigner init restore`.\nIf that directory is lost, stop all nodes of that cluster, and add \
+                 --former-cluster {cluster}, with --deleted for the keys that it left out{otherwise}"
+            ),
+        }
+    }
+
+    /// Names all hosts that are in the way, so that one more run is enough.
+    fn clear_hosts(&mut self) -> Result<()> {
+        let Self { job, facts, .. } = *self;
+        let mut problems = Vec::new();
+        for node in &job.goal.nodes {
+            problems.extend(self.prepare_host(node.id).err());
+        }
+        for (name, host) in facts
+            .hosts
+            .iter()
+            .filter(|(name, _)| job.node_on(name).is_none())
+        {
+            problems.extend(self.clear_former_host(name, host).err());
+        }
+        // A package that fails must find the old nodes untouched.
+        self.plan
+            .steps
+            .sort_by_key(|it| it.action == Action::SetAside);
+
+        let mut trusted = facts.reached().filter(|(name, _)| job.reads_disk_of(name));
+        if let Some((name, file)) =
+            trusted.find_map(|(name, it)| Some((name, it.newer_file.as_ref()?)))
+            && !job.orders.overwrite
+        {
+            problems.push(Error::new(format!(
+                "this directory is outdated: {name} has a newer {file}. Restore from the newest copy. If \
+                 that is lost, make its changes again in this one, above all its revocations and master \
+                 keys, or add --overwrite"
+)));
+        }
+        if problems.is_empty() {
+            return Ok(());
+        }
+        bail!(
+            "{}",
+            Vec::from_iter(problems.iter().map(Error::to_string)).join("\n")
+        )
+    }
+
+    fn prepare_host(&mut self, id: u64) -> Result<()> {
+        let name = self.job.goal.host_of(id);
+        let other_hosts = format!(
+            "{}, with --host for other hosts",
+            self.job.how_to_start_again()
+        );
+        let host = match self.facts.hosts.get(name) {
+            Some(Ok(host)) => host,
+            Some(Err(error)) => {
+                bail!("node {id} cannot be installed on {name}: {error}. {other_hosts}")
+            }
+            None => bail!("{name} is the machine of another node too. {other_hosts}"),
+        };
+
+        if self.clearance(host) == Clearance::Restored {
+            if host.installed.node.is_some_and(|it| it.id != id) {
+                bail!(
+                    "{name} has another node of the new cluster. To replace that, run `consigner apply --only joins`"
+                );
+            }
+            return Ok(());
+        }
+        if let Some(version) = &host.other_version {
+            self.plan.warnings.push(format!("{name} has Consigner {version}. Up to 0.4.0, a node does not look for old nodes that return"));
+        }
+        if !host.has_program {
+            if self.job.orders.package.is_none() {
+                bail!("Consigner is not installed on {name}: add --package FILE");
+            }
+            self.plan.steps.push(Step::on(name, Action::Package(id)));
+        }
+        self.plan.steps.push(Step::on(name, Action::SetAside));
+        Ok(())
+    }
+
+    fn clear_former_host(&mut self, name: &str, host: &Result<Host>) -> Result<()> {
+        let clearance = host.as_ref().map(|it| self.clearance(it));
+        if self.job.switched_off.contains(name) {
+            let answers = self
+                .facts
+                .answering
+                .get(name)
+                .is_some_and(|it| *it != self.job.cluster);
+            let runs =
+                clearance == Ok(Clearance::SetAside) && host.as_ref().is_ok_and(|it| it.is_running);
+            if answers || runs {
+                bail!(
+                    "{name} is not switched off: a node runs there. Stop it, or leave out --switched-off {name}"
+                );
+            }
+            // Its node may only be slow to start.
+            if clearance == Ok(Clearance::SetAside) {
+                self.plan.steps.push(Step::on(name, Action::SetAside));
+                self.plan.warnings.push(format!(
+                    "{name} answers. To use its disk, leave out --switched-off {name}"
+                ));
+            }
+            return Ok(());
+        }
+
+        let reason = match clearance {
+            Ok(Clearance::Restored) => return Ok(()),
+            Ok(Clearance::SetAside) => {
+                self.plan.steps.push(Step::on(name, Action::SetAside));
+                return Ok(());
+            }
+            Ok(Clearance::NotFound | Clearance::Rival(_)) => "none is found there".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        bail!(
+            "{name} has had a node of the old cluster, which cannot be stopped: {reason}. Otherwise make \
+             sure that it never runs again, also in a container, revoke its access to KMS or Vault, \
+             and add --switched-off {name}"
+        )
+    }
+
+    fn restore_first_node(&mut self) -> Result<()> {
+        let job = self.job;
+        if job.first().joins || job.goal.nodes.iter().any(|it| self.has_new_node(it.id)) {
+            bail!(
+                "the first node of the new cluster is gone. {}",
+                job.how_to_start_again()
+            );
+        }
+
+        let (cluster, mut content) = self.choose_sources()?;
+        if !content.state.awaits_first_resume() {
+            self.warn_of_quorum(cluster, &content);
+        }
+        self.plan.deleted.extend(job.record.deleted_since(cluster));
+        delete_keys(
+            &mut content.state,
+            &Vec::from_iter(self.plan.deleted.clone()),
+        );
+        self.plan.content = Some(content);
+
+        let id = job.first().id;
+        self.plan
+            .steps
+            .push(Step::on(job.goal.host_of(id), Action::Restore(id)));
+        Ok(())
+    }
+
+    /// Takes the cluster that has run last. If that was restored, it has what it was restored from.
+    fn choose_sources(&mut self) -> Result<(ClusterId, Combined)> {
+        let Self { job, facts, .. } = *self;
+        let mut disks = Vec::new();
+        for (name, host) in facts.reached() {
+            for disk in host.disks().filter(|it| it.owner.cluster != job.cluster) {
+                match &disk.content {
+                    // The copy of a disk in use may be torn. It is read again once its node has stopped.
+                    Some(Err(error)) if !host.is_running => {
+                        bail!(
+                            "{} on {name} cannot be used: {error}. To leave it out, add --ignore-disk {name}",
+                            disk.path
+                        )
+                    }
+                    Some(Ok(_)) => disks.push(disk),
+                    Some(Err(_)) | None => {}
+                }
+            }
+        }
+
+        let Some(newest) = facts.sources(job).max_by_key(|it| it.restored.newest_ms) else {
+            bail!("no host has an old node's data: add --backup FILE --passphrase-file FILE");
+        };
+        let cluster = newest.identity.cluster_id;
+        disks.retain(|it| it.owner.cluster == cluster);
+        self.plan.backup = job
+            .backup
+            .as_ref()
+            .filter(|it| it.source.identity.cluster_id == cluster);
+        if let Some(backup) = job.backup.as_ref().filter(|_| self.plan.backup.is_none())
+            && !job
+                .record
+                .earlier
+                .iter()
+                .any(|it| it.backup.as_ref() == Some(&backup.checksum))
+        {
+            bail!(
+                "the backup is not of cluster {cluster}, as {} is. If that cluster was restored from this \
+                 very backup, leave out the backup. Otherwise each may lack the other's deletions: name \
+                 every deleted key with --deleted, and leave out either the backup or, with \
+                 --ignore-disk, the disks",
+                newest.name
+            );
+        }
+
+        let sources = disks.iter().filter_map(|it| it.source());
+        let sources = sources.chain(self.plan.backup.map(|it| &it.source));
+        let content = combine(sources.map(Source::clone).collect(), Vec::new())?;
+        let mut absent = BTreeSet::new();
+        // Another of the clusters may have run beside that one.
+        for source in facts
+            .sources(job)
+            .filter(|it| it.identity.cluster_id != cluster)
+        {
+            self.plan.warnings.push(format!(
+                "Only deletions are taken from {}, because cluster {cluster} has run later",
+                source.name
+            ));
+            let keys = source.state.keys().map(|it| it.public_key);
+            absent.extend(keys.filter(|key| !content.state.holds(key)));
+            self.plan
+                .deleted
+                .extend(deleted_since(&source.state, &content.state));
+        }
+        for key in &absent - &job.record.told.deleted {
+            self.plan.warnings.push(format!("That cluster lacks {key}. If it belongs here, import it afterwards, or first use --go-back"));
+        }
+        self.plan.disks = disks;
+        Ok((cluster, content))
+    }
+
+    fn warn_of_quorum(&mut self, cluster: ClusterId, content: &Combined) {
+        let running = self.facts.reached().filter(|(_, host)| host.is_running);
+        let running = running.filter_map(|(_, host)| Some(host.installed.disk.as_ref()?.owner));
+        let running = running
+            .filter(|it| it.cluster == cluster)
+            .map(|it| it.id)
+            .collect();
+
+        let state = if has_majority(&content.members(), &running) {
+            "The old cluster still has a quorum: most of its nodes run"
+        } else if has_majority(&content.members(), &content.disks) && content.superseded.is_none() {
+            "The old cluster still has the disks for a quorum"
+        } else {
+            return;
+        };
+        self.plan.warnings.push(format!(
+            "{state}. Unless those disks went back in time, it needs no restore: replace the other hosts \
+             instead (docs/runbooks/members.md#replace-a-host)"
+        ));
+    }
+
+    /// The first node has started, so its sources are fixed.
+    fn go_on(&mut self) -> Result<()> {
+        let job = self.job;
+        let start_again = job.how_to_start_again();
+        if !self.facts.has_started {
+            bail!(
+                "another copy of this directory has restored the cluster, so use that one. {start_again}"
+            );
+        }
+        if self
+            .host_of(job.first().id)
+            .is_some_and(|it| it.installed.disk.is_none())
+        {
+            bail!("the first node of the new cluster has lost its data. {start_again}");
+        }
+
+        let sources = |it: &Told| {
+            (
+                it.policy.clone(),
+                it.interchanges.clone(),
+                it.archive,
+                it.ignored_disks.clone(),
+            )
+        };
+        let used_backup = job.record.backup.as_ref();
+        if sources(&job.record.told) != sources(&job.told_before)
+            || job
+                .backup
+                .as_ref()
+                .zip(used_backup)
+                .is_some_and(|(given, used)| given.checksum != *used)
+        {
+            bail!(
+                "The first node is already restored, and these options cannot change: leave out the new ones. {start_again}"
+            );
+        }
+
+        // A host that has come back meanwhile may know of further deletions.
+        let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
+        if !is_resumed && let Ok((_, Combined { state, .. })) = self.choose_sources() {
+            self.plan
+                .deleted
+                .extend(deleted_since(&state, &State::default()));
+        }
+        Ok(())
+    }
+
+    fn complete_cluster(&mut self) {
+        let job = self.job;
+        let progress = self.facts.progress.clone().unwrap_or_default();
+        let ids = Vec::from_iter(job.goal.nodes.iter().map(|it| it.id));
+
+        let mut orders = Vec::new();
+        for id in ids {
+            let is_first = id == job.first().id;
+            let runs = self.has_new_node(id) && self.host_of(id).is_some_and(|it| it.is_running);
+            if !runs || !progress.has_member(id) {
+                self.plan
+                    .steps
+                    .push(Step::on(job.goal.host_of(id), Action::Start(id)));
+            }
+            orders.extend((!is_first && !progress.voters.contains(&id)).then_some(Action::Add(id)));
+        }
+        if !orders.is_empty() {
+            orders.push(Action::Promote);
+        }
+        orders.extend((!progress.is_resumed).then_some(Action::Resume));
+        orders.extend((!job.is_trial).then_some(Action::Clients));
+        orders.extend(job.has_shares.then_some(Action::Repair));
+        self.plan.steps.extend(orders.into_iter().map(Step::order));
+    }
+}

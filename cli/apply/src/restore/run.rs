@@ -1,0 +1,279 @@
+//! Surveys, plans, asks and acts. The old disks are read again once their nodes have stopped.
+
+use super::act::Restorer;
+use super::facts::Facts;
+use super::folders::Folders;
+use super::go_back;
+use super::job::Job;
+use super::machines::Machines;
+use super::plan::{self, Plan};
+use super::record::{FINISHED, Record, STARTED, Stage, Told, write_file};
+use super::site::Site;
+use super::step::{Action, Step};
+use super::survey::survey;
+use crate::run::Stop;
+use crate::tools::Tools;
+use consigner_base::error::Error;
+
+pub trait Operator {
+    /// Shows a plan, and returns whether to carry it out.
+    fn approves(&mut self, plan: &Plan<'_>) -> bool;
+    /// Announces a step, which is the `number`th of `total`.
+    fn begins(&mut self, step: &Step, number: usize, total: usize);
+    /// Shows what `cluster restore` has printed.
+    fn reads(&mut self, report: &str);
+}
+
+pub enum End {
+    Restored,
+    FinishedBefore,
+    /// With the commands that start the old nodes of a trial.
+    WentBack(Vec<String>),
+    /// The restore goes on once the operator has run these commands.
+    ByHand(Vec<String>),
+    /// The cluster is complete, but this is left.
+    InPart(Vec<String>),
+}
+
+/// A dry run writes nothing, and relies on the operator not to approve.
+pub async fn run(
+    tools: &Tools,
+    job: &Job,
+    is_dry: bool,
+    operator: &mut impl Operator,
+) -> Result<End, Stop> {
+    if job.is_trial {
+        Run::new(Folders { tools, job }, tools, job, is_dry)
+            .finish(operator)
+            .await
+    } else {
+        Run::new(
+            Machines::new(tools, job, &tools.login.without_password()),
+            tools,
+            job,
+            is_dry,
+        )
+        .finish(operator)
+        .await
+    }
+}
+
+struct Run<'a, S> {
+    restorer: Restorer<'a, S>,
+    is_dry: bool,
+    done: Vec<Step>,
+}
+
+impl<'a, S: Site> Run<'a, S> {
+    fn new(site: S, tools: &'a Tools, job: &'a Job, is_dry: bool) -> Self {
+        let restorer = Restorer {
+            site,
+            tools,
+            job,
+            report: None,
+            by_hand: Vec::new(),
+            left: Vec::new(),
+        };
+        Self {
+            restorer,
+            is_dry,
+            done: Vec::new(),
+        }
+    }
+
+    async fn finish(mut self, operator: &mut impl Operator) -> Result<End, Stop> {
+        let Restorer { tools, job, .. } = self.restorer;
+        let dir = &job.goal.dir;
+        if !job.goal.is_restore_unfinished && !job.goes_back {
+            self.restorer
+                .check_are_absent(&job.record.told.deleted)
+                .await
+                .map_err(|it| self.refusal(&it))?;
+            tools
+                .order(&job.goal, "cluster status", &[])
+                .await
+                .map_err(|it| self.refusal(&it))?;
+            return Ok(End::FinishedBefore);
+        }
+
+        self.converge(operator).await?;
+        let Restorer { by_hand, left, .. } = self.restorer;
+        if job.goes_back {
+            if dir.join(STARTED).exists() {
+                std::fs::remove_file(dir.join(STARTED)).map_err(Error::from)?;
+            }
+            return Ok(End::WentBack(by_hand));
+        }
+        if !by_hand.is_empty() {
+            return Ok(End::ByHand(by_hand));
+        }
+
+        let status = format!("cluster status --wait {}s", tools.wait.as_secs());
+        tools.order(&job.goal, &status, &[]).await?;
+        Record::update(dir, |it| it.stage = Stage::Complete)?;
+        if !left.is_empty() {
+            return Ok(End::InPart(left));
+        }
+        write_file(&dir.join(FINISHED), "")?;
+        Ok(End::Restored)
+    }
+
+    async fn converge(&mut self, operator: &mut impl Operator) -> Result<(), Stop> {
+        let Restorer { tools, job, .. } = self.restorer;
+        let mut approved: Option<Vec<Step>> = None;
+        loop {
+            let facts = survey(&mut self.restorer.site, tools, job)
+                .await
+                .map_err(|it| self.refusal(&it))?;
+            check_named_hosts(job, &facts)?;
+            let plan = if job.goes_back {
+                go_back::plan(job, &facts)
+            } else {
+                plan::plan(job, &facts)
+            };
+            self.remember(&facts, plan.as_ref().ok())?;
+            let mut plan = plan.map_err(|it| self.refusal(&it))?;
+            if facts.progress.is_some() && !job.goes_back {
+                self.restorer
+                    .check_are_absent(&plan.deleted)
+                    .await
+                    .map_err(|it| self.refusal(&it))?;
+            }
+
+            plan.steps.retain(|step| !self.done.contains(step));
+            let is_approved =
+                approved.is_some_and(|it| plan.steps.iter().all(|step| it.contains(step)));
+            if !is_approved && !operator.approves(&plan) {
+                return Err(Stop::NotApproved);
+            }
+            approved = Some(plan.steps.clone());
+            job.goal.revisions.write(&job.goal.revision_folders)?;
+
+            // A node's disk is final only once the node has stopped.
+            let stops = plan
+                .steps
+                .iter()
+                .rposition(|it| matches!(it.action, Action::SetAside | Action::Withdraw));
+            self.act(
+                &plan,
+                stops.map_or(plan.steps.len(), |last| last + 1),
+                &facts,
+                operator,
+            )
+            .await?;
+            if stops.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Takes the first `count` steps, unless the operator must start a node before.
+    async fn act(
+        &mut self,
+        plan: &Plan<'_>,
+        count: usize,
+        facts: &Facts,
+        operator: &mut impl Operator,
+    ) -> Result<(), Stop> {
+        let total = self.done.len() + plan.steps.len();
+        let first_start = Action::Start(self.restorer.job.first().id);
+        for step in &plan.steps[..count] {
+            let can_go_ahead = matches!(step.action, Action::Start(_) | Action::PutBack)
+                && self.done.last().is_none_or(|it| it.action != first_start);
+            if !self.restorer.by_hand.is_empty() && !can_go_ahead {
+                break;
+            }
+
+            self.restorer.site.check_locks()?;
+            operator.begins(step, self.done.len() + 1, total);
+            if let Err(error) = self.restorer.take(step, plan, facts).await {
+                let is_before_floor = plan
+                    .steps
+                    .iter()
+                    .any(|it| it.action == Action::Resume && !self.done.contains(it));
+                let way_back = if is_before_floor {
+                    "\nUntil the floor is set, --go-back brings the old nodes back"
+                } else {
+                    ""
+                };
+                return Err(Stop::Failed(format!(
+                    "stopped at this step for {step}\n{error}{way_back}"
+                )));
+            }
+            if let Some(report) = self.restorer.report.take() {
+                operator.reads(&report);
+            }
+            self.done.push(step.clone());
+        }
+        Ok(())
+    }
+
+    /// Even a run that is refused keeps what it was told, since the next may not be told again.
+    fn remember(&self, facts: &Facts, plan: Option<&Plan<'_>>) -> Result<(), Error> {
+        let job = self.restorer.job;
+        if self.is_dry {
+            return Ok(());
+        }
+
+        let mut told = job.record.told.clone();
+        if facts.has_started {
+            // The record must go on showing which sources the first node has got.
+            told = Told {
+                deleted: told.deleted,
+                former_clusters: told.former_clusters,
+                ..job.told_before.clone()
+            };
+            told.deleted.extend(plan.iter().flat_map(|it| &it.deleted));
+        }
+        Record::update(&job.goal.dir, |record| {
+            record.told = told;
+            record.members = facts.members(job);
+            if facts.progress.as_ref().is_some_and(|it| it.is_resumed) {
+                record.stage = record.stage.max(Stage::Resumed);
+            }
+        })
+    }
+
+    fn refusal(&self, error: &Error) -> Stop {
+        if self.done.is_empty() {
+            Stop::Refused(error.to_string())
+        } else {
+            Stop::Failed(error.to_string())
+        }
+    }
+}
+
+/// A mistyped `--ignore-disk` would leave the real host's disk among the sources.
+fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
+    let hosts = Vec::from_iter(facts.hosts.keys().map(String::as_str));
+    let mut ignored = job
+        .record
+        .told
+        .ignored_disks
+        .difference(&job.told_before.ignored_disks);
+    if ignored.any(|it| !hosts.contains(&it.as_str())) {
+        return Err(Stop::Usage(format!(
+            "--ignore-disk takes one of these hosts: {}",
+            hosts.join(" ")
+        )));
+    }
+
+    let members = facts.members(job);
+    let is_known = |name: &String| {
+        hosts.contains(&name.as_str())
+            || job.former_hosts.contains(name)
+            || members
+                .iter()
+                .any(|it| it.peer_addr == *name || consigner_base::host::of(&it.peer_addr) == name)
+    };
+    match job
+        .switched_off
+        .iter()
+        .find(|it| !is_known(it) || (job.node_on(it).is_some() && !job.goes_back))
+    {
+        Some(name) => Err(Stop::Usage(format!(
+            "--switched-off {name}: name only hosts that the old cluster had, and the new one has not"
+        ))),
+        None => Ok(()),
+    }
+}

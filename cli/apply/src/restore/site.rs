@@ -1,0 +1,44 @@
+//! Where the nodes run: on machines, or in the folders of a trial.
+
+use super::facts::{Disk, Folder, Host};
+use super::plan::Plan;
+use consigner_base::error::Result;
+use consigner_raft::restore::Source;
+use consigner_rules::primitives::ClusterId;
+use consigner_storage::backup::OldMember;
+use std::collections::BTreeMap;
+
+/// The file in a folder that was set aside which names the cluster that took its place.
+pub(super) const SUCCESSOR: &str = "successor";
+
+/// A command with which the operator must start a node.
+pub(super) type ByHand = Option<String>;
+
+/// Reports facts and moves files. Every method may be repeated.
+pub(super) trait Site {
+    fn host_of(&self, member: &OldMember) -> String;
+    /// `None` for a further name of a host that has been looked at.
+    async fn look_at(&mut self, host: &str) -> Result<Option<Host>>;
+    async fn read(&self, host: &str, disk: &mut Disk) -> Result<Source>;
+    async fn sidecars(&self) -> BTreeMap<String, ClusterId>;
+    /// Fails unless other runs are kept away from all hosts that have been looked at.
+    fn check_locks(&mut self) -> Result<()>;
+
+    async fn install_package(&self, id: u64) -> Result<()>;
+    /// Without a successor, the files are those of a restore that is taken back.
+    async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()>;
+    /// Runs `cluster restore` with these further flags, and returns its report.
+    async fn restore(
+        &self,
+        plan: &Plan<'_>,
+        predecessors: &str,
+        flags: &[String],
+    ) -> Result<String>;
+    /// Gives a node that has never run the record of its host's former keyholder.
+    async fn keep_watermarks(&self, id: u64) -> Result<()>;
+    async fn install(&self, id: u64) -> Result<ByHand>;
+    /// Starts the node that a host has.
+    async fn start(&self, host: &str) -> Result<ByHand>;
+    async fn put_back(&self, host: &str, folder: &Folder) -> Result<()>;
+    async fn unmark(&self, host: &str, folder: &Folder) -> Result<()>;
+}

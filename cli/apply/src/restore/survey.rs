@@ -1,0 +1,116 @@
+//! Gathers the facts. It follows the members that the sources name, wherever the directory has them.
+
+use super::facts::{Facts, Host, Progress};
+use super::job::Job;
+use super::record::STARTED;
+use super::site::Site;
+use crate::tools::Tools;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::host;
+use consigner_client::{ClusterClient, admin};
+use consigner_rules::primitives::ClusterId;
+use std::collections::BTreeSet;
+
+pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Result<Facts> {
+    let mut facts = Facts {
+        has_started: job.goal.dir.join(STARTED).try_exists()?,
+        ..Facts::default()
+    };
+
+    let new_hosts = job
+        .goal
+        .nodes
+        .iter()
+        .map(|it| job.goal.host_of(it.id).to_owned());
+    let mut due = Vec::from_iter(new_hosts.chain(job.former_hosts.clone()));
+    let mut asked = BTreeSet::new();
+    while !due.is_empty() {
+        // One at a time, because `ssh` may ask about a host key.
+        for name in due {
+            if asked.insert(name.clone())
+                && let Some(host) = examine(site, job, &name).await.transpose()
+            {
+                facts.hosts.insert(name, host);
+            }
+            site.check_locks()?;
+        }
+        due = facts
+            .missing_members(job)
+            .iter()
+            .map(|it| site.host_of(it))
+            .collect();
+        due.retain(|it| !asked.contains(it));
+    }
+
+    for member in facts.missing_members(job) {
+        let name = site.host_of(&member);
+        // `init` puts the API on the port before that of the peers.
+        if let Some((address, port)) =
+            host::split(&member.peer_addr).filter(|_| job.switched_off.contains(&name))
+        {
+            let url = format!(
+                "https://{}:{}",
+                host::bracketed(address),
+                port.saturating_sub(1)
+            );
+            let cluster = cluster_at(&tools.client.only(&url)).await;
+            facts.answering.extend(cluster.map(|it| (name, it)));
+        }
+    }
+    facts.sidecars = site.sidecars().await;
+    facts.progress = progress(tools, job).await.ok();
+    Ok(facts)
+}
+
+/// Fails unless the first node of the new cluster answers, and knows a leader.
+pub(super) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
+    let client = tools.client.only(&job.first().url);
+    let status = admin::status(&client).await?;
+    let cluster = cluster_at(&client).await;
+    cluster
+        .filter(|it| *it == job.cluster)
+        .context("another cluster answers")?;
+
+    let mut reports = status.reports();
+    let leader =
+        reports.find(|it| it.leader == Some(it.id) && it.description.is_in_contact != Some(false));
+    let leader = leader.context("it has no leader")?;
+    Ok(Progress {
+        voters: leader.voters.clone(),
+        learners: leader.learners.clone(),
+        is_resumed: leader
+            .description
+            .time
+            .as_ref()
+            .is_some_and(|it| !it.awaits_resume),
+    })
+}
+
+async fn cluster_at(client: &ClusterClient) -> Option<ClusterId> {
+    admin::endpoints(client).await.pop()?.cluster?.parse().ok()
+}
+
+async fn examine(site: &mut impl Site, job: &Job, name: &str) -> Result<Option<Host>> {
+    let Some(mut host) = site.look_at(name).await? else {
+        return Ok(None);
+    };
+
+    let wanted = if job.goes_back {
+        job.attempts()
+    } else if job.reads_disk_of(name) {
+        job.unstopped()
+    } else {
+        BTreeSet::new()
+    };
+    let folders = [&mut host.installed].into_iter().chain(&mut host.set_aside);
+    for disk in folders.flat_map(|it| &mut it.disk) {
+        if wanted.contains(&disk.owner.cluster) {
+            let mut content = site.read(name, disk).await;
+            if let Ok(source) = &mut content {
+                source.name = format!("the disk of node {} on {name}", disk.owner.id);
+            }
+            disk.content = Some(content);
+        }
+    }
+    Ok(Some(host))
+}

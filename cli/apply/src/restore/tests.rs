@@ -1,0 +1,330 @@
+//! The plans for a restore onto the host `a` of a cluster that had `a`, `b` and `c`.
+
+use super::facts::{Disk, Facts, Folder, Host, NodeName};
+use super::record::Stage;
+use super::step::Action;
+use super::{Job, Record, Told, go_back, plan};
+use crate::formation::Formation;
+use crate::goal::{Goal, Node, Orders, Service, Target};
+use consigner_base::error::Error;
+use consigner_raft::restore::{Source, SourceKind, delete_keys};
+use consigner_rules::command::ClusterIdentity;
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::state::RestoreInput;
+use consigner_rules::{Command, CommandBatch, PublicKey, Root, State};
+use consigner_storage::backup::{OldMember, Restored, Superseded};
+
+const OLD: ClusterId = ClusterId([1; 16]);
+const NEW: ClusterId = ClusterId([2; 16]);
+const RIVAL: ClusterId = ClusterId([3; 16]);
+
+fn job() -> Job {
+    let node = Node {
+        id: 1,
+        url: String::new(),
+        peer_addr: String::new(),
+        source_ip: None,
+        joins: false,
+        replaces: Vec::new(),
+    };
+    let target = Target {
+        host: "a".to_owned(),
+        files: [].into(),
+        is_optional: false,
+    };
+    Job {
+        goal: Goal {
+            dir: "restored".into(),
+            cluster: hex::encode(NEW.0),
+            former_clusters: vec![hex::encode(OLD.0)],
+            is_restore_unfinished: true,
+            formation: Formation::Formed,
+            revisions: Default::default(),
+            content: String::new(),
+            revision_folders: Vec::new(),
+            data_dir: String::new(),
+            nodes: vec![node],
+            dismissed: [].into(),
+            targets: [(Service::Node(1), target)].into(),
+        },
+        orders: Orders::default(),
+        cluster: NEW,
+        is_trial: false,
+        has_shares: false,
+        former_hosts: Vec::new(),
+        record: Record::default(),
+        told_before: Told::default(),
+        backup: None,
+        switched_off: [].into(),
+        allow_future: false,
+        resume_flags: Vec::new(),
+        goes_back: false,
+    }
+}
+
+/// A host with a stopped node, whose source `change` may alter.
+fn host_with(cluster: ClusterId, id: u64, change: impl FnOnce(&mut Source)) -> Host {
+    let identity = ClusterIdentity {
+        cluster_id: cluster,
+        network: String::new(),
+        genesis_validators_root: Root([0; 32]),
+    };
+    let mut state = State::default();
+    state.apply(&CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands: vec![Command::Initialise(identity.clone())],
+    });
+    let members = (1..)
+        .zip(["a:1", "b:1", "c:1"])
+        .map(|(node, address)| OldMember {
+            cluster,
+            node,
+            peer_addr: address.to_owned(),
+        });
+    let mut source = Source {
+        name: String::new(),
+        kind: SourceKind::Survivor,
+        identity,
+        position: None,
+        uncommitted: 0,
+        state,
+        restored: Restored {
+            old_members: members.collect(),
+            ..Restored::default()
+        },
+        diverged: None,
+        node: Some(id),
+        superseded: None,
+    };
+    change(&mut source);
+
+    let owner = NodeName { cluster, id };
+    let disk = Disk {
+        path: String::new(),
+        owner,
+        content: Some(Ok(source)),
+        files: [].into(),
+    };
+    Host {
+        has_program: true,
+        installed: Folder {
+            node: Some(owner),
+            disk: Some(disk),
+            ..Folder::default()
+        },
+        ..Host::default()
+    }
+}
+
+fn host(cluster: ClusterId, id: u64) -> Host {
+    host_with(cluster, id, |_| {})
+}
+
+fn unresumed() -> Host {
+    host_with(NEW, 1, |source| {
+        let input = RestoreInput {
+            identity: source.identity.clone(),
+            data_keys: Vec::new(),
+            keys: Vec::new(),
+        };
+        source.state = source.state.clone().into_restored(input);
+    })
+}
+
+fn running(host: Host) -> Host {
+    Host {
+        is_running: true,
+        ..host
+    }
+}
+
+fn set_aside(mut host: Host, successor: ClusterId) -> Host {
+    host.installed.successor = Some(successor);
+    host.set_aside = vec![std::mem::take(&mut host.installed)];
+    host
+}
+
+fn facts(a: Host, b: Option<Host>) -> Facts {
+    Facts {
+        has_started: a.installed.node.is_some_and(|it| it.cluster == NEW),
+        hosts: [
+            ("a".to_owned(), Ok(a)),
+            ("b".to_owned(), b.ok_or(Error::new("no route"))),
+        ]
+        .into(),
+        ..Facts::default()
+    }
+}
+
+#[track_caller]
+fn assert_refused(job: &Job, facts: &Facts, words: &str) {
+    let plan = if job.goes_back {
+        go_back::plan(job, facts)
+    } else {
+        plan::plan(job, facts)
+    };
+    let refusal = plan.map(|it| it.steps).unwrap_err().to_string();
+    assert!(refusal.contains(words), "{refusal}");
+}
+
+#[test]
+fn the_members_come_from_the_disks_and_silence_stops_none() {
+    let mut job = job();
+    let silent = facts(host(OLD, 1), None);
+    assert_eq!(
+        Vec::from_iter(silent.missing_members(&job).iter().map(|it| it.node)),
+        [2, 3]
+    );
+    assert_refused(&job, &silent, "add --switched-off b");
+    assert_refused(
+        &job,
+        &facts(host(OLD, 1), Some(Host::default())),
+        "add --switched-off b",
+    );
+
+    job.switched_off.insert("b".to_owned());
+    let steps = plan::plan(&job, &silent).unwrap().steps.into_iter();
+    assert_eq!(
+        Vec::from_iter(steps.map(|it| it.action)),
+        [
+            Action::SetAside,
+            Action::Restore(1),
+            Action::Start(1),
+            Action::Resume,
+            Action::Clients
+        ]
+    );
+    assert_refused(
+        &job,
+        &facts(host(OLD, 1), Some(running(host(OLD, 2)))),
+        "b is not switched off",
+    );
+}
+
+#[test]
+fn every_trace_of_another_restore_refuses_even_on_a_host_that_is_said_to_be_off() {
+    let fenced = host_with(OLD, 2, |it| {
+        it.superseded = Some(Superseded {
+            by: RIVAL,
+            host: String::new(),
+        })
+    });
+    for b in [
+        set_aside(host(OLD, 2), RIVAL),
+        host(RIVAL, 2),
+        running(host(RIVAL, 2)),
+        fenced,
+    ] {
+        let facts = facts(host(OLD, 1), Some(b));
+        let mut job = job();
+        job.switched_off.insert("b".to_owned());
+        assert_refused(&job, &facts, &format!("--former-cluster {RIVAL}"));
+
+        job.switched_off.clear();
+        job.record.told.former_clusters.insert(RIVAL);
+        assert_eq!(plan::plan(&job, &facts).err(), None);
+    }
+}
+
+#[test]
+fn a_quorum_is_counted_by_node() {
+    let job = job();
+    for (second, is_majority) in [(1, false), (2, true)] {
+        let facts = facts(running(host(OLD, 1)), Some(running(host(OLD, second))));
+        let plan = plan::plan(&job, &facts).unwrap();
+        assert_eq!(
+            plan.warnings.concat().contains("still has a quorum"),
+            is_majority
+        );
+        assert_eq!(plan.content.unwrap().knows_all_deletions(0), is_majority);
+    }
+}
+
+#[test]
+fn a_revocation_is_undone_only_by_order() {
+    let mut job = job();
+    let facts = facts(
+        Host {
+            newer_file: Some("tls/api-crl.pem".to_owned()),
+            ..host(OLD, 1)
+        },
+        Some(host(OLD, 2)),
+    );
+    assert_refused(&job, &facts, "--overwrite");
+    job.orders.overwrite = true;
+    assert_eq!(plan::plan(&job, &facts).err(), None);
+}
+
+#[test]
+fn a_host_that_returns_before_the_floor_adds_its_deletions() {
+    let key = PublicKey([9; 48]);
+    let facts = facts(
+        unresumed(),
+        Some(host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]))),
+    );
+    assert_eq!(plan::plan(&job(), &facts).unwrap().deleted, [key].into());
+}
+
+#[test]
+fn a_deletion_counts_although_another_cluster_has_run_later() {
+    let key = PublicKey([9; 48]);
+    let mut job = job();
+    job.record.told.former_clusters.insert(RIVAL);
+    let facts = facts(
+        host_with(OLD, 1, |it| it.restored.newest_ms = 1),
+        Some(host_with(RIVAL, 2, |it| delete_keys(&mut it.state, &[key]))),
+    );
+    assert_eq!(plan::plan(&job, &facts).unwrap().deleted, [key].into());
+}
+
+#[test]
+fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
+    let mut job = Job {
+        goes_back: true,
+        ..job()
+    };
+    assert_refused(&job, &facts(unresumed(), None), "has been resumed");
+    job.record.backup = Some(String::new());
+    let actions = |b| {
+        let steps = go_back::plan(&job, &facts(unresumed(), Some(b)))
+            .unwrap()
+            .steps;
+        Vec::from_iter(steps.into_iter().map(|it| it.action))
+    };
+    assert_eq!(actions(host(OLD, 2)), [Action::Withdraw]);
+    assert_eq!(
+        actions(set_aside(host(OLD, 2), NEW)),
+        [Action::Withdraw, Action::PutBack]
+    );
+
+    assert_refused(
+        &job,
+        &facts(host(NEW, 1), Some(host(OLD, 2))),
+        "has been resumed",
+    );
+    let mut by_script = set_aside(host(OLD, 2), NEW);
+    by_script.set_aside[0].successor = None;
+    assert_eq!(actions(by_script), [Action::Withdraw, Action::PutBack]);
+
+    let mut silent = facts(unresumed(), None);
+    assert_eq!(go_back::plan(&job, &silent).err(), None);
+    silent
+        .hosts
+        .insert("a".to_owned(), Err(Error::new("no route")));
+    assert_refused(&job, &silent, "--switched-off a");
+    assert_refused(
+        &job,
+        &facts(set_aside(unresumed(), RIVAL), Some(host(OLD, 2))),
+        "taken over by the restore",
+    );
+
+    job.switched_off.insert("b".to_owned());
+    assert_refused(
+        &job,
+        &facts(unresumed(), Some(host(NEW, 2))),
+        "has been resumed",
+    );
+    job.record.stage = Stage::Resumed;
+    assert_refused(&job, &facts(Host::default(), None), "has been resumed");
+}
