@@ -2,7 +2,9 @@
 
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
-use std::io::IsTerminal as _;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, IsTerminal as _};
+use std::os::fd::AsFd as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -39,7 +41,11 @@ pub(crate) fn confirm_at_terminal(yes: bool, statement: &str) -> CommandResult<(
 fn read_answer() -> Option<String> {
     let read_line = || {
         let mut line = String::new();
-        let length = std::io::stdin().read_line(&mut line).ok()?;
+        // Without reading ahead, because the next line may answer a command that this one starts.
+        let input = File::from(std::io::stdin().as_fd().try_clone_to_owned().ok()?);
+        let length = BufReader::with_capacity(1, input)
+            .read_line(&mut line)
+            .ok()?;
         (length > 0).then_some(line)
     };
     if std::io::stdin().is_terminal() {

@@ -30,6 +30,7 @@ mod platform;
 pub mod policy;
 pub mod progress;
 mod records;
+pub mod restore;
 pub mod run;
 mod stand_in;
 #[cfg(test)]
@@ -85,6 +86,8 @@ pub enum Command {
     Init(Box<init::InitArgs>),
     /// Bring the hosts in line with the directory of `init`: install, change, replace and upgrade.
     Apply(Box<apply::ApplyArgs>),
+    /// Stop a lost cluster for good, and start that of `init restore` from backups and old disks.
+    Restore(Box<restore::RestoreArgs>),
     /// Run one node.
     Run(run::RunArgs),
     /// Run a whole development cluster on loopback.
@@ -175,6 +178,7 @@ pub fn main() -> ! {
     let result = match cli.command {
         Command::Init(args) => init::main(&args),
         Command::Apply(args) => run_async(apply::main(*args)),
+        Command::Restore(args) => run_async(restore::main(*args)),
         Command::Run(args) => match stand_in::Mode::read() {
             Ok(Some(mode)) => stand_in::main(&mode, &args),
             Ok(None) => run::main(&args),

@@ -2,23 +2,23 @@
 
 mod repair_flags;
 mod report;
+mod tools;
 
-use crate::exit::{CommandResult, Exit, failed, usage};
+pub(crate) use repair_flags::RepairFlags;
+pub(crate) use report::section;
+pub(crate) use tools::LoginArgs;
+
+use crate::exit::{CommandError, CommandResult, Exit, failed, usage};
 use crate::init::{Directory, pending};
 use crate::overview::join_escaped;
 use crate::{durations, output};
 use clap::{Args, ValueEnum};
 use consigner_apply::goal::{Goal, Orders, Repair, Scope, Service};
 use consigner_apply::package::{Build, Package};
-use consigner_apply::remote::Login;
-use consigner_apply::{Outcome, Stop, Tools};
-use consigner_node::batch;
-use repair_flags::RepairFlags;
+use consigner_apply::{Outcome, Stop};
 use report::Terminal;
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 /// `consigner apply`.
 #[derive(Debug, Args)]
@@ -39,12 +39,8 @@ pub struct ApplyArgs {
     /// Print JSON for scripts
     #[arg(long)]
     json: bool,
-    /// Log in as this user [default: as `ssh HOST` does]
-    #[arg(long, value_name = "USER")]
-    user: Option<String>,
-    /// File with the user's password, if `sudo` asks for it
-    #[arg(long, value_name = "FILE")]
-    sudo_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    login: LoginArgs,
     /// How long a node may take to serve, before it gets its former settings again
     #[arg(long, value_name = "TIME", default_value = "2min", value_parser = durations::parse_seconds)]
     wait: Duration,
@@ -111,6 +107,12 @@ pub async fn main(args: ApplyArgs) -> CommandResult {
         report::print_json(&outcome, &result);
     } else if let Ok(exit) = result {
         report::print(&outcome, exit);
+    } else if !outcome.done.is_empty() {
+        // A repeated run does not tell of a finished step again.
+        output::line(&join_escaped(&section(
+            "For you to do:",
+            &outcome.rest.notes,
+        )));
     }
     result
 }
@@ -123,7 +125,9 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     if orders.scope == Scope::All {
         directory.check_is_updated()?;
     }
-    let tools = args.tools(&directory)?;
+    let mut repair_flags = args.repair.words.clone();
+    repair_flags.extend(args.yes.then(|| "--yes".into()));
+    let tools = args.login.tools(&directory, repair_flags, args.wait)?;
 
     output::stderr_line("looking at the machines");
     let mut terminal = Terminal {
@@ -133,7 +137,9 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     };
     *outcome = consigner_apply::run(&tools, goal, orders, args.dry_run, &mut terminal).await;
     terminal.answer?;
-    check_has_finished(outcome)?;
+    if let Some(stop) = &outcome.stop {
+        return Err(explain_stop(stop, !outcome.done.is_empty()));
+    }
 
     if !args.dry_run {
         pending::clear(&args.dir, &outcome.rest)?;
@@ -148,20 +154,17 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     })
 }
 
-fn check_has_finished(outcome: &Outcome) -> CommandResult<()> {
+pub(crate) fn explain_stop(stop: &Stop, has_acted: bool) -> CommandError {
     const UNCHANGED: &str = "Nothing was changed";
     const GOES_ON: &str = "You can repeat the command; it goes on from there";
     // A machine's words are among the reasons.
     let with = |reason: &str, end| join_escaped(&Vec::from_iter(reason.lines().chain([end])));
 
-    match &outcome.stop {
-        None => Ok(()),
-        Some(Stop::NotApproved) => Err(failed(UNCHANGED)),
-        Some(Stop::Usage(reason)) => Err(usage(reason)),
-        Some(Stop::Refused(reason)) if outcome.done.is_empty() => {
-            Err(failed(with(reason, UNCHANGED)))
-        }
-        Some(Stop::Refused(reason) | Stop::Failed(reason)) => Err(failed(with(reason, GOES_ON))),
+    match stop {
+        Stop::NotApproved => failed(UNCHANGED),
+        Stop::Usage(reason) => usage(reason),
+        Stop::Refused(reason) if !has_acted => failed(with(reason, UNCHANGED)),
+        Stop::Refused(reason) | Stop::Failed(reason) => failed(with(reason, GOES_ON)),
     }
 }
 
@@ -260,39 +263,6 @@ impl ApplyArgs {
             Repair::Always
         } else {
             Repair::IfNeeded
-        })
-    }
-
-    fn tools(&self, directory: &Directory<'_>) -> CommandResult<Tools> {
-        let password = self
-            .sudo_password_file
-            .as_deref()
-            .map(batch::read)
-            .transpose()
-            .map_err(usage)?;
-        let first_line = |text: Zeroizing<String>| {
-            Zeroizing::new(
-                text.split(['\r', '\n'])
-                    .next()
-                    .unwrap_or_default()
-                    .to_owned(),
-            )
-        };
-        let mut repair_flags = self.repair.words.clone();
-        repair_flags.extend(self.yes.then(|| "--yes".into()));
-
-        Ok(Tools {
-            login: Login {
-                user: self.user.clone(),
-                sudo_password: password.map(first_line),
-                is_attended: std::io::stderr().is_terminal(),
-            },
-            client: directory.admin_client()?,
-            // Now, because the package may replace this very file.
-            program: std::env::current_exe()?,
-            repair_flags,
-            wait: self.wait,
-            clock: directory.slot_clock(),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The flags that `consigner apply` passes on to `consigner keys repair`.
+//! The flags that `consigner apply` and `restore` pass on to `consigner keys repair`.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, usage};
@@ -12,7 +12,7 @@ use std::path::PathBuf;
 const PATHS: [&str; 3] = ["from", "password_file", "passwords"];
 
 #[derive(Debug, Default)]
-pub(super) struct RepairFlags {
+pub(crate) struct RepairFlags {
     pub words: Vec<OsString>,
     pub wants_fresh_shares: bool,
     paths: Vec<PathBuf>,

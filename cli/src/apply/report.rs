@@ -91,7 +91,7 @@ fn steps_by_host(steps: &[Step]) -> Vec<String> {
     lines
 }
 
-fn section(heading: &str, items: &[String]) -> Vec<String> {
+pub(crate) fn section(heading: &str, items: &[String]) -> Vec<String> {
     if items.is_empty() {
         return Vec::new();
     }

@@ -190,7 +190,7 @@ async fn verify(args: &VerifyArgs) -> CommandResult {
 }
 
 /// Reads and decrypts a backup file.
-pub(super) fn read_and_decrypt(
+pub(crate) fn read_and_decrypt(
     file: &Path,
     passphrase: &BackupPassphrase,
 ) -> Result<Zeroizing<Vec<u8>>> {
@@ -210,7 +210,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>> {
 }
 
 /// Reads a passphrase file that no other user can access.
-pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
+pub(crate) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
     let file = files::open_private(path)?;
     let content = consigner_base::file::read_open(&file, PASSPHRASE_FILE_BYTES_MAX);
     let content = content.with_context(|| format!("{} cannot be read", path.display()))?;

@@ -1,7 +1,7 @@
 //! `consigner cluster` and its subcommands.
 
 mod accept_restart;
-mod backup;
+pub(crate) mod backup;
 mod backup_dir;
 mod backup_keys;
 mod backup_newer;
@@ -12,6 +12,8 @@ mod needed_holder;
 mod restore;
 mod resume;
 mod status;
+
+pub(crate) use restore::describe_doubts;
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

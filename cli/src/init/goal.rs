@@ -1,8 +1,8 @@
-//! Reads the directory as the goal of `consigner apply`.
+//! Reads the directory as the goal of `consigner apply` or `consigner restore`.
 
 use super::holder::{API_CRL, Holder, PEER_CRL};
 use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, VAULT_CA, VAULT_TOKEN};
-use super::{lockout, master_key, pending, restore, shared, texts};
+use super::{lockout, master_key, pending, shared, texts};
 use crate::exit::{CommandResult, failed, usage};
 use crate::output::shell_path;
 use consigner_api::wire::HOLDER_LIST_FILE;
@@ -12,7 +12,7 @@ use consigner_apply::goal::{
     Target,
 };
 use consigner_apply::revisions::Revisions;
-use consigner_apply::{checksum, settings};
+use consigner_apply::{checksum, restore, settings};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem};
 use consigner_client::ClusterClient;
@@ -123,7 +123,45 @@ impl<'a> Directory<'a> {
                 dir.display()
             )));
         }
+        self.read_goal()
+    }
 
+    pub fn goal_of_restore(&self) -> CommandResult<Goal> {
+        if self.plan.restores.is_none() || self.plan.nodes.is_empty() {
+            return Err(usage(format!(
+                "first write the new cluster's directory: `consigner init restore --dir {} --to NEW`",
+                shell_path(self.dir)
+            )));
+        }
+        if !self.plan.nodes.iter().all(|node| node.runs_in_folder) {
+            return self.goal();
+        }
+
+        let mut goal = self.read_goal()?;
+        goal.revision_folders.clear();
+        for (service, target) in &mut goal.targets {
+            if let Service::Node(id) = service {
+                target.host = self.dir.join(format!("node{id}")).display().to_string();
+            }
+        }
+        Ok(goal)
+    }
+
+    pub fn is_trial(&self) -> bool {
+        self.plan.is_trial()
+    }
+
+    /// The machines on which a node of a cluster before this one may run.
+    pub fn former_hosts(&self) -> Vec<String> {
+        let hosts = self.plan.restores.iter().flat_map(|it| &it.hosts);
+        hosts
+            .filter(|_| !self.is_trial())
+            .map(|it| it.machine().to_owned())
+            .collect()
+    }
+
+    fn read_goal(&self) -> CommandResult<Goal> {
+        let Self { dir, plan, .. } = self;
         let has_had_members = plan.restores.is_some() || plan.nodes.iter().any(|node| node.joins);
         let content = self.checksum();
         Ok(Goal {

@@ -15,23 +15,22 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
 use consigner_apply::goal::NO_MEMBER;
-use consigner_base::durable::SECRET;
+use consigner_apply::restore::{RECORD_FILE, Record};
+use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
 use consigner_node::config;
 use consigner_raft::VOTERS_MAX;
-use std::collections::BTreeSet;
+use consigner_storage::backup::OldMember;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-
-/// The marker file that `restore.sh` writes at its end.
-pub(super) const FINISHED: &str = "restore-finished";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   consigner init restore --dir cluster --to restored
   consigner init restore --dir cluster --to restored --host 10.0.0.1,10.0.0.4,10.0.0.5
 
-It contacts no host and overwrites nothing. The script restore.sh in the new directory then restores the cluster.
+It contacts no host and overwrites nothing. `consigner restore` then restores the cluster.
 See docs/runbooks/restore.md.")]
 pub(super) struct RestoreArgs {
     /// Directory that `consigner init` wrote for the lost cluster
@@ -92,6 +91,7 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     }
     derive::regenerate_files(None, &plan, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
+    batch.create(RECORD_FILE, next_record(&old, dir)?.to_json()?, PUBLIC);
     batch.write()?;
 
     warn_of_edits(&generated, &source);
@@ -145,12 +145,10 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
 fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     let mut ids = vec![old.cluster_id.clone()];
     let mut hosts = Vec::from_iter(old.nodes.iter().map(|node| node.host.clone()));
-    hosts.extend(hosts_of_folders(dir)?);
+    hosts.extend(nodes_of_folders(dir)?.into_values().flatten());
     // An unfinished restore may not have stopped its own predecessors.
-    if let Some(earlier) = old
-        .restores
-        .as_ref()
-        .filter(|_| !dir.join(FINISHED).exists())
+    if let Some(earlier) = &old.restores
+        && !Record::read(dir)?.is_complete(dir)
     {
         ids.extend_from_slice(&earlier.ids);
         hosts.extend_from_slice(&earlier.hosts);
@@ -161,18 +159,48 @@ fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     Ok(FormerCluster { ids, hosts })
 }
 
-/// A node that was replaced or removed only in the directory is still a member, and has its folder.
-fn hosts_of_folders(dir: &Path) -> Result<Vec<Host>> {
-    let mut hosts = Vec::new();
-    for name in batch::list(dir)? {
-        let folder = dir.join(name);
-        let file = folder.join("consigner.yaml");
-        if file.exists() && !folder.join(NO_MEMBER).exists() {
-            let urls = config::gather(&file, [], &[]).texts("api.advertise-url");
-            hosts.extend(urls.iter().flat_map(|url| Host::parse(url)));
+fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
+    let cluster = old.cluster_id.parse()?;
+    let mut nodes = nodes_of_folders(dir)?;
+    nodes.extend(old.nodes.iter().map(|it| (it.id, Some(it.host.clone()))));
+
+    let mut members = Vec::new();
+    let mut left = BTreeSet::new();
+    for (node, host) in nodes {
+        match host {
+            Some(host) => members.push(OldMember {
+                cluster,
+                node,
+                peer_addr: host.peer_addr(),
+            }),
+            None => drop(left.insert(node)),
         }
     }
-    Ok(hosts)
+    Record::after(dir, cluster, members, left)
+}
+
+/// The host of each node that has a folder, or `None` if it has left the cluster. A node that was
+/// replaced or removed only in the directory is still a member.
+fn nodes_of_folders(dir: &Path) -> Result<BTreeMap<u64, Option<Host>>> {
+    let mut nodes = BTreeMap::new();
+    for name in batch::list(dir)? {
+        let Some(Ok(id)) = name.strip_prefix("node").map(str::parse) else {
+            continue;
+        };
+        let folder = dir.join(name);
+        let file = folder.join("consigner.yaml");
+        if folder.join(NO_MEMBER).exists() {
+            nodes.insert(id, None);
+        } else if file.exists() {
+            let urls = config::gather(&file, [], &[]).texts("api.advertise-url");
+            nodes.extend(
+                urls.iter()
+                    .flat_map(|url| Host::parse(url))
+                    .map(|host| (id, Some(host))),
+            );
+        }
+    }
+    Ok(nodes)
 }
 
 /// Whether a path, which need not exist yet, is inside of a directory.

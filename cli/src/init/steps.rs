@@ -8,7 +8,6 @@ mod clients;
 use super::holder::{Ca, Holder};
 use super::host::Host;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
-use super::scripts;
 use super::shared::{self, SETTINGS_FILE};
 use super::texts::{config_file, profile_file, uses_ipv6};
 use crate::output;
@@ -648,15 +647,21 @@ impl Steps<'_> {
 
         if !self.plan.is_trial() {
             return print_step(
-                "This script stops the old nodes, and restores the cluster. It says what it will do, and asks first. Name the keys\n\
+                "This command stops the old nodes, and restores the cluster. It says what it will do, and asks first. Name the keys\n\
                  that may sign elsewhere by now with --deleted; --help has the other options.",
                 [format!(
                     "{} --backup BACKUP --passphrase-file PASSPHRASE",
-                    self.with_keystores(format!("sh {}", self.quoted_path(scripts::RESTORE)))
+                    self.with_keystores(format!("consigner restore --dir {}", self.quoted_dir()))
                 )],
             );
         }
 
+        if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
+            output::line(&format!(
+                "`consigner restore --dir {}` checks and takes the following steps for you.",
+                self.quoted_dir()
+            ));
+        }
         print_step(
             "Stop every old node for good: two clusters with the same keys get them slashed. Also \
              stop each keyholder that\nhas a unit of its own. On a host that is used again, move \

@@ -34,6 +34,7 @@ use consigner_rules::timeline::Correction;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
 use consigner_storage::backup::Restored;
 pub(super) use flags::RestoreArgs;
+pub(crate) use keys::describe_doubts;
 use report::RestoreReport;
 use std::sync::Arc;
 
@@ -133,8 +134,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         .context("--resume-at-epoch")?;
     }
 
-    if let Some(question) = keys::confirmation_prompt(&combined, now_ms()) {
-        require_confirmation(args.yes, &question)?;
+    if let Some(doubts) = describe_doubts(&combined, now_ms()) {
+        require_confirmation(args.yes, &format!("{doubts}. Restore these?"))?;
     }
 
     let resealed = reseal(config, &combined).await?;
@@ -147,11 +148,13 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         mut restored,
         removed,
         missing,
+        ..
     } = combined;
 
     restored.merge(Restored {
         newest_ms: now_ms(),
         newest_of: "the restore".to_owned(),
+        further: sources::read_predecessors(&args.config)?,
         ..Restored::default()
     });
 

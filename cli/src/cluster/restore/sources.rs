@@ -5,15 +5,18 @@ use super::super::backup;
 use super::archive;
 use super::flags::RestoreArgs;
 use crate::history::read_histories;
+use consigner_apply::restore::PREDECESSORS_FILE;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
+use consigner_node::batch;
 use consigner_raft::restore::{
     Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch,
 };
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::network::NetworkSpec;
+use consigner_storage::backup::Predecessors;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -65,6 +68,16 @@ pub(super) async fn read(
     }
 
     combine(sources, records)
+}
+
+/// What `consigner restore` has found out beyond the sources, for the new cluster to look for.
+pub(super) fn read_predecessors(config: &Path) -> Result<Predecessors> {
+    let file = config.with_file_name(PREDECESSORS_FILE);
+    if !file.exists() {
+        return Ok(Predecessors::default());
+    }
+    serde_json::from_str(&batch::read(&file)?)
+        .with_context(|| format!("{} is damaged; delete it", file.display()))
 }
 
 fn read_backups(args: &RestoreArgs) -> Result<Vec<Source>> {

@@ -1,0 +1,157 @@
+//! Shows the plan, the progress and the result of `consigner restore`.
+
+use crate::apply::{explain_stop, section};
+use crate::cluster::describe_doubts;
+use crate::confirm::require_confirmation;
+use crate::exit::{CommandResult, Exit};
+use crate::init::Directory;
+use crate::output::{self, shell_path};
+use crate::overview::join_escaped;
+use consigner_apply::Stop;
+use consigner_apply::restore::{End, Job, Operator, Plan, Step};
+use consigner_base::time::now_ms;
+
+pub(super) struct Terminal<'a> {
+    pub job: &'a Job,
+    pub yes: bool,
+    pub is_dry: bool,
+    /// The answer to the last question.
+    pub answer: CommandResult<()>,
+}
+
+impl Operator for Terminal<'_> {
+    fn approves(&mut self, plan: &Plan<'_>) -> bool {
+        let steps = (1..).zip(&plan.steps);
+        let mut lines = Vec::from_iter(steps.map(|(number, step)| format!("{number:>4}. {step}")));
+        lines.extend(section("The sources:", &self.sources(plan)));
+        lines.extend(section(
+            if self.job.goes_back {
+                "The old cluster may sign with these deleted keys again:"
+            } else {
+                "Left out as deleted (--deleted):"
+            },
+            &Vec::from_iter(plan.deleted.iter().map(ToString::to_string)),
+        ));
+        let mut warnings = plan.warnings.clone();
+        warnings.extend(
+            plan.content
+                .as_ref()
+                .and_then(|it| describe_doubts(it, now_ms())),
+        );
+        lines.extend(section("Before you go on:", &warnings));
+        output::line(&format!("{}\n", join_escaped(&lines)));
+        if self.is_dry {
+            return false;
+        }
+
+        self.answer = require_confirmation(
+            self.yes,
+            "Two signers with the same keys get them slashed, so every other signer of these keys must be stopped.",
+        );
+        self.answer.is_ok()
+    }
+
+    fn begins(&mut self, step: &Step, number: usize, total: usize) {
+        output::stderr_line(&format!("[{number}/{total}] {step}"));
+    }
+
+    fn reads(&mut self, report: &str) {
+        // The numbered steps at its end are this command's job.
+        let lines = report.lines().take_while(|line| !line.starts_with("1. "));
+        output::line(&join_escaped(&Vec::from_iter(lines)));
+    }
+}
+
+impl Terminal<'_> {
+    pub fn conclude(self, end: Result<End, Stop>, directory: &Directory<'_>) -> CommandResult {
+        self.answer?;
+        let end = match end {
+            Ok(end) => end,
+            Err(Stop::NotApproved) => {
+                output::line("Nothing was changed, because of --dry-run.");
+                return Ok(Exit::Done);
+            }
+            Err(stop) => return Err(explain_stop(&stop, false)),
+        };
+
+        let with_commands = |text: &str, commands: &[String]| {
+            Vec::from_iter(
+                [text.to_owned()]
+                    .into_iter()
+                    .chain(commands.iter().map(|it| format!("  {it}"))),
+            )
+        };
+        let lines = match &end {
+            End::Restored => section("Done. For you to do:", &reminders(self.job, directory)),
+            End::FinishedBefore => vec![format!(
+                "This restore has finished before, so nothing is changed. {}.",
+                self.job.how_to_start_again()
+            )],
+            End::WentBack(commands) => with_commands(
+                "The hosts that answer have nothing of this restore in place. Go on with the old directory, and see its `consigner cluster status`.",
+                commands,
+            ),
+            End::ByHand(commands) => {
+                with_commands("Start these nodes, and then repeat this command:", commands)
+            }
+            End::InPart(left) => section(
+                "The cluster is ready. Repeat this command once you have dealt with the rest; for a client's \
+                 machine that is gone, run `consigner init update --client NAME=`:",
+                left,
+            ),
+        };
+        output::line(&join_escaped(&lines));
+        Ok(match end {
+            End::Restored | End::FinishedBefore | End::WentBack(_) => Exit::Done,
+            End::ByHand(_) | End::InPart(_) => Exit::Partly,
+        })
+    }
+
+    fn sources(&self, plan: &Plan<'_>) -> Vec<String> {
+        let Some(content) = &plan.content else {
+            return Vec::new();
+        };
+        let told = &self.job.record.told;
+        let mut sources = Vec::from_iter(content.reports.iter().map(|it| it.name.clone()));
+        sources.extend(told.interchanges.iter().map(|it| it.display().to_string()));
+        sources.extend(
+            told.archive
+                .then(|| "the archive, unless you give --forget archive".to_owned()),
+        );
+        sources.extend(
+            told.ignored_disks
+                .iter()
+                .map(|host| format!("nothing on {host}")),
+        );
+        sources.push(match &told.policy {
+            Some(file) => format!("the policy in {}", file.display()),
+            None => {
+                "the policy of the first, with everybody that it admits, unless you give --policy"
+                    .to_owned()
+            }
+        });
+        sources
+    }
+}
+
+fn reminders(job: &Job, directory: &Directory<'_>) -> Vec<String> {
+    let dir = shell_path(&job.goal.dir);
+    let mut notes = vec![
+        format!("Compare `consigner keys list --dir {dir}` with your own list. Keys that came after the backup may be missing"),
+        "Take a new backup. If the archive is in Postgres, let it adopt the new cluster (docs/runbooks/postgres.md)".to_owned(),
+        format!("Let {dir} replace the old directory, also in your safe, and replace each copy of an administrator's folder"),
+    ];
+    let unknown = directory.clients_without_host();
+    if !unknown.is_empty() {
+        notes.push(format!(
+            "Bring the folders of {} to their machines, and restart their sidecars",
+            unknown.join(", ")
+        ));
+    }
+    if !job.is_trial {
+        notes.push(
+            "Once the validators attest, erase /var/lib/consigner-old on each host".to_owned(),
+        );
+    }
+    notes
+}
