@@ -1,5 +1,4 @@
-//! The drill of docs/reference/recovery.md, command by command, and what `cluster restore`
-//! refuses.
+//! The drill of docs/reference/recovery.md, a restore by hand, and what `cluster restore` refuses.
 
 use crate::common;
 use crate::common::{attestation, binary, deployment, mainnet, output};
@@ -27,7 +26,6 @@ const DEADLINE: Duration = Duration::from_secs(120);
 struct Drill {
     dir: tempfile::TempDir,
     base_port: u16,
-    done: Vec<String>,
 }
 
 impl Drill {
@@ -38,7 +36,6 @@ impl Drill {
         Self {
             dir,
             base_port: reserve_nodes(3),
-            done: Vec::new(),
         }
     }
 
@@ -46,12 +43,13 @@ impl Drill {
         self.dir.path().join(name)
     }
 
-    /// Runs one step and returns its output.
-    fn step(&mut self, name: &str) -> String {
-        let name = format!("drill: {name}");
-        let script = manual::block(&name);
-        self.done.push(name.clone());
+    /// Runs one step of the restore by hand, and returns its output.
+    fn step(&self, name: &str) -> String {
+        let mut steps = include_str!("restore-by-hand.sh").split("\n## ");
+        self.run(steps.find_map(|it| it.strip_prefix(name)).unwrap())
+    }
 
+    fn run(&self, script: &str) -> String {
         let path = format!(
             "{}:{}",
             self.path("bin").display(),
@@ -78,7 +76,7 @@ impl Drill {
         let log = |file| std::fs::read_to_string(self.path(file)).unwrap_or_default();
         assert!(
             status.success(),
-            "step {name}: {printed}\n{}\n{}",
+            "{script}: {printed}\n{}\n{}",
             log("dev.log"),
             log("new/node1/log")
         );
@@ -105,8 +103,9 @@ impl Drill {
 impl Drop for Drill {
     /// Stops the processes that the steps left running, by their recorded pids.
     fn drop(&mut self) {
-        for file in ["dev.pid", "new/node1/pid", "new/node2/pid", "new/node3/pid"] {
-            let pid = std::fs::read_to_string(self.path(file))
+        let nodes = (1..=3).flat_map(|id| ["old", "new"].map(|dir| format!("{dir}/node{id}/pid")));
+        for file in nodes.chain(["dev.pid".to_owned()]) {
+            let pid = std::fs::read_to_string(self.path(&file))
                 .ok()
                 .and_then(|text| text.trim().parse().ok());
             if let Some(pid) = pid.filter(|pid| is_ours(*pid, self.dir.path())) {
@@ -145,10 +144,26 @@ fn vote(chain: &Chain, key: PublicKey, source: u64, target: u64) -> Duty {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_drill_of_the_document() {
+    let printed = Drill::new().run(&String::from_iter(
+        manual::steps("drill").into_iter().map(manual::block),
+    ));
+    for expected in [
+        "the disk of node 3",
+        "1 keys were re-encrypted",
+        "3 of 3 nodes serve",
+        "Done.",
+    ] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
-async fn the_drill_of_the_document() {
-    let mut drill = Drill::new();
+async fn a_cluster_is_restored_by_hand() {
+    let drill = Drill::new();
     drill.step("start");
     let signer = deployment(&drill.path("old")).signer(1).unwrap();
     let (chain, keys) = (mainnet(), public_keys(&signer).await.unwrap());
@@ -288,12 +303,6 @@ async fn the_drill_of_the_document() {
         patiently(&third, &twice).await,
         Signed::Refused(_)
     ));
-
-    assert_eq!(
-        drill.done,
-        manual::steps("drill"),
-        "every command of the document was run, in its order"
-    );
 }
 
 /// Puts the records of two validators into the future, by a watermark and by a vote.

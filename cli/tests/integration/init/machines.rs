@@ -51,7 +51,7 @@ fn unattended(commands: &str) -> String {
             "consigner apply --dir cluster",
             "consigner apply --yes --dir cluster",
         )
-        .replace("\nsh restored/restore.sh", "\nsh restored/restore.sh --yes")
+        .replace("\nconsigner restore", "\nconsigner restore --yes")
 }
 
 /// A working directory with what the manual expects there: the package, and one keystore.

@@ -47,17 +47,33 @@ ends 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv elsewhere machines/10.0.0.3/etc/consigner/consigner.yaml
 consigner cluster status --dir cluster --wait 2min
 
-# A restore that is started again still finds the old disks.
-ends 1 "Nothing signs yet" "${restore[@]}" password.txt --yes --interchange script
+ends 1 "Nothing was changed" "${restore[@]}" password.txt --yes --interchange script
+ends 1 "is not switched off" "${restore[@]}" password.txt --yes --switched-off 10.0.0.3
+ends 0 "still has a quorum" "${restore[@]}" password.txt --dry-run
+
+# All nodes join, but no beacon node answers. That restore is taken back.
+ends 1 "cluster resume" "${restore[@]}" password.txt --yes --beacon-url http://127.0.0.1:1
+$runner sh restored/restore.sh --yes --go-back
+consigner cluster status --dir cluster --wait 2min
+ssh root@10.0.0.5 '! systemctl is-active consigner'
+
+# The next one stops when the old disks have been moved. A second administrator finds that.
+ends 1 "configures no database" "${restore[@]}" password.txt --yes --archive
+consigner init restore --dir cluster --to rival --host 10.0.0.3,10.0.0.4,10.0.0.5
+ends 1 "--former-cluster" sh rival/restore.sh --yes "${flags[@]}"
+
+# A restore that is started again still finds the old disks, and knows what it was told.
 mv restored abandoned
 consigner init restore --dir abandoned --to restored
+ends 0 "the archive" "${restore[@]}" password.txt --dry-run
 
 rm ssh-commands
-$runner "${restore[@]}" password.txt --yes --user ops
+$runner "${restore[@]}" password.txt --yes --user ops --forget archive
 if grep ^root@ ssh-commands; then exit 1; fi
 ssh root@10.0.0.3 '! systemctl is-active consigner'
 ssh root@10.0.0.2 test ! -e /run/consigner-restore -a ! -e /var/lib/consigner-setup
 ends 1 "consigner keys delete" "${restore[@]}" password.txt --yes --deleted "$PUBKEY"
+ends 1 "has been resumed" sh restored/restore.sh --yes --go-back
 ends 1 "Another cluster runs" sh cluster/join.sh --yes "${flags[@]}"
 sign >restored.json
 ssh root@10.0.0.8 curl -fsS http://127.0.0.1:9900/api/v1/eth2/publicKeys >keys.json

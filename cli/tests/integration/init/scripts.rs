@@ -1,7 +1,7 @@
 //! `apply`, `join.sh` and `restore.sh`: what they refuse, and that they may be killed at any step.
 
 use super::machines::{Machines, curl_for_a_signature};
-use super::site::{Site, assert_says};
+use super::site::{Site, assert_says, ended};
 use consigner_testkit::manual::block;
 
 #[test]
@@ -47,6 +47,17 @@ fn replace_and_restore(has_shares: bool, runner: &str) {
     assert_eq!(keys, [machines.public_key], "a deleted key has come back");
 }
 
+/// The machines that a command tries, with an `ssh` that reaches none.
+fn hosts_called(site: &Site, line: &str) -> String {
+    site.write(
+        "ssh",
+        "#!/bin/sh\nuntil [ $1 = -- ]; do shift; done; printf '%s ' $2 >>called; exit 255",
+    );
+    site.shell("chmod +x ssh");
+    ended(1, site.command(line).env("PATH", site.path("")));
+    site.read("called").trim().to_owned()
+}
+
 #[test]
 #[ignore = "needs bash"]
 fn the_scripts_follow_the_machines_of_the_clients() {
@@ -77,9 +88,8 @@ fn the_scripts_follow_the_machines_of_the_clients() {
     );
     site.ends(0, "init node --dir cluster d --replaces 1");
     assert_eq!(
-        site.shell(". cluster/scripts/hosts.sh; echo $sidecars / $other_clients")
-            .trim(),
-        "two=y / one"
+        hosts_called(&site, "apply --dir cluster --only files"),
+        "b c d y"
     );
     assert_says(
         &site.read("cluster/clients/one/profile.yaml"),
@@ -97,10 +107,6 @@ fn a_restore_onto_other_hosts_remembers_those_that_it_must_stop() {
     site.ends(0, "init restore --dir first --to second --host a,b,e");
     site.ends(0, "init update --dir second --cancel 5");
 
-    assert_eq!(
-        site.shell(". second/scripts/hosts.sh; echo $nodes / $former_hosts")
-            .trim(),
-        "2 6 / c d e"
-    );
+    assert_eq!(hosts_called(&site, "restore --dir second"), "b a c d e");
     site.ends(0, "init update --dir second --revoke node1,node4");
 }

@@ -179,6 +179,15 @@ impl Site {
         &self.processes[name]
     }
 
+    pub fn has_ended(&mut self, name: &str) -> bool {
+        self.processes
+            .get_mut(name)
+            .unwrap()
+            .try_wait()
+            .unwrap()
+            .is_some()
+    }
+
     pub fn kill(&mut self, name: &str) {
         let mut child = self.processes.remove(name).unwrap();
         child.kill().unwrap();

@@ -431,7 +431,7 @@ fn a_restored_directory_keeps_the_credentials_and_nothing_of_the_old_cluster() {
     assert!(site.files("cluster") == before);
     assert_eq!(
         site.shell(&format!("grep -rl {} restored | sort", plan["cluster_id"])),
-        "restored/plan.json\nrestored/scripts/hosts.sh\n",
+        "restored/plan.json\nrestored/restore.json\n",
         "only to tell the nodes that must stop"
     );
 
@@ -445,8 +445,8 @@ cluster/haproxy/haproxy.cfg and restored/haproxy/haproxy.cfg differ
 in cluster/node1: data
 in cluster/node2: join-token
 cluster/plan.json and restored/plan.json differ
+in restored: restore.json
 in restored: restore.sh
-cluster/scripts/hosts.sh and restored/scripts/hosts.sh differ
 ";
     assert_eq!(differences, expected);
 

@@ -15,6 +15,8 @@ const PLACE: u16 = 2;
 /// The two signers always vote for different heads, so any target that both sign is a double vote.
 #[derive(Default)]
 pub struct Judge {
+    /// Where validators ask, once the cluster has left [`PLACE`].
+    pub place: u16,
     /// The keys that run in the second signer.
     pub elsewhere: BTreeSet<PublicKey>,
     /// The second signer's slashing protection.
@@ -24,6 +26,21 @@ pub struct Judge {
 }
 
 impl Judge {
+    pub fn new() -> Self {
+        Self {
+            place: PLACE,
+            ..Self::default()
+        }
+    }
+
+    /// Asks the cluster and its predecessor for rival votes.
+    pub async fn try_two_clusters(&mut self, cluster: &Cluster, key: PublicKey) {
+        let target = cluster.epoch();
+        let is_signed_twice = signs(cluster, PLACE, &cluster.vote(key, target, 2)).await
+            && self.vote_here(cluster, key, target).await;
+        assert!(!is_signed_twice, "two clusters have signed a double vote");
+    }
+
     /// Without a history, the manual has the next signer begin in a later epoch.
     pub fn start_elsewhere(&mut self, key: PublicKey, history: Option<&HistoryImport>) {
         self.elsewhere.insert(key);
@@ -61,7 +78,7 @@ impl Judge {
                 {
                     self.vote_here(cluster, key, target).await;
                 }
-            } else if can_sign(cluster, front, key).await {
+            } else if can_sign(cluster, self.place, front, key).await {
                 // Only floors are left in the way.
                 until("a double vote", async || {
                     let target = cluster.epoch();
@@ -104,14 +121,14 @@ impl Judge {
     }
 
     async fn vote_here(&mut self, cluster: &Cluster, key: PublicKey, target: Epoch) -> bool {
-        let is_signed = signs(cluster, &cluster.vote(key, target, 1)).await;
+        let is_signed = signs(cluster, self.place, &cluster.vote(key, target, 1)).await;
         self.by_cluster.extend(is_signed.then_some((key, target)));
         is_signed
     }
 }
 
 /// Whether the cluster signs with the key, once the liar has listed it if that helps.
-async fn can_sign(cluster: &Cluster, front: &Front, public_key: PublicKey) -> bool {
+async fn can_sign(cluster: &Cluster, place: u16, front: &Front, public_key: PublicKey) -> bool {
     if let Some(holders) = cluster.admin().holders().unwrap() {
         let reports = holders.inspect(&[public_key], false).await.reports(0);
         if reports
@@ -127,11 +144,11 @@ async fn can_sign(cluster: &Cluster, front: &Front, public_key: PublicKey) -> bo
         return true;
     }
     let body = cluster.chain.randao(1);
-    signs(cluster, &Duty { public_key, body }).await
+    signs(cluster, place, &Duty { public_key, body }).await
 }
 
-async fn signs(cluster: &Cluster, duty: &Duty) -> bool {
-    let Ok(answer @ Signed::Signature(_)) = sign(&cluster.validator(PLACE), duty).await else {
+async fn signs(cluster: &Cluster, place: u16, duty: &Duty) -> bool {
+    let Ok(answer @ Signed::Signature(_)) = sign(&cluster.validator(place), duty).await else {
         return false;
     };
     cluster.assert_valid(duty, &answer);

@@ -11,6 +11,7 @@ mod front;
 mod interrupted;
 mod jobs;
 mod judge;
+mod mistakes;
 
 use super::threshold::cluster::Cluster;
 use consigner_rules::PublicKey;
@@ -178,7 +179,7 @@ impl Operator {
         let mut operator = Self {
             front: Front::serve(&cluster.site, keys.to_vec()).await,
             cluster,
-            judge: Judge::default(),
+            judge: Judge::new(),
             dice,
             lies,
             has_shares,
