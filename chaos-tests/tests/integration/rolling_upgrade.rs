@@ -196,6 +196,16 @@ async fn commands_answer_alike(setup: Setup) {
     let this = binary::under_test().unwrap();
     let members = harness.fleet.founders();
 
+    // Only an optimized build names its commit.
+    let version = |program| {
+        consigner_testkit::process::command(program)
+            .arg("--version")
+            .output()
+            .unwrap()
+            .stdout
+    };
+    let versions_differ = version(&last) != version(&this);
+
     let released = Transcript::take(&harness, &last, 0)
         .await
         .with_doctor(false);
@@ -224,7 +234,7 @@ async fn commands_answer_alike(setup: Setup) {
 
         println!("{} with {new} new nodes", program.display());
         let transcript = Transcript::take(&harness, program, round).await;
-        let transcript = transcript.with_doctor(0 < new && new < all);
+        let transcript = transcript.with_doctor(0 < new && new < all && versions_differ);
         assert_eq!(transcript.breaks_of(&released), [""; 0]);
     }
 }
