@@ -20,6 +20,9 @@ use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// The new nodes take a moment to see that an old one has stopped calling.
+const FORGETTING_TIME: Duration = Duration::from_secs(30);
+
 pub(super) struct Restorer<'a, S> {
     pub site: S,
     pub tools: &'a Tools,
@@ -59,15 +62,7 @@ impl<S: Site> Restorer<'_, S> {
                 self.update_clients().await;
                 Ok(())
             }
-            Action::Repair => {
-                tools
-                    .order(
-                        &job.goal,
-                        "keys repair --old-holders-stopped",
-                        &tools.repair_flags,
-                    )
-                    .await
-            }
+            Action::Repair => self.repair(plan).await,
             Action::Withdraw => self.site.set_aside(host, None).await,
             Action::PutBack => self.put_back(host).await,
         }
@@ -116,6 +111,7 @@ impl<S: Site> Restorer<'_, S> {
 
         Record::update(&job.goal.dir, |record| {
             record.told.clone_from(&job.record.told);
+            record.told.deleted.extend(&plan.deleted);
             record.backup = Some(
                 job.backup
                     .as_ref()
@@ -155,6 +151,15 @@ impl<S: Site> Restorer<'_, S> {
             return Ok(());
         }
 
+        // `cluster resume` names an old node that is still met after this.
+        let is_alone = || async {
+            match self.await_leader().await {
+                Ok(progress) if progress.meets_others => Err(()),
+                Ok(_) | Err(_) => Ok(()),
+            }
+        };
+        let _has_timed_out = retry(FORGETTING_TIME, |()| true, is_alone).await;
+
         let job = self.job;
         let result = self
             .tools
@@ -169,6 +174,36 @@ impl<S: Site> Restorer<'_, S> {
             return Record::update(&job.goal.dir, |it| it.stage = Stage::Resumed);
         }
         result
+    }
+
+    /// The holders have kept their records, and so would vouch for a key that only the log has lost.
+    async fn repair(&self, plan: &Plan<'_>) -> Result<()> {
+        let Self { tools, job, .. } = *self;
+        let deleted = Vec::from_iter(plan.deleted.iter().copied());
+        if !deleted.is_empty() {
+            let client = tools.client.clone().with_old_holders_stopped(true);
+            for (key, answer) in deleted
+                .iter()
+                .zip(keys::delete(&client, &deleted).await?.data)
+            {
+                if !matches!(
+                    answer.status.as_str(),
+                    "deleted" | "not_active" | "not_found"
+                ) {
+                    bail!(
+                        "the holders have not deleted {key}: {}",
+                        answer.message.unwrap_or_default()
+                    );
+                }
+            }
+        }
+        tools
+            .order(
+                &job.goal,
+                "keys repair --old-holders-stopped",
+                &tools.repair_flags,
+            )
+            .await
     }
 
     async fn update_clients(&mut self) {

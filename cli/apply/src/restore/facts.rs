@@ -75,6 +75,8 @@ pub(super) struct Progress {
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
     pub is_resumed: bool,
+    /// Whether a node has just met another cluster with the same keys.
+    pub meets_others: bool,
 }
 
 impl Progress {

@@ -75,7 +75,11 @@ pub(super) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
     let leader =
         reports.find(|it| it.leader == Some(it.id) && it.description.is_in_contact != Some(false));
     let leader = leader.context("it has no leader")?;
+    let mut met = status
+        .reports()
+        .flat_map(|it| &it.description.other_signers);
     Ok(Progress {
+        meets_others: met.any(|it| it.is_running),
         voters: leader.voters.clone(),
         learners: leader.learners.clone(),
         is_resumed: leader

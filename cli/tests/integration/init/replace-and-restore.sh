@@ -8,12 +8,12 @@ if $has_shares; then
     flags+=(--from validator_keys --password-file=password.txt)
 fi
 
-# The backup has a key that is deleted later. Only the old disks know that.
-consigner keys generate --count 1 --kdf pbkdf2 --network hoodi --out leaving --password-file password.txt \
+# The backup has a key that is deleted later, as only the old disks know. That another moves, only the operator knows.
+consigner keys generate --count 2 --kdf pbkdf2 --network hoodi --out leaving --password-file password.txt \
     --mnemonic-out words
-leaving=$(consigner keys import --dir cluster --from leaving --password-file password.txt |
-    grep -oE '0x[0-9a-f]{96}' | sort -u)
-cp leaving/keystore* validator_keys/keystore-leaving.json
+read -r leaving moving < <(consigner keys import --dir cluster --from leaving --password-file password.txt |
+    grep -oE '0x[0-9a-f]{96}' | sort -u | xargs)
+for file in leaving/keystore*; do cp "$file" "validator_keys/keystore-leaving-${file##*/}"; done
 backup="it's a \$backup"
 consigner cluster backup --dir cluster --to "$backup" --passphrase-file password.txt
 consigner keys delete --dir cluster "$leaving" --slashing-protection-out history.json
@@ -58,7 +58,7 @@ consigner cluster status --dir cluster --wait 2min
 ssh root@10.0.0.5 '! systemctl is-active consigner'
 
 # The next one stops when the old disks have been moved. A second administrator finds that.
-ends 1 "configures no database" "${restore[@]}" password.txt --yes --archive
+ends 1 "configures no database" "${restore[@]}" password.txt --yes --archive --deleted "$moving"
 consigner init restore --dir cluster --to rival --host 10.0.0.3,10.0.0.4,10.0.0.5
 ends 1 "--former-cluster" sh rival/restore.sh --yes "${flags[@]}"
 
