@@ -243,6 +243,7 @@ fn doctor_on_beacon_nodes(site: &Site) -> Value {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn beacon_nodes_are_stored_only_on_request_and_only_for_administrators() {
     let site = Site::new();
     site.init_three("--beacon-url http://a:5052,https://b/path");
