@@ -20,6 +20,7 @@ use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
 use consigner_node::config;
+use consigner_node::serve::sources::register;
 use consigner_raft::VOTERS_MAX;
 use consigner_storage::backup::OldMember;
 use std::collections::{BTreeMap, BTreeSet};
@@ -176,7 +177,9 @@ fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
             None => drop(left.insert(node)),
         }
     }
-    Record::after(dir, cluster, members, left)
+    let mut record = Record::after(dir, cluster, members, left)?;
+    record.told.deleted.extend(register::withheld_keys(dir)?);
+    Ok(record)
 }
 
 /// The host of each node that has a folder, or `None` if it has left the cluster. A node that was

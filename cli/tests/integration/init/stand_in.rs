@@ -358,6 +358,10 @@ async fn a_key_from_a_file_signs_only_while_the_file_is_there() {
     assert_withheld().await;
     drop(process);
 
+    // A backup has the key, but its restore must leave it out.
+    site.ends(0, "init restore --dir volume/cluster --to restored");
+    assert_says(&site.read("restored/restore.json"), &[&key().to_string()]);
+
     // As on a volume of 0.4.0.
     fs::remove_file(site.path("volume/cluster/source-keys.json")).unwrap();
     let process = launcher.start(&mut launcher.command(KURTOSIS));

@@ -11,13 +11,19 @@ use consigner_rules::PublicKey;
 use consigner_signer::{Signer, SourceKeys};
 use consigner_storage::audit::{AuditError, read_lines};
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 /// Stands in the audit logs of released versions too.
 pub(super) const IMPORT_REASON: &str = "from a source of this node";
+
+/// Beside the register. A backup has these keys, but a restore must leave them out.
+const WITHHELD_FILE: &str = "withheld-keys.json";
+
+/// Room for 100,000 keys, also in UTF-16.
+const WITHHELD_BYTES_MAX: u64 = 32 << 20;
 
 pub(in crate::serve) struct Register {
     file: PathBuf,
@@ -53,11 +59,31 @@ pub fn create_if_missing(config: &Config) -> Result<()> {
     write(file, &keys)
 }
 
+/// The keys that the stand-in with this directory has last withheld.
+pub fn withheld_keys(dir: &Path) -> Result<Vec<PublicKey>> {
+    let file = dir.join(WITHHELD_FILE);
+    if !file.try_exists()? {
+        return Ok(Vec::new());
+    }
+    let read = || -> Result<_> {
+        Ok(serde_json::from_str(&consigner_base::text::read(
+            &file,
+            WITHHELD_BYTES_MAX,
+        )?)?)
+    };
+    read().with_context(|| {
+        format!(
+            "{} cannot be read (remove it, and name its keys with `consigner restore --deleted`)",
+            file.display()
+        )
+    })
+}
+
 fn file_of(config: &Config) -> Option<&Path> {
     config.stand_in.as_ref()?.source_keys.as_deref()
 }
 
-fn write(file: &Path, keys: &SourceKeys) -> Result<()> {
+fn write(file: &Path, keys: &impl Serialize) -> Result<()> {
     durable::replace(file, &serde_json::to_vec_pretty(keys)?, PUBLIC)
         .with_context(|| write_error_context(file))
 }
@@ -100,6 +126,18 @@ impl Register {
             tokio::task::spawn_blocking(move || write(&file, &keys).map(|()| keys)).await??;
         *self.keys.lock() = keys;
         Ok(())
+    }
+
+    /// Notes what [`withheld_keys`] returns.
+    pub(super) async fn note_withheld(&self, keys: Vec<PublicKey>) -> Result<()> {
+        let dir = self.file.with_file_name("");
+        let update = move || {
+            if withheld_keys(&dir).is_ok_and(|noted| noted == keys) {
+                return Ok(());
+            }
+            write(&dir.join(WITHHELD_FILE), &keys)
+        };
+        tokio::task::spawn_blocking(update).await?
     }
 
     /// Withholds all registered keys but the `offered` ones, and returns those that the cluster has.

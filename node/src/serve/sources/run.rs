@@ -54,6 +54,9 @@ impl Sources {
         // A node that is behind would withhold the right keys, but name the wrong ones.
         let _best_effort = self.cluster.barrier(CATCH_UP_TIMEOUT).await;
         let withheld = register.withhold_all_but(&self.signer, &offered_keys(sources));
+        if let Err(error) = register.note_withheld(withheld.clone()).await {
+            tracing::error!(%error, "the withheld keys cannot be noted, so a restore would bring them back");
+        }
         for key in withheld.iter().take(NAMED_MAX) {
             tracing::error!(
                 validator = %key,
