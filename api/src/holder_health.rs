@@ -7,6 +7,10 @@ use consigner_rules::threshold::{HOLDERS, threshold};
 
 pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
 
+/// A client that asks for all its keys in one loop gives up at the first failure.
+pub const CLIENTS_STOP: &str = "Some validator clients, such as Lodestar and Grandine, stop all their votes until every such key \
+     is repaired or deleted; restart them afterwards";
+
 pub const STRAYS: &str = "keys that the log lacks can sign here";
 
 /// The way out for a holder that refuses votes.
@@ -28,6 +32,8 @@ pub struct HolderHealth {
     pub has_strays: bool,
     /// Whether too few holders have any share, and no key is whole.
     pub signs_nothing: bool,
+    /// How many keys can sign, and of how many, if that is only some of them.
+    signing_keys: Option<(u64, u64)>,
     /// The worst comes first.
     pub findings: Vec<Finding>,
 }
@@ -61,15 +67,24 @@ impl HolderHealth {
         let holders = dealt_among.unwrap_or(voters).max(*HOLDERS.start());
         let needed = threshold(holders);
         let is_wrong = |node: &NodeStatus| statuses().any(|it| it.wrong_holders.contains(&node.id));
-        let can_sign = |node: &NodeStatus, it: &HolderStatus| {
-            it.open >= it.keys
-                && it.refused == 0
+        let is_working = |node: &NodeStatus, it: &HolderStatus| {
+            it.refused == 0
                 && !is_outdated(it)
                 && node.agrees_to_nothing.is_none()
                 && !is_wrong(node)
         };
+        let can_sign =
+            |node: &NodeStatus, it: &HolderStatus| it.open >= it.keys && is_working(node, it);
         let signers = Vec::from_iter(names(reports, can_sign).into_iter().map(str::to_owned));
         let available = signers.len().min(holders);
+        let working = reports.iter().filter_map(|node| {
+            node.description
+                .holder
+                .as_ref()
+                .filter(|it| is_working(node, it))
+        });
+        let signing_keys = count_signing_keys(working.collect(), needed);
+        let silent_keys = describe_silent_keys(signing_keys);
 
         let with_shares = names(reports, |_, it| it.open > 0 && !is_outdated(it));
         let with_whole_keys = names(reports, |node, it| node.description.keys_open > it.open);
@@ -107,7 +122,7 @@ impl HolderHealth {
                 level,
                 "an import is unfinished".to_owned(),
                 format!(
-                    "It has stopped keys on {}, and has not brought their new shares",
+                    "It has stopped keys on {}, and has not brought their new shares{silent_keys}",
                     waiting.join(", ")
                 ),
                 "Unless the command is still running, repeat it. `consigner keys repair` is enough \
@@ -117,7 +132,7 @@ impl HolderHealth {
             report(
                 level,
                 "too few holders can sign".to_owned(),
-                format!("{available} sign for every key, and {needed} are needed"),
+                format!("{available} sign for every key, and {needed} are needed{silent_keys}"),
                 "Bring back the missing nodes and keyholders. If their shares are lost, run \
                  `consigner keys repair` with the keystores.",
             );
@@ -163,6 +178,7 @@ impl HolderHealth {
             holders,
             has_strays,
             signs_nothing,
+            signing_keys,
             findings,
         })
     }
@@ -170,7 +186,9 @@ impl HolderHealth {
     /// Says how the keys are split, and who can sign.
     #[must_use]
     pub fn describe(&self) -> String {
-        let signers = if self.signers.is_empty() {
+        let signers = if let Some((signing, keys)) = self.signing_keys {
+            format!("enough holders for {signing} of {keys} keys")
+        } else if self.signers.is_empty() {
             "none".to_owned()
         } else {
             self.signers.join(", ")
@@ -186,6 +204,24 @@ impl HolderHealth {
     pub const fn spare(&self) -> usize {
         self.available.saturating_sub(self.needed)
     }
+}
+
+/// See [`HolderHealth::signing_keys`]. An import takes the keys in the same order at all holders.
+fn count_signing_keys(mut holders: Vec<&HolderStatus>, needed: usize) -> Option<(u64, u64)> {
+    holders.sort_by_key(|it| it.open);
+    let weakest = holders.into_iter().nth_back(needed - 1)?;
+    (1..weakest.keys)
+        .contains(&weakest.open)
+        .then_some((weakest.open, weakest.keys))
+}
+
+fn describe_silent_keys(signing_keys: Option<(u64, u64)>) -> String {
+    signing_keys.map_or_else(String::new, |(signing, keys)| {
+        format!(
+            ". {} of {keys} keys cannot sign. {CLIENTS_STOP}",
+            keys - signing
+        )
+    })
 }
 
 /// The names of the holders that match.

@@ -1198,6 +1198,7 @@ components:
         sealer: {type: [string, "null"], description: Kind of the sealer that wrapped that data key.}
         open: {type: boolean, description: Whether the node that answers has unsealed it.}
         shared: {type: boolean, description: "True for a threshold key, whose `data_key` is empty."}
+        was_deleted: {type: boolean, description: True for a threshold key that the log has deleted before.}
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.

@@ -30,7 +30,10 @@ impl Signer {
         match &order {
             Order::CorrectFloors { .. } => self.keys.refusals.clear(),
             Order::Stop { .. } => self.keys.refusals.forget(&keys),
-            Order::Inspect { .. } | Order::Accept { .. } => {}
+            Order::Inspect { .. }
+            | Order::Accept { .. }
+            | Order::Raise { .. }
+            | Order::RaiseFloors { .. } => {}
         }
         self.keys
             .loader

@@ -84,12 +84,22 @@ impl CallError {
             | Self::Tls(_)
             | Self::Crypto(_)
             | Self::Holders { .. }
+            | Self::NoHolderList(_)
             | Self::MayHaveKilled(_) => 4,
         }
     }
 }
 
 impl ClusterClient {
+    pub(crate) fn last_endpoint(&self) -> String {
+        self.last_endpoint.lock().clone()
+    }
+
+    /// Whether the node that responded last was in contact with a quorum.
+    pub(crate) fn was_answer_current(&self) -> bool {
+        *self.contact.lock() == Contact::Current
+    }
+
     /// Whether another endpoint is worth trying, given that the last call failed with `error`.
     pub fn should_try_next_endpoint(&self, error: &CallError) -> bool {
         let contact = *self.contact.lock();

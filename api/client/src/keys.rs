@@ -238,6 +238,17 @@ pub async fn delete(
     }
 }
 
+/// The holders' part of a deletion, which does not need the log.
+pub async fn stop_holders(
+    client: &ClusterClient,
+    public_keys: &[PublicKey],
+) -> Result<(), CallError> {
+    match client.holders()? {
+        Some(holders) => holders.stop(public_keys).await,
+        None => Ok(()),
+    }
+}
+
 pub(super) async fn delete_from_log(
     client: &ClusterClient,
     path: &str,

@@ -10,6 +10,7 @@ pub mod members;
 pub mod records;
 #[cfg(test)]
 mod tests;
+pub mod together;
 
 use bytes::Bytes;
 use consigner_api::INSTANCE_HEADER;
@@ -60,6 +61,8 @@ pub struct ClusterClient {
     instance: Arc<OnceLock<HeaderValue>>,
     /// How up to date the node that responded last was.
     contact: Arc<Mutex<Contact>>,
+    /// The endpoint that responded last.
+    last_endpoint: Arc<Mutex<String>>,
     /// The file with the list of holders, if the certificate is marked for threshold keys.
     holder_list: Option<PathBuf>,
     are_old_holders_stopped: bool,
@@ -93,6 +96,9 @@ pub enum CallError {
          `consigner cluster status` before you repeat it"
     )]
     MayHaveKilled(String),
+    /// The list of holders cannot be used.
+    #[error("{0}")]
+    NoHolderList(String),
     /// The holders of threshold keys cannot be ordered.
     #[error("{reason}")]
     Holders { reason: String, is_transient: bool },
@@ -134,6 +140,7 @@ impl CallError {
             Self::Tls(_)
             | Self::Crypto(_)
             | Self::NoEndpoint
+            | Self::NoHolderList(_)
             | Self::MayHaveKilled(_)
             | Self::Answer { .. } => false,
         }
@@ -164,6 +171,7 @@ impl ClusterClient {
             endpoints,
             instance: Arc::default(),
             contact: Arc::default(),
+            last_endpoint: Arc::default(),
             holder_list: is_marked.then(|| tls.cert.with_file_name(HOLDER_LIST_FILE)),
             are_old_holders_stopped: false,
         })
@@ -176,6 +184,7 @@ impl ClusterClient {
             endpoints,
             instance: Arc::default(),
             contact: Arc::default(),
+            last_endpoint: Arc::default(),
             ..self.clone()
         }
     }
@@ -269,6 +278,7 @@ impl ClusterClient {
 
                     let contact = Contact::of(&response.headers);
                     *self.contact.lock() = contact;
+                    self.last_endpoint.lock().clone_from(endpoint);
                     if contact.is_final(response.status, is_read) {
                         return Ok(Answer { url, response });
                     }

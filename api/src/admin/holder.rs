@@ -43,6 +43,14 @@ pub(crate) async fn order(
                 format!("this holder's floors{}", source.unwrap_or_default()),
             )
         }
+        Order::RaiseFloors { floor } => (
+            Operation::ClusterResume,
+            format!("this holder's floors, up to target epoch {}", floor.target),
+        ),
+        Order::Raise { histories } => (
+            Operation::WatermarkRaise,
+            format!("this holder's watermarks of {} validators", histories.len()),
+        ),
         Order::Stop { stop, .. } => {
             let cause = if stop.next.is_some() {
                 "an import"

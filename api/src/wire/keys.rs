@@ -19,6 +19,9 @@ pub struct KeyEntry {
     /// Whether it is a threshold key, which has no data key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// Whether it is a threshold key that the log has deleted before. Unknown to 0.4.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_deleted: bool,
 }
 
 /// Imports secret keys. `S` holds the text of one secret, so that client and server can each erase

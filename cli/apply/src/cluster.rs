@@ -4,10 +4,10 @@ use consigner_api::cluster_health::{ClusterHealth, Readiness};
 use consigner_api::holder_health::HolderHealth;
 use consigner_api::wire::{ClusterStatus, path};
 use consigner_base::error::{Error, Result, one_line};
-use consigner_client::{CallError, ClusterClient, admin, keys};
+use consigner_client::together::View;
+use consigner_client::{CallError, ClusterClient, admin};
 use consigner_safety::hosts::{Capacity, Split};
-use consigner_safety::threshold::census::best_dealing;
-use consigner_safety::threshold::command::is_dealt;
+use consigner_safety::threshold::threshold;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -122,54 +122,57 @@ impl Cluster {
             self.capacity.ready.extend(trouble.is_none().then_some(id));
         }
 
-        if let Some(holders) = &health.holders
-            && let Err(error) = self.ask_holders(client, status, holders).await
-        {
-            self.error = Some(error.to_string());
-            self.capacity.splits.insert(Split {
-                holders: BTreeSet::new(),
-                needed: holders.needed,
-            });
+        let reported = health.holders.as_ref().map(|it| reported_split(status, it));
+        self.capacity.splits.extend(reported.clone());
+        // Also if this node reports no holders, which would spare it a repair.
+        if !client.has_threshold_keys() {
+            return;
+        }
+        match View::take(client, &[]).await {
+            Ok(view) => {
+                self.read_holders(&view, &reported.map(|it| it.holders).unwrap_or_default())
+            }
+            Err(error) if error.is_forbidden() => {}
+            Err(error) => {
+                self.error = Some(one_line(&error));
+                self.capacity.splits.extend(reported.map(|it| Split {
+                    holders: BTreeSet::new(),
+                    ..it
+                }));
+            }
         }
     }
 
     /// The nodes count shares, but only the holders know whether those of each key fit together.
-    async fn ask_holders(
-        &mut self,
-        client: &ClusterClient,
-        status: &ClusterStatus,
-        health: &HolderHealth,
-    ) -> Result<()> {
-        let signers = status
-            .reports()
-            .filter(|it| health.signers.contains(&it.member.name));
-        let signers = BTreeSet::from_iter(signers.map(|it| it.id));
-        self.capacity.splits.insert(Split {
-            holders: signers.clone(),
-            needed: health.needed,
-        });
-
-        let Some(holders) = client.holders()? else {
-            return Ok(());
-        };
-        let logged = match keys::list(client).await {
-            Err(error) if error.is_forbidden() => return Ok(()),
-            logged => logged?,
-        };
-        let census = holders.census(&logged, &[]).await;
-        let node_at = |position: usize| Some(census.holders.0[position].1.as_ref().ok()?.node);
-        // A holder learns of a new administrator only by a restart, and one that leaves is not listed.
-        let asked = BTreeSet::from_iter(census.holders.received().map(|it| it.node));
-        let vouched_for = &signers - &asked;
-
-        for key in census.keys.values().filter(|key| key.standing.is_logged()) {
-            let (positions, needed) = best_dealing(&key.reports).unwrap_or((vec![], health.needed));
-            let mut holders = vouched_for.clone();
-            holders.extend(positions.into_iter().filter_map(node_at));
-            self.capacity.splits.insert(Split { holders, needed });
-            self.needs_repair |= !key.reports.contains(&None) && !is_dealt(&key.reports);
+    fn read_holders(&mut self, view: &View, signers: &BTreeSet<u64>) {
+        if view.is_forbidden() {
+            return;
         }
-        Ok(())
+
+        let hosts = view.hosts();
+        // A holder learns of a new administrator only by a restart, and one that leaves is not listed.
+        let vouched_for = signers - &hosts.iter().filter_map(|it| it.node).collect();
+        for key in view.keys().values() {
+            self.needs_repair |= key.needs_repair();
+            if key.standing().is_logged() {
+                let (positions, needed) = key
+                    .best_dealing()
+                    .unwrap_or((vec![], threshold(hosts.len())));
+                let mut holders = vouched_for.clone();
+                holders.extend(positions.into_iter().filter_map(|it| hosts[it].node));
+                self.capacity.splits.insert(Split { holders, needed });
+            }
+        }
+    }
+}
+
+fn reported_split(status: &ClusterStatus, health: &HolderHealth) -> Split {
+    let signers = status
+        .reports()
+        .filter(|it| health.signers.contains(&it.member.name));
+    Split {
+        holders: signers.map(|it| it.id).collect(),
+        needed: health.needed,
     }
 }
 

@@ -11,11 +11,10 @@ pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Ep
     let mut histories = Interchange::parse(admin::export(admin).await?)?.reduce();
     // The log knows nothing of what the dishonest host of an interrupted tour had signed.
     if let Some(holders) = admin.holders()? {
-        let keys = Vec::from_iter(histories.iter().map(|history| history.public_key));
-        let census = holders.census(&[], &keys).await;
+        let census = holders.census([]).await;
         census.holders.all()?;
-        for (key, entry) in &census.keys {
-            let reports = entry.reports.iter().flatten();
+        for (key, reports) in &census.keys {
+            let reports = reports.iter().flatten();
             histories.extend(reports.map(|it| it.watermarks.as_import(*key)));
         }
     }

@@ -6,12 +6,11 @@ use consigner_api::wire::{ClusterStatus, path};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{now_ms, unix_ms};
-use consigner_client::{ClusterClient, QUICK_TIMEOUT};
+use consigner_client::{ClusterClient, QUICK_TIMEOUT, together};
 use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use consigner_rules::command::Floor;
-use consigner_rules::threshold::census::confirmed;
 use consigner_rules::timeline::stalled_at;
-use consigner_rules::{Epoch, Root};
+use consigner_rules::{Epoch, Network, Root};
 use std::time::Duration;
 
 pub(super) struct Chain {
@@ -23,40 +22,41 @@ pub(super) struct Chain {
 
 impl Chain {
     pub(super) async fn of(client: &ClusterClient) -> Result<Self> {
-        let answer = client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
-        // The header has whole seconds, so a smaller difference means nothing.
-        let ahead_ms = answered_at(&answer)
-            .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())
-            .filter(|ahead_ms| ahead_ms.abs() > 1_000)
-            // No single node is trusted then, and the holders check this machine's clock.
-            .filter(|_| !client.has_threshold_keys());
-
-        let status: ClusterStatus = answer.json()?;
-        let network = status
-            .reports()
-            .find_map(|node| node.description.network.as_ref());
-        let known =
-            network.and_then(|network| network.genesis_validators_root().zip(network.clock()));
-        let (root, clock) = known.context(
-        "the cluster does not report its genesis time, so no beacon node can be compared with it: \
-             set genesis-time on its nodes",
-    )?;
-        let clock = match client.holders()? {
-            Some(holders) => {
-                let answers = holders.inspect(&[], false).await;
-                match Vec::from_iter(answers.received().map(|it| it.holder.clock)).as_slice() {
-                // As on a restored cluster's first node. Then no other holder gets an order either.
-                [] | [_] => clock,
-                clocks => confirmed(&Vec::from_iter(clocks.iter().flatten().copied()))
-                    .context("no two holders agree on the chain's clock: correct network and genesis-time on the nodes")?,
-            }
-            }
-            None => clock,
+        let read = |status: &ClusterStatus| {
+            let network = status
+                .reports()
+                .find_map(|node| node.description.network.as_ref())?;
+            network.genesis_validators_root().zip(network.clock())
         };
+        let (known, cluster_ahead_ms) = if client.has_threshold_keys() {
+            // The holders check this machine's clock. If only one node answers, none gets an order.
+            (together::fact(client, read).await?.value, 0)
+        } else {
+            let answer = client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
+            // The header has whole seconds, so a smaller difference means nothing.
+            let ahead_ms = answered_at(&answer)
+                .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())
+                .filter(|ahead_ms| ahead_ms.abs() > 1_000);
+            (read(&answer.json()?), ahead_ms.unwrap_or(0))
+        };
+
+        let (root, clock) = known.context(
+            "the cluster does not report its genesis time, so no beacon node can be compared with it: \
+             set genesis-time on its nodes",
+        )?;
         Ok(Self {
             root,
             clock,
-            cluster_ahead_ms: ahead_ms.unwrap_or(0),
+            cluster_ahead_ms,
+        })
+    }
+
+    /// With this machine's clock, for a cluster that does not run.
+    pub(super) fn on(network: &Network) -> Option<Self> {
+        Some(Self {
+            root: network.genesis_validators_root()?,
+            clock: network.clock()?,
+            cluster_ahead_ms: 0,
         })
     }
 

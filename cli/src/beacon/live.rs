@@ -3,13 +3,10 @@
 use super::chain::Chain;
 use super::node::BeaconNode;
 use crate::output;
-use consigner_api::wire::Marks;
 use consigner_base::error::Result;
 use consigner_client::ClusterClient;
-use consigner_client::records::{self, KeySelection};
-use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
+use consigner_client::together::history;
 use consigner_rules::sighting::LastSigned;
-use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use std::collections::BTreeMap;
 
@@ -85,36 +82,13 @@ impl LiveKeys {
         }
 
         let keys = Vec::from_iter(self.0.keys().copied());
-        let mut explain = |key, slot, target| {
+        for (key, (slot, target)) in history::last_signed(cluster, keys).await? {
             let last = LastSigned {
                 slot,
                 target,
                 still_runs: false,
             };
             self.explain(chain, key, last);
-        };
-
-        // Any member can put a record into the log. A lone holder, as after a restore, confirms none.
-        if let Some(holders) = cluster.holders()? {
-            for batch in keys.chunks(ORDER_KEYS_MAX) {
-                let answers = holders.inspect(batch, false).await;
-                for (index, key) in batch.iter().enumerate() {
-                    let (slot, target) = confirmed_marks(&answers.reports(index));
-                    explain(*key, slot, target);
-                }
-            }
-            return Ok(());
-        }
-
-        let selection = KeySelection::These(keys);
-        for validator in records::watermarks(cluster, &selection).await?.data {
-            let Marks {
-                slot, target_epoch, ..
-            } = validator.floor.map_or(validator.marks, |it| it.recorded);
-            let number = |text: Option<String>| text?.parse().ok();
-            if let Ok(key) = validator.pubkey.parse() {
-                explain(key, number(slot), number(target_epoch));
-            }
         }
         Ok(())
     }

@@ -3,13 +3,12 @@
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, failed};
-use crate::holders::{UNMARKED, reported_by_nodes};
 use crate::output;
 use clap::Args;
+use consigner_api::wire::ClusterStatus;
 use consigner_base::error::{Context as _, Result};
-use consigner_client::holders::CensusKey;
-use consigner_client::{CallError, admin, keys, retry};
-use consigner_rules::threshold::command::has_enough_holders;
+use consigner_client::together::{self, UNMARKED, View, reported_by_nodes};
+use consigner_client::{CallError, retry};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -17,9 +16,8 @@ use std::time::Duration;
 pub(super) async fn pass_on_deletions(access: &AccessArgs) -> CommandResult<()> {
     let client = access.admin_client()?;
     let result: Result<()> = async {
-        if let Some(holders) = client.holders()? {
-            let census = holders.census(&[], &[]).await;
-            holders.pass_on_deletions(&census).await?;
+        if client.has_threshold_keys() {
+            View::take(&client, &[]).await?.pass_on_deletions().await?;
         }
         Ok(())
     }
@@ -54,7 +52,7 @@ impl NeededHolderArgs {
         }
         let client = access.admin_client()?;
         let wait = wait.unwrap_or_default();
-        let Some(holders) = client.holders()? else {
+        if !client.has_threshold_keys() {
             let reported = retry(wait, CallError::is_transient, || reported_by_nodes(&client));
             if reported.await.context("nothing was changed")?.is_some() {
                 return Err(failed(format!(
@@ -63,42 +61,34 @@ impl NeededHolderArgs {
                 )));
             }
             return Ok(());
-        };
+        }
 
-        let logged = retry(wait, CallError::is_transient, || keys::list(&client)).await?;
-        let census = holders.census(&logged, &[]).await;
-        let failures = String::from_iter(
-            census
-                .holders
-                .failures(None)
-                .iter()
-                .map(|it| format!("; {it}")),
-        );
-        if census.is_forbidden() && logged.iter().any(|it| it.shared) {
+        let view = retry(wait, CallError::is_transient, || View::take(&client, &[])).await?;
+        let failures = String::from_iter(view.doubts().iter().map(|it| format!("; {it}")));
+        if view.is_forbidden() && view.keys().values().any(|it| !it.is_whole()) {
             return Err(failed(format!(
                 "nothing was changed, because too few holders might remain{failures}. Use such a \
                  certificate, or pass --allow-too-few-holders"
             )));
         }
 
-        let status = admin::status(&client).await?;
-        let staying = status.reports().filter(|node| node.id != leaving);
-        let staying = BTreeSet::from_iter(staying.map(|node| node.id));
-        let would_stop = |key: &CensusKey| {
-            let remaining =
-                key.reports
-                    .iter()
-                    .zip(&census.holders.0)
-                    .map(|(report, (_, answer))| {
-                        report
-                            .clone()
-                            .filter(|_| answer.as_ref().is_ok_and(|it| staying.contains(&it.node)))
-                    });
-            (key.standing.is_logged() || has_enough_holders(&key.reports))
-                && !has_enough_holders(&Vec::from_iter(remaining))
+        let members = |status: &ClusterStatus| {
+            let ids = status
+                .reports()
+                .flat_map(|it| it.voters.iter().chain(&it.learners));
+            BTreeSet::from_iter(ids.copied())
         };
+        let mut staying = together::fact(&client, members).await?.value;
+        staying.remove(&leaving);
+        let hosts = view.hosts();
+        let stays = |position: &usize| {
+            hosts[*position]
+                .node
+                .is_some_and(|it| staying.contains(&it))
+        };
+        let positions = Vec::from_iter((0..hosts.len()).filter(stays));
 
-        match census.select(would_stop).first() {
+        match view.select(|key| key.needs_others_than(&positions)).first() {
             Some(key) => Err(failed(format!(
                 "nothing was changed: without node {leaving}, too few holders have a share of \
                  {key}{failures}. First bring back the other nodes, and run `consigner keys repair`. \

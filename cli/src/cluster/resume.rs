@@ -4,19 +4,16 @@ use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Beacons, FormerSigner, JustifiedArgs};
 use crate::confirm::confirm_at_terminal;
 use crate::exit::{CommandResult, Exit, failed};
-use crate::holders::{UNMARKED, reported_by_nodes};
-use crate::output;
+use crate::{doubts, output};
 use clap::Args;
 use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
-use consigner_base::error::Context as _;
-use consigner_client::holders::Holders;
-use consigner_client::{CallError, ClusterClient, admin, keys};
+use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed};
+use consigner_base::error::{Context as _, one_line};
+use consigner_client::ClusterClient;
+use consigner_client::together::resume::{Outcome, is_awaited, resume};
+use consigner_client::together::{self, Checked, View};
 use consigner_raft::restore::ResumeAt;
-use consigner_rules::PublicKey;
-use consigner_rules::threshold::census::{Standing, is_floor_stuck};
-use futures::future::join_all;
-use http::StatusCode;
+use consigner_rules::threshold::view::KeyView;
 use serde_json::json;
 
 /// How many keys that sign elsewhere are named.
@@ -79,7 +76,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     if beacons.are_explicit() {
         // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one:
         // otherwise it could raise a floor that already lets votes pass.
-        let justified = if awaits_resume(&statuses(&client).await?) {
+        let justified = if is_awaited(&client).await?.value {
             request.at.get_or_insert(Number::Text("now".to_owned()));
             beacons.justified().await
         } else {
@@ -100,37 +97,23 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
 
     check_live_keys(&beacons, &client, args.yes).await?;
 
-    let holders = client.holders().context("nothing was changed")?;
-    let misses_holders = holders.is_none()
-        && reported_by_nodes(&client)
-            .await
-            .context("nothing was changed")?
-            .is_some();
-    let resumed = client.post::<Resumed>(path::RESUME, &request).await;
-    // The holders have floors of their own, also when a running cluster has none to correct.
-    if let Some(holders) = &holders
-        && let Err(CallError::Status {
-            status: StatusCode::CONFLICT,
-            message,
-            ..
-        }) = &resumed
-        && !awaits_resume(&statuses(&client).await?)
-    {
-        if !args.access.print_if_json(&json!({"raised": 0})) {
-            output::line(&format!("the cluster's floors are unchanged: {message}"));
+    let Checked {
+        value: outcome,
+        mut doubts,
+    } = resume(&client, &request).await?;
+    if client.has_threshold_keys() && doubts.is_empty() {
+        doubts.extend(check_holders(&client).await.err());
+    }
+    let exit = doubts::conclude(Exit::Done, &doubts);
+
+    let resumed = match outcome {
+        Outcome::Resumed(resumed) => resumed,
+        Outcome::OnlyHolders(reason) => {
+            if !args.access.print_if_json(&json!({"raised": 0})) {
+                output::line(&format!("the cluster's floors are unchanged: {reason}"));
+            }
+            return Ok(exit);
         }
-        return Ok(correct_holders(holders, request.justified_epoch).await);
-    }
-
-    if misses_holders {
-        output::stderr_line(&format!("the holders keep their floors: {UNMARKED}"));
-    }
-
-    let resumed = resumed?;
-    let exit = match &holders {
-        Some(holders) => correct_holders(holders, request.justified_epoch).await,
-        None if misses_holders => Exit::Partly,
-        None => Exit::Done,
     };
     if args.access.print_if_json(&resumed) {
         return Ok(exit);
@@ -159,71 +142,26 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     Ok(exit)
 }
 
-async fn correct_holders(holders: &Holders<'_>, justified: Option<u64>) -> Exit {
-    let answers = holders.correct_floors(justified).await;
-    if answers.received().any(|it| it.counts.open == 0) {
+/// Looks at what the holders' corrections have achieved.
+async fn check_holders(client: &ClusterClient) -> Result<(), String> {
+    let view = View::take(client, &[]).await.map_err(|it| one_line(&it))?;
+    view.require_holders(view.hosts().len())
+        .map_err(|it| one_line(&it))?;
+    if view.keys().values().any(KeyView::needs_repair) {
         output::stderr_line("a holder without shares signs only after `consigner keys repair`");
     }
 
-    let failures = answers.failures(None);
-    if failures.is_empty() {
-        let census = holders.census(&[], &[]).await;
-        let stuck = census.select(|key| {
-            let mut with_share = key
-                .reports
-                .iter()
-                .flatten()
-                .filter(|it| it.record.share.is_some());
-            with_share.any(|report| is_floor_stuck(report, &key.reports))
-        });
-        if let Some(key) = stuck.first() {
-            output::stderr_line(&format!(
-                "holders still refuse the attestations of {} keys, such as {key}. If the chain has \
-                 stalled, add --beacon-url. If clocks were ahead during an import, upgrade all \
-                 nodes, and repeat the command",
-                stuck.len()
-            ));
-            return Exit::Partly;
-        }
-
-        output::stderr_line("all holders have corrected their floors");
-        return Exit::Done;
-    }
-
-    for failure in failures {
-        output::stderr_line(&format!(
-            "a holder keeps its floors until the command is repeated: {failure}"
+    let stuck = view.select(KeyView::has_stuck_floor);
+    if let Some(key) = stuck.first() {
+        return Err(format!(
+            "holders still refuse the attestations of {} keys, such as {key}. If the chain has \
+             stalled, add --beacon-url. If clocks were ahead during an import, upgrade all \
+             nodes, and repeat the command",
+            stuck.len()
         ));
     }
-    Exit::Partly
-}
-
-/// With shares, no single node is trusted to speak for the others, so every endpoint is asked.
-async fn statuses(client: &ClusterClient) -> Result<Vec<ClusterStatus>, CallError> {
-    let mut statuses = vec![admin::status(client).await?];
-    if client.has_threshold_keys() {
-        let ask = async |url: &String| admin::status(&client.at(url)).await;
-        let answers = join_all(client.endpoints().iter().map(ask)).await;
-        statuses.extend(answers.into_iter().flatten());
-    }
-    Ok(statuses)
-}
-
-fn awaits_resume(statuses: &[ClusterStatus]) -> bool {
-    let reports = statuses.iter().flat_map(ClusterStatus::reports);
-    let mut times = reports.flat_map(|node| &node.description.time);
-    times.any(|time| time.awaits_resume)
-}
-
-/// The keys in the log, and those with which the holders could sign although the log lacks them.
-async fn held_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallError> {
-    let logged = keys::list(client).await?;
-    let mut held = Vec::from_iter(logged.iter().map(|entry| entry.pubkey));
-    if let Some(holders) = client.holders()? {
-        let census = holders.census(&logged, &[]).await;
-        held.extend(census.select(|key| key.standing == Standing::Stray));
-    }
-    Ok(held)
+    output::stderr_line("all holders have corrected their floors");
+    Ok(())
 }
 
 /// A running cluster makes its own keys live, even while a floor refuses their votes. So only for a
@@ -238,12 +176,18 @@ async fn check_live_keys(
         return Ok(());
     }
 
-    let held = held_keys(client).await?;
+    let held = Vec::from_iter(
+        View::take(client, &[])
+            .await?
+            .select(KeyView::may_sign_here),
+    );
     let live = beacons.live_keys(&held).await;
     // A cluster that is only starting may pause before the request reaches it.
-    let statuses = statuses(client).await?;
-    let signs = |status| ClusterHealth::of(status).ready_count() > 0;
-    let is_paused = awaits_resume(&statuses) || !statuses.iter().any(signs);
+    let signs = together::fact(client, |status: &ClusterStatus| {
+        ClusterHealth::of(status).ready_count() > 0
+    })
+    .await?;
+    let is_paused = is_awaited(client).await?.value || !signs.certain().unwrap_or(false);
     let live = match live {
         Err(error) if !is_paused => {
             output::stderr_line(&format!(

@@ -63,8 +63,8 @@ is the disk's write latency; ROUND TRIPS is the latency to each peer; TIMEOUTS i
 timeout for an append or a vote; LEASE is raft.lease. Below the tables are the reasons why a node
 is not ready, and warnings about links and disks.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member
-is not ready, a floor needs `cluster resume`, threshold keys have no holder to spare or are missing
-from the log, the endpoints belong to different clusters, or another cluster with the same keys
+is not ready, a floor needs `cluster resume`, threshold keys have no holder to spare or the hosts
+disagree about them, the endpoints belong to different clusters, or another cluster with the same keys
 runs. With --may-stop: 0 yes, 3 no.";
 
 /// The interval of `--watch` and `--wait`.
@@ -197,13 +197,7 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
 }
 
 fn is_healthy(status: &Status) -> bool {
-    let health = ClusterHealth::of(&status.cluster);
-    health.ready_count() == health.members.len()
-        && health.floor_alert.is_none()
-        && health
-            .other_signer_finding()
-            .is_none_or(|it| it.level < Level::Critical)
-        && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
+    holders::are_nodes_healthy(&status.cluster)
         && status
             .holder_findings
             .iter()

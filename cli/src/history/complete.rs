@@ -6,7 +6,7 @@ use super::maxima::{parse_field, parse_file, parse_root};
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_client::ClusterClient;
-use consigner_client::records::{self, KeySelection};
+use consigner_client::together::history::{self, KeySelection};
 use std::path::Path;
 
 /// What was exported.
@@ -20,6 +20,7 @@ pub(super) struct ExportSummary {
     pub(super) complete_from: Option<String>,
     /// The node that was asked.
     pub(super) node: u64,
+    pub(super) doubts: Vec<String>,
 }
 
 impl ExportSummary {
@@ -43,9 +44,11 @@ pub(super) async fn export(
 ) -> Result<ExportSummary> {
     // All pages must come from one node, because each node has its own outbox.
     let (client, first_page) = client
-        .first_to_answer(async |node| records::recorded(node, "0", None, selection).await)
+        .first_to_answer(async |node| history::page(node, "0", None, selection).await)
         .await?;
 
+    let mut doubts = first_page.doubts;
+    let first_page = first_page.value;
     let root = parse_root(&first_page.interchange)?;
     let mut exporter = Exporter::new(to, root, selection)?;
     let node = first_page.node;
@@ -67,12 +70,16 @@ pub(super) async fn export(
         complete_from = parse_field::<u64>(&page.complete_from_log_index)?.max(complete_from);
         exporter.add_file(parse_file(&page.interchange)?)?;
         let Some(next) = page.next else { break };
-        page = records::recorded(&client, &next, Some(&upto), selection).await?;
+        let next = history::page(&client, &next, Some(&upto), selection).await?;
+        doubts.extend(next.doubts);
+        page = next.value;
     }
 
     // Fetch the minimal export last, so that it covers what was signed while the pages were read.
-    let minimal = records::minimal(&client, selection).await?;
-    exporter.cover_with_minimal(&parse_file(&minimal)?)?;
+    let minimal = history::export(&client, selection).await?;
+    exporter.cover_with_minimal(&parse_file(&minimal.value)?)?;
+    doubts.extend(minimal.doubts);
+    doubts.dedup();
     let totals = exporter.finish()?;
 
     Ok(ExportSummary {
@@ -80,6 +87,7 @@ pub(super) async fn export(
         records: totals.records,
         complete_from: Some(complete_from.to_string()),
         node,
+        doubts,
     })
 }
 

@@ -6,11 +6,12 @@ use super::exporter::WEB3SIGNER_NOTE;
 use super::sink::{CANNOT_WRITE, Sink};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
-use crate::output;
+use crate::{doubts, output};
 use clap::Args;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
-use consigner_client::records::{self, KeySelection};
+use consigner_client::together::Checked;
+use consigner_client::together::history::{self, KeySelection};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -24,7 +25,8 @@ messages at or below them, so that file is all that another signer needs. --comp
 record that the queried node has, or can read from the archive.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 with --complete: the node lacks records from before the
-reported log index (the file has their highest slots and epochs); another node may have them.";
+reported log index (the file has their highest slots and epochs); another node may have them.
+With threshold keys also 3 if the holders, which answer only an operator, do not confirm the file.";
 
 /// `consigner history export`.
 #[derive(Debug, Args)]
@@ -53,9 +55,10 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
         export_minimal(&client, &selection, to).await
     };
 
-    let exit = print_summary(args, &exported?);
+    let exported = exported?;
+    let exit = print_summary(args, &exported);
     super::report_floors(&client, &selection).await;
-    Ok(exit)
+    Ok(doubts::conclude(exit, &exported.doubts))
 }
 
 async fn export_minimal(
@@ -63,7 +66,10 @@ async fn export_minimal(
     selection: &KeySelection,
     to: Option<&Path>,
 ) -> Result<ExportSummary> {
-    let file = records::minimal(client, selection).await?;
+    let Checked {
+        value: file,
+        doubts,
+    } = history::export(client, selection).await?;
 
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {
@@ -73,6 +79,7 @@ async fn export_minimal(
 
     Ok(ExportSummary {
         validators: file.data.len(),
+        doubts,
         ..ExportSummary::default()
     })
 }

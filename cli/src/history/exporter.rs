@@ -10,7 +10,7 @@
 use super::maxima::{Marks, Maxima};
 use super::sink::{CANNOT_WRITE, Sink};
 use consigner_base::error::{Context as _, Result};
-use consigner_client::records::KeySelection;
+use consigner_client::together::history::KeySelection;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::interchange::{
     self, FORMAT_VERSION, Floors, Interchange, adjust_for_other_signers,

@@ -6,10 +6,11 @@ use super::import_report::{count_without_records, exit_code, print_import_report
 use super::web3signer;
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
-use crate::output;
+use crate::{doubts, output};
 use clap::Args;
 use consigner_api::wire::{Data, ImportedHistory};
-use consigner_client::{CallError, ClusterClient, admin};
+use consigner_client::together::{Checked, history};
+use consigner_client::{CallError, ClusterClient};
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use http::StatusCode;
 use std::path::PathBuf;
@@ -24,7 +25,8 @@ Stop the old signer first: the cluster will not know what that signer signs afte
 read. `consigner keys take-over` moves validators out of a Web3Signer that keeps running.
 
 Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (each item
-reported), no record was found, or a key was used by two signers.";
+reported), no record was found, a key was used by two signers, or too few holders of threshold keys
+have taken the history.";
 
 /// The largest file that is sent unreduced; a node accepts 256 MiB.
 const SENT_BYTES_MAX: usize = 200 << 20;
@@ -67,7 +69,10 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     }
 
     let file = read_histories(&args.from)?;
-    let mut report = upload(&client, &file, args.allow_future).await?;
+    let Checked {
+        value: mut report,
+        doubts,
+    } = upload(&client, &file, args.allow_future).await?;
     add_unusable_root_warnings(&mut report, &file);
 
     if !args.access.print_if_json(&report) {
@@ -87,7 +92,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
         ));
     }
 
-    Ok(exit_code(&report))
+    Ok(doubts::conclude(exit_code(&report), &doubts))
 }
 
 /// Sends the file, or its reduced form if it is too large for the node.
@@ -95,10 +100,10 @@ async fn upload(
     client: &ClusterClient,
     file: &Interchange,
     allow_future: bool,
-) -> Result<Data<ImportedHistory>, CallError> {
+) -> Result<Checked<Data<ImportedHistory>>, CallError> {
     let text = file.to_json();
     if text.len() <= SENT_BYTES_MAX {
-        match admin::import(client, text.into(), allow_future).await {
+        match history::import(client, text.into(), allow_future).await {
             Err(CallError::Status {
                 status: StatusCode::PAYLOAD_TOO_LARGE,
                 ..
@@ -107,7 +112,7 @@ async fn upload(
         }
     }
 
-    admin::import(client, reduced_text(file).into(), allow_future).await
+    history::import(client, reduced_text(file).into(), allow_future).await
 }
 
 /// The records that a node would keep.

@@ -2,14 +2,16 @@
 //! on a live cluster.
 
 use super::chosen::KeysArgs;
-use super::watermark_report::{format_high_watermark, mark_cells, print_marks, print_raised};
+use super::watermark_report::{
+    format_high_watermark, mark_cells, note_limit_of_high_watermark, print_marks, print_raised,
+};
 use crate::access::AccessArgs;
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, usage};
-use crate::output;
+use crate::{doubts, output};
 use clap::{Args, Subcommand};
-use consigner_api::wire::{HighMark, HighWatermarkChanged, Marks, Raised};
-use consigner_client::records;
+use consigner_api::wire::{HighMark, Marks, Raised};
+use consigner_client::together::{Checked, history};
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir cluster
@@ -21,7 +23,7 @@ Each validator has low watermarks: it signs no block at or below the slot, and n
 at or below the target epoch. Low watermarks are never lowered.
 The high watermark applies to all validators: nothing at or above it is signed until it is cleared.
 
-Exit codes: 0 done, 1 failed, 2 usage, 3 some validators failed.";
+Exit codes: 0 done, 1 failed, 2 usage, 3 some validators failed, or the hosts of threshold keys do not confirm the result.";
 
 /// `consigner history watermark`.
 #[derive(Debug, Args)]
@@ -132,12 +134,15 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
 
 async fn show(args: &ShowArgs) -> CommandResult {
     let selection = args.keys.selection().map_err(usage)?;
-    let watermarks = records::watermarks(&args.access.admin_client()?, &selection).await?;
+    let Checked {
+        value: watermarks,
+        doubts,
+    } = history::watermarks(&args.access.admin_client()?, &selection).await?;
 
     if !args.access.print_if_json(&watermarks) {
         print_marks(&watermarks);
     }
-    Ok(Exit::Done)
+    Ok(doubts::conclude(Exit::Done, &doubts))
 }
 
 async fn raise(args: &RaiseArgs) -> CommandResult {
@@ -158,26 +163,34 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
 
     // A dry run first, to tell the operator how many validators are affected.
     let mut result =
-        records::raise(&client, &new_marks, &selection, true, args.allow_future).await?;
+        history::raise(&client, &new_marks, &selection, true, args.allow_future).await?;
     if !args.confirm.dry_run {
         confirm_raise(&result, &new_marks, args.confirm.yes)?;
-        result = records::raise(&client, &new_marks, &selection, false, args.allow_future).await?;
+        result = history::raise(&client, &new_marks, &selection, false, args.allow_future).await?;
     }
 
+    let Checked {
+        value: result,
+        doubts,
+    } = result;
     if !args.access.print_if_json(&result) {
         print_raised(&result);
     }
-    Ok(exit_code(&result))
+    Ok(doubts::conclude(exit_code(&result), &doubts))
 }
 
 /// Asks the operator to confirm `plan`, the result of a dry run, unless it raises nothing.
-fn confirm_raise(plan: &Raised, new_marks: &Marks, yes: bool) -> CommandResult<()> {
+fn confirm_raise(plan: &Checked<Raised>, new_marks: &Marks, yes: bool) -> CommandResult<()> {
+    let Checked {
+        value: plan,
+        doubts,
+    } = plan;
     let affected = plan
         .data
         .iter()
         .filter(|validator| validator.status == "raised")
         .count();
-    if affected == 0 {
+    if affected == 0 && doubts.is_empty() {
         return Ok(());
     }
 
@@ -216,13 +229,13 @@ async fn change_high_watermark(
 ) -> CommandResult {
     let client = access.admin_client()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
-    let mut change: HighWatermarkChanged =
-        records::set_high_watermark(&client, new_limit, true).await?;
+    let mut change = history::set_high_watermark(&client, new_limit, true).await?;
 
     if !confirm.dry_run {
-        let before = format_high_watermark(change.before.as_ref());
+        let before = format_high_watermark(change.value.before.as_ref());
         let question = match new_limit {
             Some(new_limit) => {
+                note_limit_of_high_watermark(&client);
                 format!(
                     "No validator would sign anything at or above {} (current high watermark: {before}).",
                     format_high_watermark(Some(new_limit))
@@ -233,9 +246,13 @@ async fn change_high_watermark(
             ),
         };
         require_confirmation(confirm.yes, &question)?;
-        change = records::set_high_watermark(&client, new_limit, false).await?;
+        change = history::set_high_watermark(&client, new_limit, false).await?;
     }
 
+    let Checked {
+        value: change,
+        doubts,
+    } = change;
     if !access.print_if_json(&change) {
         let before = format_high_watermark(change.before.as_ref());
         let after = format_high_watermark(change.after.as_ref());
@@ -246,7 +263,7 @@ async fn change_high_watermark(
         };
         output::line(&format!("high watermark: {before} -> {after}{note}"));
     }
-    Ok(Exit::Done)
+    Ok(doubts::conclude(Exit::Done, &doubts))
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use consigner_api::wire::{
     HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
 };
 use consigner_client::ClusterClient;
-use consigner_client::records;
-use consigner_client::records::KeySelection;
+use consigner_client::together::history::{self, KeySelection};
 use std::collections::BTreeMap;
 
 pub(super) fn print_marks(watermarks: &Watermarks) {
@@ -63,8 +62,17 @@ pub(crate) fn floor_note(validators: usize, when: &str) -> String {
 /// Prints a note about any floors included in an export. Failures are ignored, because the export
 /// is complete without the note.
 pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelection) {
-    if let Ok(watermarks) = records::watermarks(client, selection).await {
-        floor_notes(&watermarks).for_each(|note| output::stderr_line(&note));
+    if let Ok(watermarks) = history::watermarks(client, selection).await {
+        floor_notes(&watermarks.value).for_each(|note| output::stderr_line(&note));
+    }
+}
+
+pub(super) fn note_limit_of_high_watermark(client: &ClusterClient) {
+    if client.has_threshold_keys() {
+        output::stderr_line(
+            "warning: only the log has a high watermark, so it stops no intruder. Run `consigner keys \
+             delete` before a key signs elsewhere",
+        );
     }
 }
 

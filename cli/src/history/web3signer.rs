@@ -8,16 +8,17 @@
 //! only on request, because operators often set it just to stop Web3Signer.
 
 use super::import_report::{exit_code, print_import_report};
+use super::watermark_report::note_limit_of_high_watermark;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
-use crate::output;
+use crate::{doubts, output};
 use clap::Args;
 use consigner_api::wire::{Data, HighMark, ImportedHistory};
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
 use consigner_client::ClusterClient;
-use consigner_client::admin;
-use consigner_client::records::{self, KeySelection};
+use consigner_client::together::Checked;
+use consigner_client::together::history::{self, KeySelection};
 use consigner_node::archive::list_first_keys;
 use consigner_node::files;
 use consigner_postgres::web3signer::{
@@ -132,17 +133,25 @@ pub(super) async fn main(
         output::stderr_line(&format!("WARNING: {warning}"));
     }
 
-    let report = import(client, &records).await?;
+    let Checked {
+        value: report,
+        doubts,
+    } = import(client, &records).await?;
     let adopted_limit = match records.high_watermark {
         Some(limit) => Some(adopt_high_watermark(client, limit, adoption_requested).await),
         None => None,
     };
 
     print_result(access, &report, adopted_limit.as_ref(), &warnings);
-    Ok(match (exit_code(&report), &adopted_limit) {
-        (Exit::Done, Some(Err(_))) => Exit::Partly,
-        (exit, _) => exit,
-    })
+    Ok(
+        match (
+            doubts::conclude(exit_code(&report), &doubts),
+            &adopted_limit,
+        ) {
+            (Exit::Done, Some(Err(_))) => Exit::Partly,
+            (exit, _) => exit,
+        },
+    )
 }
 
 /// Signs that the database lacks signatures, or that its keys still sign elsewhere.
@@ -227,18 +236,22 @@ pub(crate) fn describe_validators(keys: &[PublicKey]) -> String {
 ///
 /// Uses the same API call as a file import, so that authorization, auditing and the check of the
 /// genesis validators root are the same.
-async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<ImportedHistory>> {
-    let mut report = match &records.genesis_validators_root {
+async fn import(
+    client: &ClusterClient,
+    records: &SignerRecords,
+) -> Result<Checked<Data<ImportedHistory>>> {
+    let mut checked = match &records.genesis_validators_root {
         Some(root) => {
             let histories = records
                 .validators
                 .iter()
                 .filter_map(|validator| validator.history.clone());
             let text = Interchange::minimal(*root, histories).to_json();
-            admin::import(client, text.into(), false).await?
+            history::import(client, text.into(), false).await?
         }
-        None => Data::default(),
+        None => Checked::sure(Data::default()),
     };
+    let report = &mut checked.value;
 
     // The node saw only each validator's maxima, so report the database's record counts instead.
     // Errors and warnings about two signers are kept.
@@ -277,7 +290,7 @@ async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<
         report.data.push(not_imported("-", "error", reason));
     }
 
-    Ok(report)
+    Ok(checked)
 }
 
 /// The result for a validator that was not sent to the cluster.
@@ -297,7 +310,9 @@ async fn adopt_high_watermark(
     mut limit: HighWatermark,
     adoption_requested: bool,
 ) -> Result<HighMark> {
-    let watermarks = records::watermarks(client, &KeySelection::All).await?;
+    let watermarks = history::watermarks(client, &KeySelection::All)
+        .await?
+        .certain()?;
     let current = watermarks.high_watermark;
 
     if let Some(current) = &current {
@@ -322,7 +337,10 @@ async fn adopt_high_watermark(
         );
     }
 
-    records::set_high_watermark(client, Some(&wanted), false).await?;
+    note_limit_of_high_watermark(client);
+    history::set_high_watermark(client, Some(&wanted), false)
+        .await?
+        .certain()?;
     Ok(wanted)
 }
 

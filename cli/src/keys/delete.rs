@@ -10,7 +10,7 @@ use consigner_api::wire::{Deletion, KeyStatus};
 use consigner_base::durable;
 use consigner_base::error::Context as _;
 use consigner_client::keys;
-use consigner_client::records::KeySelection;
+use consigner_client::together::history::KeySelection;
 use consigner_rules::PublicKey;
 use serde_json::json;
 use std::path::PathBuf;

@@ -6,7 +6,6 @@
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
-use crate::holders::reported_by_nodes;
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
@@ -14,6 +13,7 @@ use clap::builder::PossibleValuesParser;
 use consigner_api::wire::{DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use consigner_base::bail;
 use consigner_base::error::{Result, one_line};
+use consigner_client::together::{View, reported_by_nodes};
 use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, members, retry};
 use consigner_node::config::keys::TABLE;
 use serde::Serialize;
@@ -220,15 +220,14 @@ async fn rewrap_shares(
         }
     }
 
-    let logged = retry(args.patience, CallError::is_transient, || {
-        keys::list(client)
-    })
-    .await?;
-    let census = holders.census(&logged, &[]).await;
-    for dispute in census.describe_disputes() {
+    let view = retry(args.patience, CallError::is_transient, || {
+        View::take(client, &[])
+    });
+    for dispute in view.await?.describe_disputes() {
         output::stderr_line(&format!("warning: {dispute}"));
     }
-    let answers = census.holders.all()?;
+    let answers = holders.inspect(&[], false).await;
+    let answers = answers.all()?;
     for (member, _) in views {
         if answers.iter().all(|answer| answer.node != *member) {
             bail!(

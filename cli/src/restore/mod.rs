@@ -15,6 +15,7 @@ use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_raft::restore::Source;
 use consigner_rules::PublicKey;
+use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
 use report::Terminal;
 use std::ffi::OsString;
@@ -150,9 +151,12 @@ impl RestoreArgs {
         let told_before = record.told.clone();
         self.lasting.tell(&mut record.told)?;
         let needs_sources = goal.is_restore_unfinished && !self.go_back;
-        let backup = needs_sources
-            .then(|| self.read_sources(&record.told))
-            .transpose();
+        let (backup, histories) = if needs_sources {
+            self.read_sources(&record.told)
+                .map_err(|error| failed(format!("{error}\nNothing was changed")))?
+        } else {
+            (None, Vec::new())
+        };
 
         let mut resume_flags = self.passed_on(|flag| RESUME_FLAGS.contains(&flag));
         resume_flags.extend(self.allow_future.then(|| "--allow-future".into()));
@@ -174,9 +178,8 @@ impl RestoreArgs {
             former_hosts: directory.former_hosts(),
             record,
             told_before,
-            backup: backup
-                .map_err(|error| failed(format!("{error}\nNothing was changed")))?
-                .flatten(),
+            backup,
+            histories,
             switched_off: self.switched_off.iter().cloned().collect(),
             allow_future: self.allow_future,
             resume_flags,
@@ -224,18 +227,26 @@ impl RestoreArgs {
         words
     }
 
-    fn read_sources(&self, told: &Told) -> Result<Option<Backup>> {
+    fn read_sources(&self, told: &Told) -> Result<(Option<Backup>, Vec<Interchange>)> {
         const IF_REMEMBERED: &str =
             "If an earlier attempt has named that file, put it back, or add";
         if let Some(Err(error)) = told.policy.as_deref().map(policy::read) {
             bail!("{error}. {IF_REMEMBERED} --forget policy");
         }
+        let mut histories = Vec::new();
         for path in &told.interchanges {
-            if let Err(error) = history::read_histories(std::slice::from_ref(path)) {
-                bail!("{error}. {IF_REMEMBERED} --forget interchange");
+            match history::read_histories(std::slice::from_ref(path)) {
+                Ok(file) => histories.push(Interchange::minimal(
+                    *file.genesis_validators_root(),
+                    file.reduce(),
+                )),
+                Err(error) => bail!("{error}. {IF_REMEMBERED} --forget interchange"),
             }
         }
+        Ok((self.read_backup()?, histories))
+    }
 
+    fn read_backup(&self) -> Result<Option<Backup>> {
         let Some((file, passphrase_file)) = self.backup.clone().zip(self.passphrase_file.clone())
         else {
             return Ok(None);

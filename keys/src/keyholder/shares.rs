@@ -6,7 +6,7 @@ use crate::sign_queue::SignPriority;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::{ClusterId, HolderId};
-use consigner_rules::slashing::History;
+use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
 use consigner_rules::threshold::limits::Forbidden;
 use consigner_rules::threshold::{ShareId, Stop};
@@ -105,6 +105,10 @@ pub enum Order {
         at_ms: u64,
         justified: Option<Epoch>,
     },
+    /// Merge these histories into the watermarks, with or without a share. Unknown to 0.4.0.
+    Raise { histories: Vec<HistoryImport> },
+    /// See [`Record::raise_floor`]. Applies to all validators. Unknown to 0.4.0.
+    RaiseFloors { floor: Floor },
 }
 
 impl Order {
@@ -115,7 +119,8 @@ impl Order {
             Self::Inspect { keys, .. } => keys.clone(),
             Self::Stop { keys, .. } => keys.iter().map(|(key, _)| *key).collect(),
             Self::Accept { shares, .. } => shares.iter().map(|(it, _)| it.public_key).collect(),
-            Self::CorrectFloors { .. } => Vec::new(),
+            Self::Raise { histories } => histories.iter().map(|it| it.public_key).collect(),
+            Self::CorrectFloors { .. } | Self::RaiseFloors { .. } => Vec::new(),
         }
     }
 }

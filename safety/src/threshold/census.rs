@@ -3,13 +3,12 @@
 //!
 //! A doubt counts both ways: the key is not reported as absent, and no repair deals it.
 
+use super::agreement::WITNESSES;
 use super::command::{Report, has_enough_holders};
 use super::{HolderSet, Stop, threshold};
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
+use crate::slashing::FloorCause;
 use crate::timeline::operator::is_long_ago;
-
-/// Among this many holders, one is honest.
-const WITNESSES: usize = 2;
 
 /// Where a key stands with the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -32,7 +31,7 @@ impl Standing {
     /// `reports` has an entry for each listed holder.
     pub fn of(reports: &[Option<Report>], is_logged: bool) -> Self {
         if is_logged {
-            return if knows_of_deletion(reports) {
+            return if deletions(reports) > 0 {
                 Self::PartlyDeleted
             } else if is_confirmed(reports) {
                 Self::Held
@@ -91,13 +90,11 @@ pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -
 
 /// (l) The deletion of which the holder at this position is to be told.
 ///
-/// A holder without a record has no share to lose, so one witness is enough: it may be the last. Any
-/// other holder gets only an order that the operator has really given.
+/// That takes two witnesses, because no order removes a record. A holder that has a record gets
+/// only the very order that they have followed.
 pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<Stop> {
     let Some(last) = &reports[position].as_ref()?.record.last_stop else {
-        let has_share = |report: &Report| report.record.share.is_some();
-        let is_credible = knows_of_deletion(reports) && !are_enough(reports, has_share);
-        return is_credible.then_some(Stop::EARLIER_DELETION);
+        return (deletions(reports) >= WITNESSES).then_some(Stop::EARLIER_DELETION);
     };
 
     let stops = || {
@@ -112,6 +109,12 @@ pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<St
             && stops().filter(|it| it == stop).count() >= WITNESSES
     });
     missed.filter(|_| last.next.is_some()).cloned()
+}
+
+/// (l) Whether a deletion has a single witness. That one may lie, or may be the last who knows, so a
+/// repair fails until the operator has deleted the key or replaced that host.
+pub fn is_unconfirmed_deletion(reports: &[Option<Report>]) -> bool {
+    (1..WITNESSES).contains(&deletions(reports))
 }
 
 /// Whether these very holders can sign with the key, or could in the epochs that beacon nodes report
@@ -164,6 +167,10 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     let (Some(floor), Some(clock)) = (report.record.floor, holder.clock) else {
         return false;
     };
+    let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
+    let lower = floors.filter(|it| !it.marks.reaches(&floor.marks));
+    // The operator has chosen that epoch, unless this holder has missed a correction.
+    let is_wanted = floor.cause == FloorCause::Resume && lower.count() < WITNESSES;
     let floor = floor.marks;
     let latest = holder.import_floor(holder.now_ms.saturating_add(CLOCKS_APART_MAX_MS));
 
@@ -176,13 +183,8 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
             && vote.max_source < floor.source
             && !is_long_ago(clock, vote.max_target, holder.now_ms)
     });
-    floor.target > latest.unwrap_or_default().target || refused.count() >= WITNESSES
-}
-
-/// The answer on which two hosts agree, given one from each.
-pub fn confirmed<T: Copy + PartialEq>(answers: &[T]) -> Option<T> {
-    let is_shared = |answer: &T| answers.iter().filter(|it| *it == answer).count() >= WITNESSES;
-    answers.iter().copied().find(is_shared)
+    let is_ahead = floor.target > latest.unwrap_or_default().target;
+    (is_ahead && !is_wanted) || refused.count() >= WITNESSES
 }
 
 /// For each holder whose last order was an import, the holders of that import. Its share may be
@@ -207,9 +209,10 @@ fn is_confirmed(reports: &[Option<Report>]) -> bool {
     dealt >= WITNESSES && (dealt == claims(reports).count() || dealt >= threshold(reports.len()))
 }
 
-fn knows_of_deletion(reports: &[Option<Report>]) -> bool {
-    let mut reports = reports.iter().flatten();
-    reports.any(|report| report.record.deleted_at_ms().is_some())
+/// How many holders say that the key was deleted.
+fn deletions(reports: &[Option<Report>]) -> usize {
+    let reports = reports.iter().flatten();
+    reports.filter_map(|it| it.record.deleted_at_ms()).count()
 }
 
 /// Whether the holders that match are a threshold of one import.

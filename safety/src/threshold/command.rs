@@ -3,6 +3,7 @@
 //!
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
+use super::agreement::{WITNESSES, reached};
 use super::holder::{Holder, Record};
 use super::{HolderSet, threshold};
 use crate::primitives::{Epoch, HolderId, PublicKey, Slot};
@@ -58,7 +59,9 @@ pub fn has_enough_holders(reports: &[Option<Report>]) -> bool {
             .filter_map(|it| it.record.last_stop.as_ref()?.share_of(it.holder.id))
     };
     shares().any(|share| {
-        shares().filter(|it| it.dealing == share.dealing).count() >= threshold(share.holders.into())
+        let alike =
+            shares().filter(|it| (it.dealing, it.holders) == (share.dealing, share.holders));
+        alike.count() >= threshold(share.holders.into())
     })
 }
 
@@ -96,24 +99,15 @@ pub fn is_timely(reports: &[Option<Report>], history: &HistoryImport) -> bool {
             .unwrap_or_default();
         holder.clock.is_none() || limit.max(highest_marks(history)) == limit
     };
-    reports.iter().flatten().filter(vouches).count() >= 2
+    reports.iter().flatten().filter(vouches).count() >= WITNESSES
 }
 
 /// The highest block slot and vote target that two holders have reached, so that an honest one has.
 pub fn confirmed_marks(reports: &[Option<Report>]) -> (Option<Slot>, Option<Epoch>) {
-    let second_highest = |mark: fn(&History) -> Option<u64>| {
-        let mut marks = Vec::from_iter(
-            reports
-                .iter()
-                .flatten()
-                .filter_map(|it| mark(&it.watermarks)),
-        );
-        marks.sort_unstable();
-        marks.into_iter().nth_back(1)
-    };
+    let watermarks = || reports.iter().flatten().map(|it| it.watermarks);
     (
-        second_highest(|it| Some(it.block?.max_slot)),
-        second_highest(|it| Some(it.attestation?.max_target)),
+        reached(watermarks().filter_map(|it| Some(it.block?.max_slot))),
+        reached(watermarks().filter_map(|it| Some(it.attestation?.max_target))),
     )
 }
 
@@ -174,7 +168,13 @@ pub fn check_deletion(
 /// Whether two holders have had a share, so that the log cannot hide what the key has signed.
 pub fn has_witnesses(reports: &[Option<Report>]) -> bool {
     let records = reports.iter().flatten().map(|report| &report.record);
-    records.filter(|it| it.accepted_as.is_some()).count() >= 2
+    records.filter(|it| it.accepted_as.is_some()).count() >= WITNESSES
+}
+
+/// Whether two holders have a floor or a watermark of the key. One could make up a history.
+pub fn has_confirmed_history(reports: &[Option<Report>]) -> bool {
+    let has_some = |it: &&Report| it.record.floor.is_some() || it.watermarks != History::default();
+    reports.iter().flatten().filter(has_some).count() >= WITNESSES
 }
 
 /// What to export instead of the holders' `history` if they are too new to check the log's, as after

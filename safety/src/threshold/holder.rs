@@ -89,6 +89,11 @@ impl Record {
         self.share.filter(|_| self.accepted_as == Some(holder))
     }
 
+    /// Whether this holder has been dealt the key, even if its share is sealed or being replaced.
+    pub fn is_held_by(&self, holder: HolderId) -> bool {
+        self.accepted_as == Some(holder) && self.imported_among().is_some()
+    }
+
     /// The time of the last order, if that was a deletion.
     pub fn deleted_at_ms(&self) -> Option<u64> {
         let last = self.last_stop.as_ref()?;
@@ -174,23 +179,38 @@ impl Record {
             return Ok(());
         }
 
-        // (e) Others may have signed within a recent step, even if no watermark rises.
-        watermarks.merge(merged);
-        recent.forget(&merged.public_key);
+        merge_history(watermarks, recent, merged);
 
-        // The earlier floor belongs to an earlier moment, unless it came from a wrong clock.
+        // Any other earlier floor belongs to an earlier moment, or came from a wrong clock.
+        let resumed = self.floor.filter(|it| it.cause == FloorCause::Resume);
         self.floor = holder.import_floor(order.at_ms).map(|marks| {
             let floor = ActiveFloor {
                 marks,
                 cause: FloorCause::NewKey,
                 set_at_ms: holder.now_ms,
             };
-            floor.corrected(marks, justified)
+            let floor = resumed
+                .filter(|it| !marks.reaches(&it.marks))
+                .unwrap_or(floor);
+            floor.corrected(floor.marks, justified)
         });
         self.sets = order.next.iter().cloned().collect();
         self.share = Some(share);
         self.accepted_as = Some(holder.id);
         Ok(())
+    }
+
+    /// Takes the floor of `cluster resume`, unless its own lasts as long.
+    pub fn raise_floor(&mut self, holder: &Holder, marks: Floor) {
+        if !self.is_held_by(holder.id) || self.floor.is_some_and(|it| it.marks.reaches(&marks)) {
+            return;
+        }
+        let floor = ActiveFloor {
+            marks,
+            cause: FloorCause::Resume,
+            set_at_ms: holder.now_ms,
+        };
+        self.floor = Some(floor.max(self.floor));
     }
 
     /// Lowers a floor and the time of the last order if they came from a wrong clock, and makes
@@ -230,4 +250,11 @@ impl Record {
             .as_ref()
             .is_none_or(|last| last.at_ms < at_ms)
     }
+}
+
+/// (e) Takes in what others have signed. They may have signed within a recent step, even if no
+/// watermark rises.
+pub fn merge_history(watermarks: &mut History, recent: &mut RecentSteps, history: &HistoryImport) {
+    watermarks.merge(history);
+    recent.forget(&history.public_key);
 }

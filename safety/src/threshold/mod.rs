@@ -1,14 +1,17 @@
 //! Threshold keys: each *holder* has one share of a validator's key, and signs by its own records.
 //!
-//! Nothing here trusts the log, because any member can propose any command. The letters (a) to (l)
+//! Nothing here trusts the log, because any member can propose any command. The letters (a) to (m)
 //! are the rules of docs/internals/threshold.md.
 
+pub mod agreement;
 pub mod census;
 pub mod command;
 pub mod holder;
 pub mod limits;
+pub mod protection;
 #[cfg(test)]
 mod tests;
+pub mod view;
 
 use crate::primitives::{HolderId, OrderId};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Listings, repairs, renewed holders and exports, while the log lies.
 
 use crate::scenario::{Forgery, Kind, Lists, Plan, Rule, Scenario};
-use crate::search::{ADDS_NO_KEY, NEVER_TWO, SIGNS_AGAIN, STAYS_OUT};
+use crate::search::{ADDS_NO_KEY, INVENTS_NOTHING, NEVER_TWO, SIGNS_AGAIN, STAYS_OUT};
 use crate::world::Group;
 use crate::{
     ANY_OF_FIVE, COMING_BACK, DELETE, FOUR, IMPORT, IMPORT_AFTER_LOSS, ONE_REPLACED, TAKE_IN,
@@ -74,6 +74,18 @@ const EXPORT: Scenario = Scenario {
     ..COMING_BACK
 };
 
+/// The command that brings the history may have another list than the import.
+const LATE_HISTORY: Scenario = Scenario {
+    plans: &[IMPORT.atomic(), Plan::new(Kind::Raise).with_history()],
+    lists: ANY_OF_FIVE,
+    ..TWO_IMPORTS
+};
+
+#[test]
+fn a_history_that_the_holders_have_taken_needs_no_log() {
+    LATE_HISTORY.one_by_one().keeps(&[NEVER_TWO]);
+}
+
 #[test]
 fn a_key_that_is_not_listed_cannot_sign() {
     RETIRING.holds();
@@ -144,6 +156,9 @@ fn every_rule_against_the_log_is_needed() {
         (Rule::ShareBeforeDeletionIsVoid, DEAD_RETURN, ADDS_NO_KEY),
         (Rule::AwaitedKeyNeedsThreshold, DEAD_RETURN, ADDS_NO_KEY),
         (Rule::DeletionIsPassedOn, RENEWAL, STAYS_OUT),
+        (Rule::DeletionNeedsWitnesses, RETIRING, INVENTS_NOTHING),
+        (Rule::HistoryReachesHolders, LATE_HISTORY, NEVER_TWO),
+        (Rule::HistoryReachesEverySet, LATE_HISTORY, NEVER_TWO),
         (Rule::LogOnlyRaisesExport, EXPORT, NEVER_TWO),
         (
             Rule::LogOnlyRaisesExport,

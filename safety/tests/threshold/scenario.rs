@@ -47,6 +47,12 @@ pub enum Rule {
     AwaitedKeyNeedsThreshold,
     /// (l)
     DeletionIsPassedOn,
+    /// (l)
+    DeletionNeedsWitnesses,
+    /// (m)
+    HistoryReachesHolders,
+    /// (m)
+    HistoryReachesEverySet,
     LogOnlyRaisesExport,
     LoggedRecordIsTimely,
     Redating,
@@ -80,6 +86,9 @@ pub enum Kind {
     List,
     /// Succeeds if it deals the key, or skips it as not here.
     Repair,
+    /// Brings the history of another signer, which has run beside the idle cluster. The operator stops
+    /// that signer first, and lets clients ask the cluster once the command has succeeded.
+    Raise,
 }
 
 /// The record with which the log answers a deletion.
@@ -209,7 +218,7 @@ pub struct Scenario {
     /// How far all clocks are ahead until the first correction, including those of the commands.
     pub all_ahead_ms: u64,
     pub forgery: Forgery,
-    /// Whether the liar invents a deletion, of which a new holder may then be told at any time.
+    /// Whether the liar claims a deletion, which a command may pass on at any later time.
     pub invents_deletion: bool,
     /// Whether the liar invents watermarks, floors and clocks. It can always hide them.
     pub lies_about_time: bool,

@@ -9,6 +9,7 @@ pub const SIGNS_AGAIN: &str = "a repeated import signs again";
 pub const SKIPS_RIGHTLY: &str = "an import skips only a key that was dealt to its list";
 pub const STAYS_OUT: &str = "a key that is said not to be here cannot sign here";
 pub const ADDS_NO_KEY: &str = "a repair adds no key";
+pub const INVENTS_NOTHING: &str = "only the operator deletes a key at an honest holder";
 pub const RESUMES: &str = "after a correction, the key signs and can be deleted";
 /// Without this, a scenario in which every command is refused would pass.
 const GETS_THROUGH: &str = "a message is signed and the last command succeeds";
@@ -53,6 +54,9 @@ impl Model for Search {
             }),
             Property::<Self>::always(STAYS_OUT, |_, world| world.stays_out()),
             Property::<Self>::always(ADDS_NO_KEY, |_, world| !world.has_repair_added_key()),
+            Property::<Self>::always(INVENTS_NOTHING, |search, world| {
+                !world.has_invented_deletion(&search.scenario)
+            }),
             Property::<Self>::always(RESUMES, |search, world| {
                 world.clone().resumes(&search.scenario)
             }),
@@ -71,6 +75,7 @@ impl Scenario {
             SKIPS_RIGHTLY,
             STAYS_OUT,
             ADDS_NO_KEY,
+            INVENTS_NOTHING,
         ]);
     }
 

@@ -2,24 +2,24 @@
 //! stopped first, and their watermarks join the exported history.
 
 use super::census::stop_order;
-use super::{Holders, key_error, new_stop, refusal};
-use crate::{CallError, keys, retry};
-use consigner_api::wire::{DeleteKeys, Deletion, HOLDERS_STOPPED, KeyStatus, path};
+use super::nodes::LoggedKeys;
+use super::{Holders, key_error, new_stop, parse_history, refusal};
+use crate::{CallError, ClusterClient, keys, retry};
+use consigner_api::wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::threshold::census::{Standing, confirmed};
+use consigner_rules::threshold::census::Standing;
 use consigner_rules::threshold::command::{
-    Report, check_deletion, has_witnesses, history_without_witnesses, is_timely, merge_logged,
+    Report, check_deletion, has_confirmed_history, has_witnesses, history_without_witnesses,
+    is_timely, merge_logged,
 };
-use consigner_rules::threshold::threshold;
 use consigner_rules::{HistoryImport, PublicKey, Root};
-use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Outlasts an election.
-const ROOT_PATIENCE: Duration = Duration::from_secs(15);
+const LOG_PATIENCE: Duration = Duration::from_secs(15);
 
 const IN_FUTURE: &str =
     "the history lies in the future, so the next signer will not sign until then";
@@ -27,7 +27,7 @@ const IN_FUTURE: &str =
 const NOT_HELD: &str = "the holders did not have this key. Unless it was whole, or its deletion was \
      interrupted, it may have another signer already";
 
-const NO_HISTORY: &str = "only one node says that this key has no history. If it signed here before a restore, \
+const NO_HISTORY: &str = "only the log says that this key has no history. If it signed here before a restore, \
      pass --old-holders-stopped and a new file, and give that history to the next signer";
 
 /// A key that can no longer sign.
@@ -38,25 +38,33 @@ struct Stopped {
     reports: Vec<Option<Report>>,
     /// Whether the holders had the key until this command.
     was_held: bool,
+    /// Whether the operator says that other holders came before these.
+    is_after_loss: bool,
     /// The log's record, if the holders cannot account for it.
     untimely: Option<HistoryImport>,
+}
+
+/// What two nodes say of a deletion.
+struct LoggedDeletion {
+    root: Root,
+    histories: BTreeMap<PublicKey, HistoryImport>,
+    errors: BTreeMap<PublicKey, String>,
 }
 
 impl Holders<'_> {
     /// See [`keys::delete`].
     pub(crate) async fn delete(&self, keys: &[PublicKey]) -> Result<Deletion, CallError> {
         if keys.is_empty() {
-            self.inspect(&[], false)
-                .await
-                .at_least(threshold(self.listed.len()))?;
+            self.inspect(&[], false).await.enough()?;
         }
 
         let mut outcomes = self.stop_for_deletion(keys).await?;
-        let stopped = Vec::from_iter(keys.iter().filter(|key| outcomes[key].is_ok()).copied());
-        let whole = self.whole_keys(&outcomes).await;
-        let path = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
-        let logged = keys::delete_from_log(self.cluster, &path, &stopped).await;
-        let logged = logged.map_err(|error| CallError::Holders {
+        let stopped = Vec::from_iter(outcomes.keys().filter(|key| outcomes[key].is_ok()).copied());
+        let listed = self.listed_before(&outcomes).await;
+        let logged = retry(LOG_PATIENCE, CallError::is_transient, || {
+            self.delete_from_log(&stopped)
+        });
+        let mut logged = logged.await.map_err(|error| CallError::Holders {
             reason: format!(
                 "the holders have stopped {} keys, but the cluster has not given their history; \
                  repeat the command: {}",
@@ -66,84 +74,79 @@ impl Holders<'_> {
             is_transient: error.is_transient(),
         })?;
 
-        let file = Interchange::parse(&logged.slashing_protection)
-            .map_err(|error| refusal(one_line(&error)))?;
-        let logged_histories = file.reduce();
-        let in_file = BTreeSet::from_iter(logged_histories.iter().map(|it| it.public_key));
-        for (key, answer) in stopped.iter().zip(&logged.data) {
-            // A lying node can answer `not_found`, and still put an old record into the file.
-            let is_logged = answer.status != "not_found" || in_file.contains(key);
-            if let Some(Ok(stopped)) = outcomes.get_mut(key)
-                && !whole.contains(key)
-                && let Some(history) =
-                    history_without_witnesses(&stopped.reports, &stopped.history, is_logged)
-            {
-                stopped.history = history;
-            }
-        }
-        for history in logged_histories {
-            if let Some(Ok(stopped)) = outcomes.get_mut(&history.public_key) {
-                stopped.merge(history);
-            }
+        let mut statuses = BTreeMap::new();
+        for (key, outcome) in &mut outcomes {
+            let status = match (outcome, logged.errors.remove(key)) {
+                (Err(reason), _) => key_error(key, reason.clone()),
+                (Ok(_), Some(reason)) => key_error(key, reason),
+                (Ok(stopped), None) => stopped.conclude(&listed, logged.histories.remove(key)),
+            };
+            statuses.insert(*key, status);
         }
 
-        let mut answers = logged.data.into_iter();
-        let data = keys
-            .iter()
-            .filter_map(|key| match &outcomes[key] {
-                Ok(stopped) => Some(stopped.amend(answers.next()?)),
-                Err(reason) => Some(key_error(key, reason.clone())),
-            })
-            .collect();
-
-        let histories = outcomes
-            .into_values()
-            .flatten()
-            .filter(Stopped::has_records)
-            .map(|it| it.history);
-        let root = retry(ROOT_PATIENCE, CallError::is_transient, || {
-            self.confirmed_root()
-        })
-        .await?;
-        let export = Interchange::for_other_signers(root, histories);
+        let histories = outcomes.into_values().flatten().map(|it| it.history);
         Ok(Deletion {
-            data,
-            slashing_protection: export.to_json(),
+            data: keys.iter().map(|key| statuses[key].clone()).collect(),
+            slashing_protection: Interchange::for_other_signers(logged.root, histories).to_json(),
         })
     }
 
-    /// The keys whose records only the log ever has. Call it while the log lists them.
-    async fn whole_keys(
+    /// See [`keys::stop_holders`].
+    pub(crate) async fn stop(&self, keys: &[PublicKey]) -> Result<(), CallError> {
+        for (key, outcome) in self.stop_for_deletion(keys).await? {
+            outcome.map_err(|reason| refusal(format!("{key}: {reason}")))?;
+        }
+        Ok(())
+    }
+
+    /// The log's keys, if the holders did not have one of these. Call it while the log lists them.
+    async fn listed_before(
         &self,
         outcomes: &BTreeMap<PublicKey, Result<Stopped, String>>,
-    ) -> BTreeSet<PublicKey> {
-        let unwitnessed = outcomes
-            .iter()
-            .filter(|(_, outcome)| outcome.as_ref().is_ok_and(|it| !has_witnesses(&it.reports)));
-        self.confirm_whole(unwitnessed.map(|(key, _)| *key).collect())
-            .await
+    ) -> LoggedKeys {
+        if outcomes.values().flatten().all(|it| it.was_held) {
+            return LoggedKeys::default();
+        }
+        // Without the list no key counts as whole, which only raises its history.
+        let listed = self.logged_keys().await.ok();
+        listed.filter(|it| it.doubt.is_none()).unwrap_or_default()
     }
 
-    /// The chain, by the word of two nodes. The next signer would refuse a history of another.
-    async fn confirmed_root(&self) -> Result<Root, CallError> {
-        let nothing = DeleteKeys {
-            pubkeys: Vec::new(),
+    /// Every node is told, so that none can feign the deletion or hold it up.
+    async fn delete_from_log(&self, keys: &[PublicKey]) -> Result<LoggedDeletion, CallError> {
+        let path = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
+        let delete = async |node: &ClusterClient| {
+            let deletion = keys::delete_from_log(node, &path, keys).await?;
+            Ok((deletion.data, parse_history(deletion.slashing_protection)?))
         };
-        let answers = self
-            .listed
-            .iter()
-            .map(|it| it.post::<Deletion>(path::KEYS_DELETE, &nothing));
-        let files = join_all(answers)
-            .await
-            .into_iter()
-            .flatten()
-            .flat_map(|it| Interchange::parse(it.slashing_protection));
-        let roots = Vec::from_iter(files.map(|it| *it.genesis_validators_root()));
-        confirmed(&roots).ok_or_else(|| CallError::Holders {
-            reason: "the keys have stopped, but no two nodes confirm the chain of their history; \
-                     see `consigner cluster status`, and repeat the command"
-                .to_owned(),
-            is_transient: true,
+        let answers = self.ask_nodes(delete).await;
+        answers.check_witnesses("the deletion")?;
+
+        let (errors, _) = answers.agree(|(statuses, _)| {
+            let failed = keys
+                .iter()
+                .zip(statuses)
+                .filter(|(_, it)| it.status == "error");
+            failed
+                .map(|(key, it)| (*key, it.message.clone().unwrap_or_default()))
+                .collect()
+        });
+        let (histories, doubt) = answers.agree(|(_, file)| {
+            file.reduce()
+                .into_iter()
+                .map(|it| (it.public_key, it))
+                .collect()
+        });
+        if let Some(reason) = doubt {
+            return Err(CallError::Holders {
+                reason,
+                is_transient: true,
+            });
+        }
+        Ok(LoggedDeletion {
+            root: answers.agree_on(|(_, file)| *file.genesis_validators_root())?,
+            histories,
+            errors,
         })
     }
 
@@ -169,6 +172,7 @@ impl Holders<'_> {
                         missed: answers.failures(Some(index)),
                         reports,
                         was_held: Standing::of(&before.reports(index), true) == Standing::Held,
+                        is_after_loss: self.cluster.are_old_holders_stopped,
                         untimely: None,
                     }),
                     Err(obstacle) => Err(format!(
@@ -196,14 +200,38 @@ impl Stopped {
         self.history.block.is_some() || self.history.attestation.is_some()
     }
 
-    /// Adds what the holders know to the log's answer.
-    fn amend(&self, mut answer: KeyStatus) -> KeyStatus {
-        // An import may have died before the log heard of the key.
-        if answer.status == "not_found" && self.has_records() {
-            "not_active".clone_into(&mut answer.status);
+    /// Adds the log's record to the history, and says what has become of the key.
+    fn conclude(&mut self, listed: &LoggedKeys, logged: Option<HistoryImport>) -> KeyStatus {
+        let entry = listed.entries.get(&self.history.public_key);
+        let is_logged = entry.is_some() || logged.is_some();
+        // Only the log ever has the records of a whole key.
+        if !entry.is_some_and(|it| it.open && !it.shared)
+            && let Some(history) =
+                history_without_witnesses(&self.reports, &self.history, is_logged)
+        {
+            self.history = history;
+        }
+        if let Some(logged) = logged {
+            self.merge(logged);
         }
 
-        let mut remarks = Vec::from_iter(answer.message.take());
+        let is_known = is_logged || self.is_after_loss || has_confirmed_history(&self.reports);
+        self.describe(if self.was_held || entry.is_some() {
+            "deleted"
+        } else if is_known && (self.has_records() || self.untimely.is_some()) {
+            "not_active"
+        } else {
+            "not_found"
+        })
+    }
+
+    fn describe(&self, status: &str) -> KeyStatus {
+        let mut answer = KeyStatus {
+            pubkey: None,
+            status: status.to_owned(),
+            message: None,
+        };
+        let mut remarks = Vec::new();
         if answer.status == "deleted" && !self.was_held {
             remarks.push(NOT_HELD.to_owned());
         }
@@ -240,8 +268,8 @@ impl Stopped {
              have signed. Repeating the command changes nothing. The next signer can use this history, \
              unless an earlier signer has really signed that record: then give it that one's too"
         } else {
-            "The holders have no record of the key, so this history lacks it. Get one with \
-             `consigner history export` from another node"
+            "The holders have no record of the key, so this history lacks it. `consigner history export` \
+             writes the log's record"
         };
         format!(
             "the holders have stopped, but the log's record lies in the future ({record}). {advice}"

@@ -1,7 +1,7 @@
 //! Imports threshold keys: asks what the holders would answer, stops them, gives them new shares,
 //! and records the keys in the log. This is the only place where shares are made.
 
-use super::{Answers, Holders, key_error, refusal};
+use super::{Answers, Holders, key_error, parse_history};
 use crate::keys::{self, ImportTerms};
 use crate::{CallError, RETRY_TIMEOUT, retry};
 use consigner_api::wire::KeyStatus;
@@ -13,7 +13,6 @@ use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::split;
 use consigner_rules::clock::{SlotClock, is_dated_ahead};
-use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
@@ -126,7 +125,7 @@ impl Holders<'_> {
             .await;
         let holders = answers.all().map_err(|error| CallError::Holders {
             reason: format!("these keys may not sign until the command is repeated: {error}"),
-            is_transient: error.is_transient(),
+            is_transient: error.is_transient() && !are_sets_piling_up(&answers),
         })?;
         let dealt = self
             .deal(&stop, &holders, &stopped, terms.justified_epoch)
@@ -135,7 +134,7 @@ impl Holders<'_> {
 
         // Also a key that one holder has missed: the others can sign.
         let dealt = Vec::from_iter(stopped.iter().map(|it| it.history.public_key));
-        let record = || keys::record_shared(self.cluster, &dealt, terms);
+        let record = || self.record(&dealt, terms);
         let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await;
         let recorded = recorded.map_err(|error| CallError::Holders {
             reason: format!(
@@ -154,6 +153,78 @@ impl Holders<'_> {
         Ok(keys.iter().map(|key| statuses[key].clone()).collect())
     }
 
+    /// Lists the keys in the log, and returns one result for each.
+    async fn record(
+        &self,
+        keys: &[PublicKey],
+        terms: ImportTerms<'_>,
+    ) -> Result<Vec<KeyStatus>, CallError> {
+        let mut statuses = keys::record_shared(self.cluster, keys, terms).await?;
+        let is_listed = |it: &KeyStatus| matches!(it.status.as_str(), "imported" | "duplicate");
+
+        let mut listed = Vec::new();
+        for (key, status) in keys.iter().zip(&mut statuses) {
+            if is_listed(status) {
+                listed.push(*key);
+            } else {
+                let reason = status.message.take().unwrap_or_default();
+                *status = key_error(key, format!("{}: {reason}", self.cluster.last_endpoint()));
+            }
+        }
+        self.confirm(async |node| {
+            Ok(keys::record_shared(node, &listed, terms)
+                .await?
+                .iter()
+                .all(is_listed))
+        })
+        .await?;
+        Ok(statuses)
+    }
+
+    /// Only the log knows of a key that left while keys were whole, so any node's objection counts.
+    async fn nodes_objections(
+        &self,
+        keys: &[PublicKey],
+        terms: ImportTerms<'_>,
+    ) -> Result<Failures, CallError> {
+        let first = keys::node_objections(self.cluster, keys, terms).await?;
+        let endpoint = self.cluster.last_endpoint();
+        let answers = self
+            .ask_nodes(async |node| keys::node_objections(node, keys, terms).await)
+            .await;
+        answers.check_witnesses(&format!("that {endpoint} may take this import"))?;
+
+        let mut objectors: BTreeMap<PublicKey, BTreeMap<String, Vec<String>>> = BTreeMap::new();
+        for (name, objections) in [(endpoint, first)].into_iter().chain(answers.received) {
+            for KeyStatus {
+                pubkey, message, ..
+            } in objections
+            {
+                if let Some(key) = pubkey
+                    .and_then(|it| it.parse().ok())
+                    .filter(|it| keys.contains(it))
+                {
+                    let reasons = objectors.entry(key).or_default();
+                    reasons
+                        .entry(message.unwrap_or_default())
+                        .or_default()
+                        .push(name.clone());
+                }
+            }
+        }
+
+        let describe = |(reason, names): (String, Vec<String>)| {
+            format!("{reason} (according to {})", names.join(", "))
+        };
+        let failures = objectors.into_iter().map(|(key, reasons)| {
+            (
+                key,
+                Vec::from_iter(reasons.into_iter().map(describe)).join("; "),
+            )
+        });
+        Ok(failures.collect())
+    }
+
     async fn plan(
         &self,
         keys: &[PublicKey],
@@ -164,17 +235,12 @@ impl Holders<'_> {
         keys.sort_unstable();
         keys.dedup();
 
-        let file = terms.history.map(Interchange::parse).transpose();
-        let file = file.map_err(|error| refusal(one_line(&error)))?;
-        let histories = file.iter().flat_map(Interchange::reduce);
+        let file = terms.history.map(parse_history).transpose()?;
+        let histories = file.iter().flat_map(|it| it.reduce());
         let mut histories = BTreeMap::from_iter(histories.map(|it| (it.public_key, it)));
 
         // A node's refusal must come before the shares are out.
-        let objections = keys::node_objections(self.cluster, &keys, terms).await?;
-        let mut failures: Failures = objections
-            .into_iter()
-            .filter_map(|it| Some((it.pubkey?.parse().ok()?, it.message.unwrap_or_default())))
-            .collect();
+        let mut failures = self.nodes_objections(&keys, terms).await?;
         keys.retain(|key| !failures.contains_key(key));
 
         // Dated before the reports, so that any order after them supersedes it.
@@ -347,6 +413,12 @@ impl Holders<'_> {
         }
         Ok(failures)
     }
+}
+
+/// A holder that answers each attempt under a new id would fill the others' records with sets.
+fn are_sets_piling_up(answers: &Answers) -> bool {
+    let mut reports = answers.received().flat_map(|it| &it.keys).flatten();
+    reports.any(|it| it.record.sets.len() > 2)
 }
 
 /// The rest of this epoch, if an import's floor would already cover the next one. Waiting that long

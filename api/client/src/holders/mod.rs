@@ -1,20 +1,24 @@
 //! Orders to the holders of threshold keys. Each holder is called at its own address and must show
-//! its own name, and any one of them may lie.
+//! its own name, and any one of them may lie. Commands get only [what they say together](crate::together).
 
 mod census;
 mod delete;
 mod import;
+mod nodes;
+mod protect;
 
-pub use census::{Census, CensusKey};
+pub use census::Census;
+pub(crate) use nodes::LoggedKeys;
 
 use super::{CallError, ClusterClient, retry};
 use consigner_api::wire::{HolderList, KeyStatus, ListedHolder, path};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
+use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::OrderId;
 use consigner_rules::threshold::command::{Obstacle, Report};
-use consigner_rules::threshold::{HOLDERS, HolderSet, Stop};
+use consigner_rules::threshold::{HOLDERS, HolderSet, Stop, threshold};
 use consigner_rules::{Epoch, PublicKey};
 use futures::future::join_all;
 use http::StatusCode;
@@ -46,7 +50,8 @@ struct HolderClient {
 }
 
 /// Each listed holder's name, and its answer to one order.
-pub struct Answers(pub Vec<(String, Result<OrderAnswer, CallError>)>);
+#[derive(Default)]
+pub struct Answers(pub(crate) Vec<(String, Result<OrderAnswer, CallError>)>);
 
 impl ClusterClient {
     /// The holders, if the certificate is marked for threshold keys. Fails if it is, but there is
@@ -56,8 +61,7 @@ impl ClusterClient {
             return Ok(None);
         };
         let list = read_list(file).map_err(|reason| {
-            refusal(format!(
-                "this certificate is for threshold keys, so the list of holders must lie beside it, \
+            CallError::NoHolderList(format!("this certificate is for threshold keys, so the list of holders must lie beside it, \
                  as `consigner init` writes it: {}: {reason}",
                 file.display()
             ))
@@ -127,7 +131,7 @@ impl Holders<'_> {
     }
 
     /// Corrects the holders' floors, as `cluster resume` corrects the cluster's.
-    pub async fn correct_floors(&self, justified: Option<Epoch>) -> Answers {
+    pub(crate) async fn correct_floors(&self, justified: Option<Epoch>) -> Answers {
         let at_ms = now_ms();
         self.order_all(Order::CorrectFloors { at_ms, justified })
             .await
@@ -178,15 +182,6 @@ impl HolderClient {
             return Err(CallError::Unreachable(reasons.clone()));
         }
 
-        let is_too_fast = |error: &CallError| {
-            matches!(
-                error,
-                CallError::Status {
-                    status: StatusCode::TOO_MANY_REQUESTS,
-                    ..
-                }
-            )
-        };
         let post = || self.client.post_within(path, request, ORDER_TIMEOUT);
         match retry(ORDER_TIMEOUT, is_too_fast, post).await {
             Err(CallError::Unreachable(reasons)) => Err(CallError::Unreachable(
@@ -201,6 +196,11 @@ impl Answers {
     /// The answers, if every holder gave one.
     pub fn all(&self) -> Result<Vec<&OrderAnswer>, CallError> {
         self.at_least(self.0.len())
+    }
+
+    /// Fails unless as many holders have answered as must sign.
+    pub(crate) fn enough(&self) -> Result<(), CallError> {
+        self.at_least(threshold(self.0.len())).map(drop)
     }
 
     /// The answers of the holders that gave one.
@@ -266,29 +266,24 @@ impl Answers {
         self.0.iter().filter_map(describe).collect()
     }
 
-    fn describe(&self, index: usize, obstacle: &Obstacle) -> String {
-        let names = |positions: &[usize]| {
-            Vec::from_iter(
-                positions
-                    .iter()
-                    .map(|position| self.0[*position].0.as_str()),
-            )
-            .join(", ")
-        };
+    pub(crate) fn names(&self, positions: &[usize]) -> String {
+        Vec::from_iter(positions.iter().map(|it| self.0[*it].0.as_str())).join(", ")
+    }
 
+    fn describe(&self, index: usize, obstacle: &Obstacle) -> String {
         let mut reasons = self.failures(Some(index));
         match obstacle {
             Obstacle::TooFew { ahead, .. } if ahead.is_empty() => {}
             Obstacle::TooFew { ahead, .. } => reasons.push(format!(
                 "holder {} claims a signature in the future: its clock was wrong, or it was broken \
                  into. Replace that host",
-                names(ahead)
+                self.names(ahead)
             )),
             Obstacle::OtherHolders { named_by } => reasons.push(format!(
                 "according to {}, the key has other holders, which may still sign. Check the list \
                  of holders. If every holder that it no longer lists is stopped for good, and all \
                  that it lists answer, pass --old-holders-stopped",
-                names(named_by)
+                self.names(named_by)
             )),
         }
         reasons.join("; ")
@@ -304,6 +299,20 @@ fn new_stop() -> Result<Stop, CallError> {
         at_ms: now_ms(),
         next: None,
     })
+}
+
+const fn is_too_fast(error: &CallError) -> bool {
+    matches!(
+        error,
+        CallError::Status {
+            status: StatusCode::TOO_MANY_REQUESTS,
+            ..
+        }
+    )
+}
+
+pub(crate) fn parse_history(text: impl AsRef<[u8]>) -> Result<Interchange, CallError> {
+    Interchange::parse(text).map_err(|error| refusal(one_line(&error)))
 }
 
 const fn refusal(reason: String) -> CallError {

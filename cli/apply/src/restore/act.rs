@@ -14,8 +14,10 @@ use crate::survey::survey;
 use crate::tools::Tools;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_client::{keys, retry};
+use consigner_client::together::{View, history};
+use consigner_client::{ClusterClient, keys, retry};
 use consigner_rules::PublicKey;
+use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -70,12 +72,15 @@ impl<S: Site> Restorer<'_, S> {
 
     /// A key that is named too late must not look as if it were left out.
     pub async fn check_are_absent(&self, deleted: &BTreeSet<PublicKey>) -> Result<()> {
-        if deleted.is_empty() {
+        // The steps that are left delete it from the holders and from the log.
+        let is_yet_to_repair = self.job.has_shares && self.job.goal.is_restore_unfinished;
+        if deleted.is_empty() || is_yet_to_repair {
             return Ok(());
         }
         let is_resumed = self.await_leader().await?.is_resumed;
-        let listed = keys::list(&self.tools.client.only(&self.job.first().url)).await?;
-        let Some(entry) = listed.iter().find(|it| deleted.contains(&it.pubkey)) else {
+        let view = View::take(&self.client(), &[]).await?;
+        view.require_holders(view.hosts().len())?;
+        let Some(key) = (&view.select(KeyView::may_sign_here) & deleted).pop_first() else {
             return Ok(());
         };
 
@@ -87,10 +92,7 @@ impl<S: Site> Restorer<'_, S> {
                 self.job.how_to_start_again()
             )
         };
-        bail!(
-            "The first node is already restored, and has the deleted key {}. {cure}",
-            entry.pubkey
-        )
+        bail!("The first node is already restored, and has the deleted key {key}. {cure}")
     }
 
     async fn restore(&mut self, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
@@ -151,6 +153,9 @@ impl<S: Site> Restorer<'_, S> {
             return Ok(());
         }
 
+        // The holders' kept records would make such a key pass for the cluster's.
+        keys::stop_holders(&self.client(), &Vec::from_iter(plan.deleted.clone())).await?;
+
         // `cluster resume` names an old node that is still met after this.
         let is_alone = || async {
             match self.await_leader().await {
@@ -181,10 +186,9 @@ impl<S: Site> Restorer<'_, S> {
         let Self { tools, job, .. } = *self;
         let deleted = Vec::from_iter(plan.deleted.iter().copied());
         if !deleted.is_empty() {
-            let client = tools.client.clone().with_old_holders_stopped(true);
             for (key, answer) in deleted
                 .iter()
-                .zip(keys::delete(&client, &deleted).await?.data)
+                .zip(keys::delete(&self.client(), &deleted).await?.data)
             {
                 if !matches!(
                     answer.status.as_str(),
@@ -197,6 +201,12 @@ impl<S: Site> Restorer<'_, S> {
                 }
             }
         }
+        for file in &job.histories {
+            // The log has taken them already, also those that end in the future.
+            history::import(&self.client(), file.to_json().into(), true)
+                .await?
+                .certain()?;
+        }
         tools
             .order(
                 &job.goal,
@@ -204,6 +214,14 @@ impl<S: Site> Restorer<'_, S> {
                 &tools.repair_flags,
             )
             .await
+    }
+
+    /// A client of the new cluster alone.
+    fn client(&self) -> ClusterClient {
+        self.tools
+            .client
+            .only(&self.job.first().url)
+            .with_old_holders_stopped(true)
     }
 
     async fn update_clients(&mut self) {

@@ -4,6 +4,7 @@ use super::record::{Record, Stage, Told};
 use crate::goal::{Goal, Node, Orders};
 use consigner_base::output::shell_path;
 use consigner_raft::restore::Source;
+use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -22,6 +23,8 @@ pub struct Job {
     pub record: Record,
     pub told_before: Told,
     pub backup: Option<Backup>,
+    /// The newest records of each interchange file, for the holders of shares.
+    pub histories: Vec<Interchange>,
     /// Never remembered, because a host can be switched on again.
     pub switched_off: BTreeSet<String>,
     pub allow_future: bool,

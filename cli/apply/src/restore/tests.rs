@@ -55,6 +55,7 @@ fn job() -> Job {
         record: Record::default(),
         told_before: Told::default(),
         backup: None,
+        histories: Vec::new(),
         switched_off: [].into(),
         allow_future: false,
         resume_flags: Vec::new(),

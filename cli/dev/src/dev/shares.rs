@@ -9,15 +9,14 @@ use crate::output::say;
 use consigner_api::wire::{HOLDER_LIST_FILE, HolderList, KeyStatus, ListedHolder};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, durable};
-use consigner_client::holders::Holders;
 use consigner_client::keys::{self, ImportTerms};
+use consigner_client::together::View;
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::source::LoosePermissions;
 use consigner_node::serve::development_keys::raw_secrets;
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::command::{is_dealt, may_sign_elsewhere};
 use consigner_rules::threshold::threshold;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -38,16 +37,16 @@ pub(super) fn write_holder_list(deployment: &Deployment) -> Result<()> {
 
 /// Splits the keys of which some node lacks a share, and waits until every node lists them.
 pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) -> Result<()> {
-    let holders = admin
-        .holders()?
-        .context("certs/admin.pem is not marked for threshold keys: delete it, and start again")?;
+    if !admin.has_threshold_keys() {
+        bail!("certs/admin.pem is not marked for threshold keys: delete it, and start again");
+    }
     let validators = options.validators;
     let raw_keys = options.raw_keys.clone();
     // On a thread of its own, so that signals are still handled.
     let secrets =
         tokio::task::spawn_blocking(move || derive_keys(validators, raw_keys.as_deref())).await??;
 
-    let import = || deal_missing(admin, &holders, &secrets);
+    let import = || deal_missing(admin, &secrets);
     let statuses = retry(TIMEOUT, CallError::is_transient, import).await?;
     check_imported(&statuses)?;
 
@@ -92,24 +91,23 @@ fn derive_keys(validators: u64, raw_keys: Option<&Path>) -> Result<BTreeMap<Publ
 /// A deleted key stays deleted, as it does with whole keys.
 async fn deal_missing(
     admin: &ClusterClient,
-    holders: &Holders<'_>,
     secrets: &BTreeMap<PublicKey, SecretKey>,
 ) -> std::result::Result<Vec<KeyStatus>, CallError> {
     let named = Vec::from_iter(secrets.keys().copied());
-    let census = holders.census(&keys::list(admin).await?, &named).await;
-    census.holders.all()?;
-    holders.pass_on_deletions(&census).await?;
+    let view = View::take(admin, &named).await?;
+    let nodes = view.hosts().len();
+    view.require_holders(nodes)?;
+    view.pass_on_deletions().await?;
 
-    let missing = census.select(|key| {
-        let is_complete = is_dealt(&key.reports) && key.standing.is_logged();
-        !is_complete && !may_sign_elsewhere(&key.reports, None)
+    let missing = view.select(|key| {
+        let is_complete = key.is_dealt() && key.standing().is_logged();
+        !is_complete && !key.may_have_left()
     });
     let missing = Vec::from_iter(missing.iter().filter_map(|key| secrets.get(key)));
     if missing.is_empty() {
         return Ok(Vec::new());
     }
 
-    let nodes = holders.names().len();
     say(&format!(
         "splitting {} keys; {} of {nodes} shares sign",
         missing.len(),

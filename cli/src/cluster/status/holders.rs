@@ -1,77 +1,133 @@
-//! Checks the nodes' report against the holders themselves, key by key.
+//! Checks one node's report against the other nodes, and against the holders key by key.
 
+use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::holder_health::{CORRECT_FLOORS, REPAIR, STRAYS};
 use consigner_api::wire::{ClusterStatus, Finding, Level};
 use consigner_base::error::one_line;
-use consigner_client::holders::Census;
-use consigner_client::{ClusterClient, keys};
-use consigner_rules::threshold::census::{Standing, is_floor_stuck, spare_holders};
+use consigner_client::together::{self, ListedHost, View};
+use consigner_client::{CallError, ClusterClient};
+use consigner_raft::NodeStatus;
+use consigner_rules::threshold::census::Standing;
 
-/// What the nodes' report lacks, the worst first. Anything above a notice forbids a restart.
+/// Whether the nodes report nothing that forbids a restart.
+pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
+    let health = ClusterHealth::of(status);
+    health.ready_count() == health.members.len()
+        && health.floor_alert.is_none()
+        && health
+            .other_signer_finding()
+            .is_none_or(|it| it.level < Level::Critical)
+        && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
+}
+
+/// What a healthy report lacks, the worst first. Anything above a notice forbids a restart.
 pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec<Finding> {
-    let holders = match client.holders() {
-        Ok(Some(holders)) => holders,
-        Ok(None) => return Vec::new(),
-        Err(error) => return vec![unchecked(Level::Notice, one_line(&error))],
-    };
+    if !client.has_threshold_keys() {
+        return Vec::new();
+    }
 
-    match keys::list(client).await {
-        Ok(logged) => judge(&holders.census(&logged, &[]).await, status),
-        Err(error) if error.is_forbidden() => {
-            vec![unchecked(Level::Notice, one_line(&error))]
+    let agrees =
+        |other: &ClusterStatus| are_nodes_healthy(other) && key_counts(other) == key_counts(status);
+    match together::confirm_status(client, agrees).await {
+        Ok(()) => {}
+        Err(CallError::NoHolderList(reason)) => return vec![unchecked(Level::Notice, reason)],
+        Err(error) => {
+            return vec![unchecked(
+                Level::Warning,
+                format!("It comes from node {}: {}", status.node, one_line(&error)),
+            )];
         }
+    }
+
+    match View::take(client, &[]).await {
+        Ok(view) => judge(&view, status),
+        Err(error) if error.is_forbidden() => vec![unchecked(Level::Notice, one_line(&error))],
         Err(error) => vec![unchecked(Level::Warning, one_line(&error))],
     }
 }
 
-fn judge(census: &Census, status: &ClusterStatus) -> Vec<Finding> {
-    if census.is_forbidden() {
+fn key_counts(status: &ClusterStatus) -> Vec<impl PartialEq + use<>> {
+    let counts = |node: &NodeStatus| {
+        (
+            node.id,
+            node.keys,
+            node.description.keys_open,
+            node.description.holder.clone(),
+        )
+    };
+    status.reports().map(counts).collect()
+}
+
+fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
+    if view.is_forbidden() {
         return vec![unchecked(
             Level::Notice,
             "This certificate may not ask them".to_owned(),
         )];
     }
 
-    let mut findings = Vec::new();
-    let strays = census.select(|key| key.standing == Standing::Stray);
-    if let Some(key) = strays.first() {
-        findings.push(Finding {
-            level: Level::Warning,
-            what: STRAYS.to_owned(),
-            why: format!(
-                "The holders have {} such keys, among them {key}",
-                strays.len()
-            ),
-            cure: "`consigner keys list` names them, and says what to do.".to_owned(),
-        });
-    }
-    findings.extend(find_key_without_spare(census, status));
+    // A host learns of a new administrator by a restart, and a new one is listed before it runs.
+    // Neither may forbid that restart.
+    let hosts = view.hosts();
+    let not_asked = status
+        .reports()
+        .filter(|node| hosts.iter().all(|it| it.node != Some(node.id)));
+    let (silent, vouched_for): (Vec<_>, Vec<_>) = not_asked.partition(|node| {
+        hosts
+            .iter()
+            .any(|it| is_host_of(it, node) && !it.is_forbidden)
+    });
 
-    // Only a notice, because the cure may be a restart: that is how a host learns of new holders
-    // and administrators.
-    let doubts = census.doubts();
+    let mut findings = Vec::from_iter(find_dispute(view));
+    findings.extend(find_key_without_spare(view, vouched_for.len()));
+    let mut doubts = Vec::from_iter(
+        silent
+            .iter()
+            .map(|it| format!("No holder answers for node {}", it.id)),
+    );
+    doubts.extend(view.doubts());
     if !doubts.is_empty() {
-        findings.push(unchecked(Level::Notice, doubts.join("; ")));
+        let level = if silent.is_empty() {
+            Level::Notice
+        } else {
+            Level::Warning
+        };
+        findings.push(unchecked(level, doubts.join("; ")));
     }
     findings
 }
 
-fn find_key_without_spare(census: &Census, status: &ClusterStatus) -> Option<Finding> {
-    let answers = census.holders.at_least(1).ok()?;
-    let not_asked = status
-        .reports()
-        .filter(|node| answers.iter().all(|it| it.node != node.id));
-    let vouched_for = not_asked.count();
+fn is_host_of(host: &ListedHost<'_>, node: &NodeStatus) -> bool {
+    host.name.trim_end_matches("-api") == node.member.name
+}
 
-    let at_risk = census.select(|key| {
-        key.standing.is_logged() && spare_holders(&key.reports, vouched_for).unwrap_or(0) == 0
+fn find_dispute(view: &View) -> Option<Finding> {
+    let strays = view.select(|key| key.standing() == Standing::Stray);
+    let (what, keys) = if strays.is_empty() {
+        (
+            "the hosts disagree about some keys",
+            view.select(|key| key.dispute().is_some()),
+        )
+    } else {
+        (STRAYS, strays)
+    };
+    Some(Finding {
+        level: Level::Warning,
+        what: what.to_owned(),
+        why: format!(
+            "There are {} such keys, among them {}",
+            keys.len(),
+            keys.first()?
+        ),
+        cure: "`consigner keys list` names them, and says what to do.".to_owned(),
+    })
+}
+
+fn find_key_without_spare(view: &View, vouched_for: usize) -> Option<Finding> {
+    let at_risk = view.select(|key| {
+        key.standing().is_logged() && key.spare_holders(vouched_for).unwrap_or(0) == 0
     });
     let key = at_risk.first()?;
-    let reports = &census.keys[key].reports;
-    let is_stuck = reports
-        .iter()
-        .flatten()
-        .any(|it| is_floor_stuck(it, reports));
     Some(Finding {
         level: Level::Warning,
         what: "some keys have no holder to spare".to_owned(),
@@ -79,7 +135,12 @@ fn find_key_without_spare(census: &Census, status: &ClusterStatus) -> Option<Fin
             "{} keys would not attest during a restart, among them {key}",
             at_risk.len()
         ),
-        cure: if is_stuck { CORRECT_FLOORS } else { REPAIR }.to_owned(),
+        cure: if view.keys()[key].has_stuck_floor() {
+            CORRECT_FLOORS
+        } else {
+            REPAIR
+        }
+        .to_owned(),
     })
 }
 

@@ -11,13 +11,14 @@ use crate::beacon::HOW_TO_NAME;
 use crate::beacon::exits::{Head, SignedExit, Standing, Validator};
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, usage};
-use crate::output;
+use crate::{interrupt, output};
 use clap::Args;
 use cluster::{Cluster, ROLE};
 use consigner_base::error::one_line;
 use consigner_rules::{Network, PublicKey};
 use heads::Heads;
 use report::{Outcome, Row};
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 /// `consigner keys exit`.
@@ -76,9 +77,14 @@ pub(super) async fn main(args: &ExitArgs) -> CommandResult {
             files::prepare(dir).map_err(usage)?;
         }
 
-        cluster.borrow_role().await?;
-        exit_all(args, &cluster, &heads, &mut rows).await;
-        cluster.return_role().await;
+        let is_interrupted = Cell::new(false);
+        let with_token = async {
+            cluster.borrow_role().await?;
+            exit_all(args, &cluster, &heads, &mut rows, &is_interrupted).await;
+            cluster.return_role().await;
+            CommandResult::Ok(())
+        };
+        interrupt::defer(with_token, || is_interrupted.set(true)).await??;
     }
 
     report::print_end(&rows, &args.access);
@@ -164,8 +170,14 @@ fn confirm(args: &ExitArgs, cluster: &Cluster, head: &Head, count: usize) -> Com
 }
 
 /// Goes on after a refusal, but not after an outage, which would only repeat itself.
-async fn exit_all(args: &ExitArgs, cluster: &Cluster, heads: &Heads, rows: &mut [Row]) {
-    for row in rows {
+async fn exit_all(
+    args: &ExitArgs,
+    cluster: &Cluster,
+    heads: &Heads,
+    rows: &mut [Row],
+    is_interrupted: &Cell<bool>,
+) {
+    for row in rows.iter_mut().take_while(|_| !is_interrupted.get()) {
         let Some(index) = row.due_index() else {
             continue;
         };

@@ -15,17 +15,18 @@ use super::import::{BATCH, Importer, SendError};
 use crate::beacon::{BeaconArgs, FormerSigner};
 use crate::enclave::Encryption;
 use crate::exit::{CommandResult, Exit, failed, usage};
-use crate::holders::Inventory;
 use crate::output;
 use crate::progress::Progress;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
+use consigner_client::together::View;
 use consigner_keys::generate::{
     ValidatorKeys, deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
 };
 use consigner_keys::keystore::{Kdf, Password};
 use consigner_rules::PublicKey;
+use consigner_rules::threshold::view::KeyView;
 pub(super) use flags::GenerateArgs;
 use flags::Plan;
 use futures::StreamExt as _;
@@ -126,8 +127,8 @@ async fn check_no_other_signer(
     let beacons = &importer.beacons;
     let mut keys = Vec::from_iter(generated.iter().map(|it| it.pubkey));
     if beacons.can_check() {
-        let inventory = Inventory::take(&args.access.admin_client()?, &keys).await?;
-        let signing_here = inventory.signing_here();
+        let view = View::take(&args.access.admin_client()?, &keys).await?;
+        let signing_here = view.select(KeyView::is_signed_here);
         keys.retain(|key| !signing_here.contains(key));
     }
 

@@ -8,7 +8,7 @@ use crate::output;
 use clap::ValueEnum;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_client::keys;
+use consigner_client::together::View;
 use consigner_keys::generate::{Mnemonic, Seed};
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_keys::secret_file::SecretFile;
@@ -212,10 +212,10 @@ impl EarlierKeys<'_> {
             let client = access
                 .admin_client()
                 .map_err(|error| Error::new(error.to_string()))?;
-            let entries = keys::list(&client)
+            let view = View::take(&client, &[])
                 .await
                 .context("cannot list the cluster's keys")?;
-            known.extend(entries.into_iter().map(|entry| entry.pubkey));
+            known.extend(view.keys().keys().filter(|key| view.entry(key).is_some()));
         }
 
         Ok(known)

@@ -26,6 +26,15 @@ pub(in crate::keys) struct OpenedKey {
     pub(in crate::keys) secret: SecretKey,
 }
 
+/// The keys that would be refused without their history.
+#[derive(Default)]
+pub(super) struct DeletedKeys {
+    /// The history lets these back in.
+    pub(super) returning: Vec<PublicKey>,
+    /// The others, with the reasons.
+    pub(super) refused: BTreeMap<PublicKey, String>,
+}
+
 /// What all batches of a command share.
 pub(super) struct Sender<'a> {
     pub(super) importer: &'a Importer,
@@ -65,33 +74,37 @@ impl Sender<'_> {
         outcomes
     }
 
-    /// The deleted keys that the history lets back in.
-    pub(super) async fn returning_keys(&self, keys: &[PublicKey]) -> Result<Vec<String>> {
+    pub(super) async fn find_deleted(&self, keys: &[PublicKey]) -> Result<DeletedKeys> {
+        let mut deleted = DeletedKeys::default();
         let Some(history) = self.history else {
-            return Ok(Vec::new());
+            return Ok(deleted);
         };
 
-        let mut returning = Vec::new();
         for batch in keys.chunks(BATCH) {
             let without = self.rejected(batch, None).await?;
             if !without.is_empty() {
                 let with = self
                     .rejected(batch, Some(&history.interchange_for(batch)))
                     .await?;
-                returning.extend(&without - &with);
+                deleted
+                    .returning
+                    .extend(without.into_keys().filter(|key| !with.contains_key(key)));
+                deleted.refused.extend(with);
             }
         }
-        Ok(returning)
+        Ok(deleted)
     }
 
     async fn rejected(
         &self,
         batch: &[PublicKey],
         history: Option<&str>,
-    ) -> Result<BTreeSet<String>> {
+    ) -> Result<BTreeMap<PublicKey, String>> {
         let terms = self.importer.terms(history, self.accept);
-        let rejected = self.importer.rejected_keys(batch, terms).await?;
-        Ok(rejected.into_iter().filter_map(|it| it.pubkey).collect())
+        let rejected = self.importer.rejected_keys(batch, terms).await?.into_iter();
+        Ok(rejected
+            .filter_map(|it| Some((it.pubkey?.parse().ok()?, it.message.unwrap_or_default())))
+            .collect())
     }
 
     /// Returns a status for each key of the batch.

@@ -12,7 +12,8 @@ use consigner_base::bail;
 use consigner_base::error::{Error, one_line};
 use consigner_client::keyholder::{self, BALANCER_TRIES, KeyholderEvidence};
 use consigner_client::keys::ImportTerms;
-use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, admin, keys, retry};
+use consigner_client::together::{self, reach_holders};
+use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, retry};
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
 use consigner_rules::PublicKey;
@@ -124,21 +125,14 @@ impl Importer {
                 let reason = "threshold keys are never in an enclave; leave out its measurements";
                 return Err(SendError::refused(reason));
             }
-            if let Some(holders) = client.holders().map_err(SendError::Call)?
-                && let Some(reason) = objection_to_list(client, &holders).await
-            {
-                return Err(SendError::refused(&reason));
-            }
 
-            let reach_holders = || async {
-                match client.holders()? {
-                    Some(holders) => holders.inspect(&[], false).await.all().map(drop),
-                    None => Ok(()),
-                }
+            let holders = retry(STARTING_TIMEOUT, CallError::is_transient, || {
+                reach_holders(client)
+            });
+            return match objection_to_list(client, holders.await.map_err(SendError::Call)?).await {
+                Some(reason) => Err(SendError::refused(&reason)),
+                None => Ok(()),
             };
-            return retry(STARTING_TIMEOUT, CallError::is_transient, reach_holders)
-                .await
-                .map_err(SendError::Call);
         }
 
         let fetch_evidence = async |node| {
@@ -285,10 +279,11 @@ impl Importer {
     /// that two signers ran.
     pub(in crate::keys) async fn merge(&self, history: &str) -> Result<Vec<PublicKey>, Error> {
         let report = self
-            .call_trusted_node(async |node, _| {
-                admin::import(node, history.to_owned().into(), false).await
+            .call(async |client| {
+                together::history::import(client, history.to_owned().into(), false).await
             })
-            .await?;
+            .await?
+            .certain()?;
 
         if let Some(validator) = report
             .data
@@ -316,8 +311,22 @@ impl Importer {
         batch: &[PublicKey],
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, SendError> {
-        self.call_trusted_node(async |node, _| keys::objections(node, batch, terms).await)
+        self.call(async |client| keys::objections(client, batch, terms).await)
             .await
+    }
+
+    /// Makes a call without secrets where those would go.
+    async fn call<T>(
+        &self,
+        call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+    ) -> Result<T, SendError> {
+        match &self.threshold {
+            Some(client) => call(client).await.map_err(SendError::Call),
+            None => {
+                self.call_trusted_node(async |node, _| call(node).await)
+                    .await
+            }
+        }
     }
 
     /// Runs `call` on the first node that is trusted and available. An endpoint that led to the

@@ -21,20 +21,21 @@ use crate::beacon::ANOTHER_SIGNER_RUNS;
 use crate::confirm::confirm_at_terminal;
 use crate::exit::{CommandResult, failed, usage};
 use crate::history::read_key_list;
-use crate::holders::Inventory;
-use crate::output;
+use crate::{interrupt, output};
 pub(super) use batch::BATCH;
 #[cfg(feature = "postgres")]
 pub(super) use batch::OpenedKey;
-use batch::Sender;
+use batch::{DeletedKeys, Sender};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::keys::ImportTerms;
+use consigner_client::together::View;
 use consigner_client::{CallError, ClusterClient, keys};
 use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::threshold;
+use consigner_rules::threshold::view::KeyView;
 pub(super) use flags::ImportArgs;
 pub(crate) use flags::RepairArgs;
 #[cfg(feature = "postgres")]
@@ -49,7 +50,7 @@ use opening::{Opening, TWO_SIGNERS};
 pub(super) use report::MAY_SIGN_HERE;
 use report::{ImportReport, KeyOutcome, SKIPPED, STILL_HERE};
 use selection::{Scope, Selection};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
@@ -115,17 +116,18 @@ async fn import(
 
     let mut report = ImportReport::default();
     report.warnings = describe_unread_files(additions, &gathered.leftovers);
-    let inventory = Inventory::take(client, &offered).await?;
-    if let Some(census) = &inventory.census {
-        let count = census.holders.all().context(NOTHING_SENT)?.len();
+    let view = View::take(client, &offered).await?;
+    if view.has_holders() {
+        let count = view.hosts().len();
+        view.require_holders(count).context(NOTHING_SENT)?;
         output::stderr_line(&format!(
             "each key is split among {count} holders, of which {} sign",
             threshold(count)
         ));
         report
             .warnings
-            .extend(shares::warnings(client, census).await);
-        let whole = inventory.whole_keys().count();
+            .extend(shares::warnings(client, &view).await);
+        let whole = view.select(KeyView::is_whole).len();
         if matches!(scope, Scope::Repair) && whole > 0 {
             report.warnings.push(format!(
                 "{whole} keys are still whole on every host, so no repair protects them from an \
@@ -141,7 +143,12 @@ async fn import(
         );
     }
 
-    let selection = Arc::new(Selection::new(&inventory, scope, args.fresh_shares));
+    let selection = Arc::new(Selection::new(
+        &view,
+        scope,
+        args.fresh_shares,
+        &additions.accept,
+    ));
     let mut opening = Opening::new(
         gathered.candidates,
         args.source.pool(),
@@ -157,7 +164,7 @@ async fn import(
         importer: &importer,
         history,
         accept: &additions.accept,
-        signing_here: inventory.signing_here(),
+        signing_here: view.select(KeyView::is_signed_here),
     };
     let to_send = Vec::from_iter(opening.named.keys().copied());
     let elsewhere = sender
@@ -179,8 +186,8 @@ async fn import(
     }
 
     ask_operator(&selection, &to_send, args.yes)?;
-    ask_about_deleted_keys(&sender, &to_send, args.yes).await?;
-    prepare_holders(client, &inventory, &selection)
+    opening.refused = ask_about_deleted_keys(&sender, &to_send, args.yes).await?;
+    prepare_holders(&view, &selection)
         .await
         .context(NOTHING_SENT)?;
 
@@ -238,44 +245,54 @@ fn ask_operator(selection: &Selection, to_send: &[PublicKey], yes: bool) -> Comm
     confirm_at_terminal(yes, &question)
 }
 
-/// No history shows whether the signer to which it was given has stopped again.
+/// No history shows whether the signer to which it was given has stopped again. Returns the keys that
+/// must stay out, because a host's objection has spared them the question.
 async fn ask_about_deleted_keys(
     sender: &Sender<'_>,
     to_send: &[PublicKey],
     yes: bool,
-) -> CommandResult<()> {
-    let fact = match sender.returning_keys(to_send).await {
-        Ok(keys) if keys.is_empty() => return Ok(()),
-        Ok(keys) => {
-            keys.iter()
-                .for_each(|key| output::stderr_line(&format!("  {key}")));
-            format!(
-                "This import brings back the {} deleted keys above",
-                keys.len()
-            )
-        }
+) -> CommandResult<BTreeMap<PublicKey, String>> {
+    let ask = |fact: String| {
+        confirm_at_terminal(
+            yes,
+            &format!("{fact}. A key that still has another signer gets slashed."),
+        )
+    };
+    let DeletedKeys {
+        returning,
+        mut refused,
+    } = match sender.find_deleted(to_send).await {
+        Ok(deleted) => deleted,
         // Older nodes do not support this check.
         Err(error) => {
-            format!("This import may bring back deleted keys; the check failed ({error})")
+            ask(format!(
+                "This import may bring back deleted keys; the check failed ({error})"
+            ))?;
+            return Ok(BTreeMap::new());
         }
     };
-    confirm_at_terminal(
-        yes,
-        &format!("{fact}. A key that still has another signer gets slashed."),
-    )
+
+    if !returning.is_empty() {
+        returning
+            .iter()
+            .for_each(|key| output::stderr_line(&format!("  {key}")));
+        ask(format!(
+            "This import brings back the {} deleted keys above",
+            returning.len()
+        ))?;
+    }
+    // A paused cluster objects to every whole key, and yet takes it.
+    if !sender.importer.splits_keys() {
+        refused.clear();
+    }
+    Ok(refused)
 }
 
 /// Tells the holders what they must know even if the command is interrupted.
-async fn prepare_holders(
-    client: &ClusterClient,
-    inventory: &Inventory,
-    selection: &Selection,
-) -> Result<()> {
-    if let Some((holders, census)) = client.holders()?.zip(inventory.census.as_ref()) {
-        holders.pass_on_deletions(census).await?;
-        if selection.is_repair() {
-            holders.announce(census, &selection.unconfirmed).await?;
-        }
+async fn prepare_holders(view: &View, selection: &Selection) -> Result<()> {
+    view.pass_on_deletions().await?;
+    if selection.is_repair() {
+        view.announce(&selection.unconfirmed).await?;
     }
     Ok(())
 }
@@ -315,10 +332,19 @@ async fn send(
     // Decryption goes on while threshold keys wait for the end of an epoch.
     let queued_batches = if importer.splits_keys() { 8 } else { 1 };
     let (queue, batches) = mpsc::channel(queued_batches);
-    let (unsent, sent) = futures::join!(
+    let transfer = futures::future::join(
         opening.forward(&conflicting, queue, abort_reason),
-        sender.send_all(batches, abort_reason)
+        sender.send_all(batches, abort_reason),
     );
+    let (unsent, sent) = if importer.splits_keys() {
+        let on_signal = || {
+            abort_reason.get_or_init(|| "the command was interrupted".to_owned());
+            output::stderr_line("finishing the batch, so that no key is left without shares");
+        };
+        interrupt::defer(transfer, on_signal).await?
+    } else {
+        transfer.await
+    };
 
     let mut outcomes = Vec::from_iter(unsent.into_iter().map(|it| selection.explain(it)));
     let unsent_keys = outcomes

@@ -28,6 +28,8 @@ pub(super) const TWO_SIGNERS: &str =
 pub(super) struct Opening {
     /// The keys to send, with their origins. Complete only after [`Self::name_all`].
     pub(super) named: BTreeMap<PublicKey, String>,
+    /// Those among them that are not sent after all, with the reasons.
+    pub(super) refused: BTreeMap<PublicKey, String>,
     has_unnamed: bool,
     opened_early: VecDeque<Result<OpenedKey, KeyOutcome>>,
     loading: Loading,
@@ -57,6 +59,7 @@ impl Opening {
         let stays = move |key: &PublicKey| !selection.sends(key);
         Self {
             named,
+            refused: BTreeMap::new(),
             has_unnamed,
             opened_early: VecDeque::new(),
             loading: Loading::new(candidates, pool, Some(fetcher()), stays),
@@ -104,7 +107,14 @@ impl Opening {
                     let reason = format!("{TWO_SIGNERS}, then pass the key with --accept");
                     unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), reason));
                 }
-                Ok(key) => batch.push(key),
+                Ok(key) => match self.refused.get(&key.public_key) {
+                    Some(reason) => unsent.push(KeyOutcome::failed(
+                        key.origin,
+                        Some(key.public_key),
+                        reason.clone(),
+                    )),
+                    None => batch.push(key),
+                },
                 Err(mut outcome) => {
                     if outcome.status == DUPLICATE
                         && outcome.pubkey.is_some_and(|key| conflicting.contains(&key))

@@ -1,15 +1,18 @@
 //! Chooses which keys of the sources an import or a repair sends, and accounts for the others.
 
 use super::report::{DUPLICATE, KeyOutcome};
-use crate::holders::Inventory;
-use consigner_client::holders::Census;
+use consigner_api::holder_health::CLIENTS_STOP;
+use consigner_client::together::View;
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::census::{Standing, spare_holders};
-use consigner_rules::threshold::command::is_dealt;
+use consigner_rules::threshold::view::{Dispute, KeyView};
 use std::collections::{BTreeMap, BTreeSet};
 
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
      delete`, and import it again with the history that the deletion writes";
+
+const RETURNED_UNSEEN: &str = "the key was deleted here, and only the log lists it again, which any one node can \
+     bring about. If it may sign elsewhere, run `consigner keys delete` for it. If it has no other \
+     signer, pass it with --accept; after a restore, pass --old-holders-stopped instead";
 
 /// Which keys the operator means.
 pub(super) enum Scope {
@@ -31,12 +34,19 @@ pub(super) struct Selection {
     pub(super) unconfirmed: Vec<PublicKey>,
     /// The keys that are not sent, and count as errors.
     refused: BTreeMap<PublicKey, String>,
-    /// The other keys that the log lacks, but the holders have.
+    /// The other keys that a holder knows, and that the log lacks.
     strays: BTreeMap<PublicKey, String>,
+    /// The keys that the holders confirm. An import does not add these, even if the log lacks them.
+    with_holders: BTreeSet<PublicKey>,
 }
 
 impl Selection {
-    pub(super) fn new(inventory: &Inventory, scope: Scope, wants_fresh_shares: bool) -> Self {
+    pub(super) fn new(
+        view: &View,
+        scope: Scope,
+        wants_fresh_shares: bool,
+        accept: &[PublicKey],
+    ) -> Self {
         let mut selection = Self {
             scope,
             wants_fresh_shares,
@@ -45,43 +55,42 @@ impl Selection {
             unconfirmed: Vec::new(),
             refused: BTreeMap::new(),
             strays: BTreeMap::new(),
+            with_holders: view.select(KeyView::is_with_holders),
         };
 
-        if inventory.census.is_none() || (selection.is_repair() && !wants_fresh_shares) {
-            selection.complete.extend(inventory.whole_keys());
+        let whole = view.select(KeyView::is_whole);
+        if !view.has_holders() || (selection.is_repair() && !wants_fresh_shares) {
+            selection.complete.extend(whole);
         } else {
-            selection.refused.extend(
-                inventory
-                    .whole_keys()
-                    .map(|key| (key, HELD_WHOLE.to_owned())),
-            );
+            selection
+                .refused
+                .extend(whole.into_iter().map(|key| (key, HELD_WHOLE.to_owned())));
         }
-        if let Some(census) = &inventory.census {
-            selection.add_threshold_keys(census);
-        }
+        selection.add_threshold_keys(view, accept);
         selection
     }
 
-    fn add_threshold_keys(&mut self, census: &Census) {
-        let repairable = census.repairable();
-        for (key, entry) in &census.keys {
-            if !repairable.contains(key) {
-                let dispute = census.dispute(key).map(|reason| (*key, reason));
-                if self.is_repair() {
-                    self.refused.extend(dispute);
-                } else if entry.standing == Standing::Stray {
-                    self.strays.extend(dispute);
-                } else if entry.standing == Standing::Unconfirmed {
-                    self.due.insert(*key, false);
-                    self.unconfirmed.push(*key);
-                }
-            } else if is_dealt(&entry.reports) && !self.wants_fresh_shares {
+    fn add_threshold_keys(&mut self, view: &View, accept: &[PublicKey]) {
+        let repairable = view.repairable();
+        for (key, entry) in view.keys() {
+            let dispute = entry.dispute().map(|(dispute, _)| dispute);
+            let described = || view.dispute(key).map(|reason| (*key, reason));
+            let is_unconfirmed = dispute == Some(Dispute::Unconfirmed);
+
+            if repairable.contains(key) && entry.is_dealt() && !self.wants_fresh_shares {
                 self.complete.insert(*key);
-            } else {
-                self.due
-                    .insert(*key, spare_holders(&entry.reports, 0).is_some());
-                self.unconfirmed
-                    .extend((entry.standing == Standing::Unconfirmed).then_some(*key));
+            } else if repairable.contains(key) {
+                self.due.insert(*key, entry.spare_holders(0).is_some());
+                self.unconfirmed.extend(is_unconfirmed.then_some(*key));
+            } else if self.is_repair() {
+                self.refused.extend(described());
+            } else if entry.has_returned_unseen() && !accept.contains(key) {
+                self.refused.insert(*key, RETURNED_UNSEEN.to_owned());
+            } else if is_unconfirmed {
+                self.due.insert(*key, false);
+                self.unconfirmed.push(*key);
+            } else if matches!(dispute, Some(Dispute::Stray | Dispute::UnconfirmedDeletion)) {
+                self.strays.extend(described());
             }
         }
     }
@@ -91,7 +100,7 @@ impl Selection {
     }
 
     pub(super) fn has_repairs(&self) -> bool {
-        !self.due.is_empty()
+        !self.due.is_empty() || !self.with_holders.is_subset(&self.complete)
     }
 
     pub(super) fn sends(&self, key: &PublicKey) -> bool {
@@ -130,9 +139,9 @@ impl Selection {
         let is_doubtful = |key: &PublicKey| {
             self.unconfirmed.len() < self.due.len() && self.unconfirmed.binary_search(key).is_ok()
         };
-        let (repaired, added): (Vec<PublicKey>, Vec<PublicKey>) = to_send
-            .iter()
-            .partition(|key| self.due.contains_key(key) && !is_doubtful(key));
+        let (repaired, added): (Vec<PublicKey>, Vec<PublicKey>) = to_send.iter().partition(|key| {
+            self.with_holders.contains(key) || (self.due.contains_key(key) && !is_doubtful(key))
+        });
         let question = format!(
             "This import repairs {} keys, and also adds the {} keys above. A key that signs \
              elsewhere gets slashed. To add none, run `consigner keys repair` instead.",
@@ -215,9 +224,9 @@ impl Selection {
 
         for (key, signs) in self.due.iter().filter(|(key, _)| !found.contains(key)) {
             let effect = if *signs {
-                "it keeps its old shares"
+                "it keeps its old shares".to_owned()
             } else {
-                "it cannot sign"
+                format!("it cannot sign. {CLIENTS_STOP}")
             };
             let reason = format!(
                 "the keystore of {key} was not found, so {effect}. Run `consigner keys repair` with \

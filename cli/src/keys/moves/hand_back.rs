@@ -60,11 +60,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
             MoveDecision::Moves => leaving.push(key),
             MoveDecision::Unchanged => already_moved.push(key),
             MoveDecision::Left(reason) => {
-                let dispute = sides
-                    .inventory
-                    .census
-                    .as_ref()
-                    .and_then(|it| it.dispute(&key));
+                let dispute = sides.view.dispute(&key);
                 report.add(MoveOutcome::new(key, LEFT, dispute.or(Some(reason))));
             }
         }
@@ -182,7 +178,7 @@ async fn move_batch(
         let mut history = fetch_cluster_history(client, &held, None)
             .await
             .map_err(|error| not_moved_error(&error.to_string()))?;
-        // This is one node's word, and the database keeps the first root that it gets: a forged one
+        // Any member can write to the log, and the database keeps the first root that it gets: a forged one
         // would let Web3Signer sign a rival as a repeat. The deletion below brings the history.
         if client.has_threshold_keys() {
             history = Interchange::new(*history.genesis_validators_root());

@@ -7,12 +7,12 @@ use crate::history::maxima::{Marks, Maxima, parse_field};
 use crate::keys::import::BATCH;
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
-use consigner_client::records::{self, KeySelection};
+use consigner_client::together::history::{self, KeySelection};
 use consigner_postgres::web3signer::moves::Way;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey, Root};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many epochs a record may be ahead of the clock. Floors and repaired watermarks are a few
 /// epochs ahead on purpose; a record further ahead would keep the validator from signing.
@@ -83,8 +83,9 @@ pub(super) async fn check(
         );
 
         // Unlike the export, watermarks distinguish records from floors.
-        let marks =
-            records::watermarks(&sides.client, &KeySelection::These(batch.to_vec())).await?;
+        let marks = history::watermarks(&sides.client, &KeySelection::These(batch.to_vec()))
+            .await?
+            .certain()?;
         Maxima::from_watermarks(&marks.data)?
             .iter()
             .for_each(|(key, marks)| cluster.signed.raise(key, marks));
@@ -136,7 +137,12 @@ pub(super) async fn check(
         let known = destination.signed.get(key);
         max_marks(known, origin.signed.get(key)) != known
     };
-    let behind: Vec<PublicKey> = already_moved.iter().copied().filter(is_behind).collect();
+    let unenforced = unenforced_histories(sides, way);
+    let behind: Vec<PublicKey> = already_moved
+        .iter()
+        .copied()
+        .filter(|key| is_behind(key) || unenforced.contains(key))
+        .collect();
     if !behind.is_empty() {
         report.warn(format!(
             "{} are already enabled in {}, which lacks their newest signing records from {}. If \
@@ -167,6 +173,17 @@ pub(super) async fn check(
             .filter(|key| !is_behind(key))
             .collect(),
     })
+}
+
+/// The keys whose holders lack Web3Signer's records, whatever the log has.
+fn unenforced_histories(sides: &Sides, way: Way) -> BTreeSet<PublicKey> {
+    let validators = sides.web3signer_records.validators.iter();
+    let histories = validators.filter_map(|it| it.history.as_ref());
+    let unenforced = histories.filter(|history| {
+        let key = sides.view.keys().get(&history.public_key);
+        matches!(way, Way::Over) && key.is_some_and(|it| !it.holders_enforce(history))
+    });
+    unenforced.map(|it| it.public_key).collect()
 }
 
 fn warn_of_other_signers(

@@ -5,19 +5,17 @@ use super::signers::Signers;
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::history::DbArgs;
-use crate::holders::Inventory;
 use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
-use consigner_client::records::{self, KeySelection};
+use consigner_client::together::View;
+use consigner_client::together::history::{self, KeySelection};
 use consigner_postgres::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
 use consigner_rules::interchange::Interchange;
-use consigner_rules::threshold::census::Standing;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{Network, PublicKey, Root};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The flags that `take-over` and `hand-back` share.
@@ -45,7 +43,7 @@ pub(super) struct Sides {
     /// The cluster's instance id.
     pub(super) cluster: String,
     pub(super) signers: Arc<Signers>,
-    pub(super) inventory: Inventory,
+    pub(super) view: View,
 }
 
 impl Sides {
@@ -70,21 +68,15 @@ impl SidesArgs {
 
         let web3signer_records = web3signer::read(&database).await?;
         let moves = moves::recorded_moves(&database, way).await?;
-        let inventory = Inventory::take(&client, &[]).await?;
-        let mut cluster_keys = BTreeSet::from_iter(inventory.whole_keys());
-        if let Some(census) = &inventory.census {
-            let needed = threshold(census.holders.0.len());
-            census
-                .holders
-                .at_least(needed)
-                .context("nothing was changed")?;
+        let view = View::take(&client, &[]).await?;
+        view.require_holders(threshold(view.hosts().len()))
+            .context("nothing was changed")?;
+        let cluster_keys = view.select(|key| {
             // A key that the log lacks has not arrived, but its holders can still hand it back.
-            cluster_keys.extend(census.select(|key| {
-                let is_logged = key.standing.is_logged() || matches!(way, Way::Back);
-                Standing::of(&key.reports, is_logged) == Standing::Held
-            }));
-        }
-        let cluster = client.instance().unwrap_or_default().to_owned();
+            let has_arrived = key.standing().is_logged() || matches!(way, Way::Back);
+            key.is_whole() || (key.is_with_holders() && has_arrived)
+        });
+        let cluster = view.instance().unwrap_or_default().to_owned();
 
         let signers = Signers::new(&web3signer_records, moves, cluster_keys, cluster.clone());
         Ok(Sides {
@@ -93,7 +85,7 @@ impl SidesArgs {
             client,
             cluster,
             signers: Arc::new(signers),
-            inventory,
+            view,
         })
     }
 
@@ -113,9 +105,7 @@ pub(super) async fn fetch_cluster_history(
     keys: &[PublicKey],
     web3signer_root: Option<Root>,
 ) -> Result<Interchange> {
-    let file = records::minimal(client, &KeySelection::These(keys.to_vec())).await?;
-    let text = serde_json::to_vec(&file)?;
-    let history = Interchange::parse(text)?;
+    let history = history::logged(client, &KeySelection::These(keys.to_vec())).await?;
 
     let cluster_root = history.genesis_validators_root();
     if let Some(database_root) =

@@ -26,7 +26,7 @@ use consigner_node::source::{self, Gathered};
 use consigner_postgres::web3signer::moves::Way;
 use consigner_postgres::web3signer::{self, SignerRecords};
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::census::spare_holders;
+use consigner_rules::threshold::view::KeyView;
 use std::sync::Arc;
 
 /// A database that is in use has an attestation within this many epochs (about an hour on mainnet);
@@ -223,7 +223,7 @@ async fn run_preflight(
     let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
 
     let mut new = moving.to_vec();
-    let signing_here = sides.inventory.signing_here();
+    let signing_here = sides.view.select(KeyView::is_signed_here);
     new.retain(|key| !signing_here.contains(key));
     let live = importer.beacons.live_keys(&new).await?;
     if !live.is_empty() {
@@ -293,14 +293,11 @@ async fn objections(
 
 /// A threshold key that the cluster has may still lack its shares, as after a restore.
 fn check_can_sign(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
-    let census = sides.inventory.census.as_ref();
     match outcome
         .pubkey
-        .and_then(|key| census?.keys.get_key_value(&key))
+        .and_then(|key| sides.view.keys().get_key_value(&key))
     {
-        Some((key, entry))
-            if entry.standing.is_logged() && spare_holders(&entry.reports, 0).is_none() =>
-        {
+        Some((key, entry)) if entry.standing().is_logged() && entry.spare_holders(0).is_none() => {
             let reason = "it is in the cluster, but too few holders can sign with it: see `consigner cluster status`, and \
                  run `consigner keys repair`";
             MoveOutcome::new(*key, ERROR, Some(reason.to_owned()))

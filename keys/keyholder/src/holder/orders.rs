@@ -7,7 +7,7 @@ use consigner_keys::keyholder::{Parcel, ParcelKey, Refusal};
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::Share;
 use consigner_rules::threshold::Stop;
-use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
+use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers, merge_history};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 
 type Reports = Vec<Result<KeyReport, OrderRefusal>>;
@@ -34,7 +34,15 @@ impl ShareHolder {
                 self.accept(&holder, &stop, justified, shares).await?
             }
             Order::CorrectFloors { at_ms, justified } => {
-                self.correct_floors(&holder, at_ms, justified)?;
+                self.change_records(|record| record.correct_floor(&holder, at_ms, justified))?;
+                Vec::new()
+            }
+            Order::Raise { histories } => histories.iter().map(|it| self.raise(it)).collect(),
+            Order::RaiseFloors { floor } => {
+                self.change_records(|record| {
+                    record.raise_floor(&holder, floor);
+                    Ok(())
+                })?;
                 Vec::new()
             }
         };
@@ -158,17 +166,25 @@ impl ShareHolder {
         Ok(())
     }
 
-    fn correct_floors(
+    fn raise(&self, history: &HistoryImport) -> Result<KeyReport, OrderRefusal> {
+        let merged = self
+            .watermarks
+            .update(history.public_key, |watermarks, recent| {
+                merge_history(watermarks, recent, history);
+                Ok(())
+            });
+        merged.map(|()| self.report(&history.public_key))
+    }
+
+    fn change_records(
         &self,
-        holder: &Holder,
-        at_ms: u64,
-        justified: Option<Epoch>,
+        change: impl Fn(&mut Record) -> Result<(), OrderRefusal>,
     ) -> Result<(), OrderRefusal> {
         let mut records = self.watermarks.shares.lock();
         for key in Vec::from_iter(records.all().map(|(key, _)| *key)) {
             let mut record = records.record(&key);
             let before = record.clone();
-            record.correct_floor(holder, at_ms, justified)?;
+            change(&mut record)?;
             if record != before {
                 records.put_record(&self.watermarks.file, key, record);
             }

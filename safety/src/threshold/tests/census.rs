@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::clock::CLOCKS_APART_MAX_MS;
+use crate::threshold::agreement::confirmed;
 use crate::threshold::census::Standing::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    confirmed, is_floor_stuck, is_signer, may_finish_repair, may_trust_log, missed_deletion,
-    spare_holders,
+    is_floor_stuck, is_signer, may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use crate::threshold::holder::OrderRefusal;
 use crate::timeline::LONG_GAP_MS;
@@ -136,10 +136,12 @@ fn an_awaited_key_needs_the_waiver_and_two_witnesses() {
 }
 
 #[test]
-fn a_new_holder_is_told_of_a_deletion_unless_the_key_signs() {
+fn a_new_holder_is_told_of_a_deletion_that_two_holders_know() {
     for (states, is_told) in [
-        ([New, Deleted, Dealt, Dealt, Dealt, Stopped], true),
-        ([New, Told, New, New, New, Silent], true),
+        ([New, Deleted, Deleted, Dealt, Dealt, Stopped], true),
+        ([New, Told, Deleted, New, New, Silent], true),
+        ([New, Deleted, Dealt, Dealt, Dealt, Stopped], false),
+        ([New, Told, New, New, New, Silent], false),
         ([New, Deleted, Dealt, Dealt, Dealt, Dealt], false),
         ([New, Dealt, New, New, New, Silent], false),
         ([Silent, Deleted, New, New, New, New], false),

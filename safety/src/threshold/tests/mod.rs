@@ -7,6 +7,7 @@ mod command;
 mod holder;
 mod limits;
 mod sets;
+mod together;
 
 use super::command::Report;
 use super::holder::{Holder, Record, Waivers};

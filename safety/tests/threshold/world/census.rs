@@ -49,6 +49,16 @@ impl World {
         self.presence == Presence::AddedByRepair
     }
 
+    pub fn has_invented_deletion(&self, scenario: &Scenario) -> bool {
+        let is_deleted = |host: usize| self.hosts[host].record.deleted_at_ms().is_some();
+        members(self.honest).any(is_deleted) && !self.has_deletion_begun(scenario)
+    }
+
+    fn has_deletion_begun(&self, scenario: &Scenario) -> bool {
+        let mut begun = scenario.plans.iter().take(self.commands.len());
+        begun.any(|plan| plan.kind == Kind::Delete)
+    }
+
     pub(super) fn census_actions(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
         let next = self.commands.len();
         let Some(plan) = scenario.plans.get(next) else {
@@ -62,9 +72,24 @@ impl World {
             actions.push(Action::Refuse);
         }
         if scenario.invents_deletion {
-            let hosts = members(self.lists[next] & self.honest);
-            actions.extend(hosts.map(|host| Action::TellOfDeletion { host }));
+            let list = self.lists[next];
+            let hosts = members(list & self.honest);
+            let told = hosts.filter(|host| self.may_be_told(scenario, list, *host));
+            actions.extend(told.map(|host| Action::TellOfDeletion { host }));
         }
+    }
+
+    /// Once a deletion has begun, an honest holder may have seconded the liar.
+    fn may_be_told(&self, scenario: &Scenario, list: Group, host: usize) -> bool {
+        let position = members(list).take_while(|it| *it != host).count();
+        let is_passed_on = |mut reports: Vec<Option<Report>>| {
+            if scenario.drops(Rule::DeletionNeedsWitnesses) {
+                reports.push(reports[LIAR].clone());
+            }
+            missed_deletion(&reports, position).is_some()
+        };
+        self.has_deletion_begun(scenario)
+            || self.views(scenario, list).into_iter().any(is_passed_on)
     }
 
     pub(super) fn find_absent(&mut self, scenario: &Scenario) -> Option<()> {

@@ -1,4 +1,4 @@
-//! The steps of an import, a repair, a deletion and a correction of floors.
+//! The steps of an import, a repair, a deletion, a correction of floors and a late history.
 
 use super::census::Presence;
 use super::liar::Lie;
@@ -10,6 +10,7 @@ use consigner_safety::threshold::command::{
     Obstacle, Report, check_deletion, check_import, may_sign_elsewhere,
 };
 use consigner_safety::threshold::holder::Waivers;
+use consigner_safety::threshold::protection::is_history_enforced;
 use consigner_safety::threshold::{HolderSet, Stop};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +56,18 @@ impl Command {
             deleted_at_ms: self.deleted_at_ms[host],
             are_others_stopped: plan.are_others_stopped,
         }
+    }
+
+    /// The liar's report has no share, so it counts among those that refuse.
+    fn is_history_taken(&self, scenario: &Scenario, mut reports: Vec<Option<Report>>) -> bool {
+        if scenario.drops(Rule::HistoryReachesEverySet) {
+            reports
+                .iter_mut()
+                .flatten()
+                .for_each(|it| it.record.sets.clear());
+        }
+        scenario.drops(Rule::HistoryReachesHolders)
+            || is_history_enforced(&reports, &self.history.as_import(KEY))
     }
 
     fn check(
@@ -148,6 +161,7 @@ impl World {
         match plan.kind {
             Kind::Import | Kind::Repair => self.pass_on_deletion(scenario, list),
             Kind::Resume => self.all_ahead_ms = 0,
+            Kind::Raise => self.other.is_running = false,
             // Neither `keys take-over` nor an import of 0.3.0 passes deletions on.
             Kind::TakeIn | Kind::Delete | Kind::List => {}
         }
@@ -204,7 +218,7 @@ impl World {
                 self.prepare_import(scenario, plan, &mut command, lie)?;
                 self.presence = self.presence.at_start_of(plan.kind);
             }
-            Kind::Delete => {}
+            Kind::Delete | Kind::Raise => {}
             Kind::Resume => command.phase = Phase::Ended,
             Kind::List => command.phase = Phase::Quiet,
         }
@@ -311,8 +325,12 @@ impl World {
                 .ok();
         }
 
-        let waivers = command.waivers(plan, host);
-        host::stop(scenario, &mut state.record, holder, &command.order, waivers).ok()?;
+        if plan.kind == Kind::Raise {
+            state.raise(command.history);
+        } else {
+            let waivers = command.waivers(plan, host);
+            host::stop(scenario, &mut state.record, holder, &command.order, waivers).ok()?;
+        }
         if let Phase::Stopping(answers) = &mut Arc::make_mut(command).phase {
             answers.insert(host, Arc::new(state.report(holder)));
         }
@@ -335,6 +353,11 @@ impl World {
             answer => answer.map(|report| Report::clone(report)),
         });
         let mut reports = Vec::from_iter(reports);
+        if plan.kind == Kind::Raise {
+            self.awaits_history = !command.is_history_taken(scenario, reports);
+            Arc::make_mut(&mut self.commands[index]).phase = Phase::Ended;
+            return (!self.awaits_history).then_some(());
+        }
         let merged = command.check(scenario, plan, &mut reports).ok()?;
 
         let command = Arc::make_mut(&mut self.commands[index]);

@@ -6,7 +6,9 @@ use consigner_safety::clock::CLOCKS_APART_MAX_MS;
 use consigner_safety::primitives::{Epoch, HolderId, Root};
 use consigner_safety::slashing::{AgreedDuty, History, RecentSteps, Step};
 use consigner_safety::threshold::command::Report;
-use consigner_safety::threshold::holder::{Holder, MISDATED_MS, OrderRefusal, Record, Waivers};
+use consigner_safety::threshold::holder::{
+    Holder, MISDATED_MS, OrderRefusal, Record, Waivers, merge_history,
+};
 use consigner_safety::threshold::{ShareId, Stop};
 use std::mem::discriminant;
 use std::time::Duration;
@@ -134,6 +136,14 @@ impl Host {
             self.record.floor.as_mut().unwrap().marks.source = 0;
         }
         Ok(())
+    }
+
+    pub fn raise(&mut self, history: History) {
+        merge_history(
+            &mut self.watermarks,
+            &mut self.recent,
+            &history.as_import(KEY),
+        );
     }
 
     pub fn correct_floor(

@@ -83,7 +83,7 @@ pub enum Action {
     TellOfDeletion {
         host: usize,
     },
-    /// A stop, or the correction of a floor, arrives.
+    /// A stop, a history or the correction of a floor arrives.
     Order {
         command: usize,
         host: usize,
@@ -135,11 +135,14 @@ pub struct World {
     commands: Vec<Arc<Command>>,
     presence: Presence,
     other: OtherSigner,
+    /// Until a [`Kind::Raise`] has succeeded, nobody asks the holders to sign.
+    awaits_history: bool,
     messages: [Message; 2],
 }
 
 impl World {
     pub fn new(scenario: &Scenario, lists: &[Group], rivals: [AgreedDuty; 2]) -> Self {
+        let awaits_history = scenario.plans.iter().any(|plan| plan.kind == Kind::Raise);
         Self {
             true_ms: START_MS,
             drift_ms: 0,
@@ -150,10 +153,11 @@ impl World {
             lists: lists.into(),
             commands: Vec::new(),
             other: OtherSigner {
-                is_running: scenario.plans[0].kind == Kind::TakeIn,
+                is_running: scenario.plans[0].kind == Kind::TakeIn || awaits_history,
                 history: History::default(),
                 highest_source: 0,
             },
+            awaits_history,
             messages: rivals.map(Message::new),
         }
     }

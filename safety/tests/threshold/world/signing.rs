@@ -42,7 +42,7 @@ fn honest_signers_needed(list: Group) -> usize {
 impl World {
     pub(super) fn signing_actions(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
         let mut groups = Vec::new();
-        for command in &self.commands {
+        for command in self.commands.iter().filter(|_| !self.awaits_history) {
             let size = if scenario.asks_one_by_one {
                 1
             } else {

@@ -1,0 +1,225 @@
+//! Asks the nodes on the holders' hosts about the log. Two that agree show what the log has, although
+//! any one member may have written it.
+
+use super::{HolderClient, Holders, ORDER_TIMEOUT, is_too_fast, refusal};
+use crate::{CallError, ClusterClient, keys, retry};
+use consigner_api::wire::KeyEntry;
+use consigner_base::error::one_line;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::agreement::{Agreement, WITNESSES, confirmed};
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::sync::watch;
+
+/// What the listed nodes have answered to one call.
+pub(crate) struct NodeAnswers<T> {
+    /// With the name of each host.
+    pub received: Vec<(String, T)>,
+    failures: Vec<(String, CallError)>,
+}
+
+/// The keys in the log.
+#[derive(Default)]
+pub(crate) struct LoggedKeys {
+    pub entries: BTreeMap<PublicKey, KeyEntry>,
+    pub instance: Option<String>,
+    /// Why some of this is one node's word.
+    pub doubt: Option<String>,
+}
+
+impl Holders<'_> {
+    pub(crate) async fn ask_nodes<T>(
+        &self,
+        call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+    ) -> NodeAnswers<T> {
+        let ended = watch::Sender::new(0);
+        let calls = self.listed.iter().map(async |holder| {
+            // A call may take minutes, which a frozen host must not cost once the others are done.
+            let is_late = async {
+                let _sender_outlives_us = ended
+                    .subscribe()
+                    .wait_for(|it| *it >= WITNESSES)
+                    .await
+                    .is_ok();
+                tokio::time::sleep(ORDER_TIMEOUT).await;
+                holder
+                    .outage
+                    .get_or_init(|| vec!["it has not answered in time".to_owned()])
+            };
+            let answer = tokio::select! {
+                answer = self.ask_node(holder, &call) => answer,
+                reasons = is_late => Err(CallError::Unreachable(reasons.clone())),
+            };
+            ended.send_modify(|count| *count += 1);
+            (holder.name.clone(), answer)
+        });
+
+        let mut answers = NodeAnswers {
+            received: Vec::new(),
+            failures: Vec::new(),
+        };
+        for (name, answer) in join_all(calls).await {
+            match answer {
+                Ok(answer) => answers.received.push((name, answer)),
+                Err(error) => answers.failures.push((name, error)),
+            }
+        }
+        answers
+    }
+
+    async fn ask_node<T>(
+        &self,
+        holder: &HolderClient,
+        call: &impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        if let Some(reasons) = holder.outage.get() {
+            return Err(CallError::Unreachable(reasons.clone()));
+        }
+
+        // These answers are longer than any to an order.
+        let node = ClusterClient {
+            http: self.cluster.http.only_to(&holder.name),
+            ..holder.client.clone()
+        };
+        let answer = retry(ORDER_TIMEOUT, is_too_fast, || call(&node)).await?;
+        if !node.was_answer_current() {
+            return Err(CallError::Holders {
+                reason: "it is in no cluster, or out of contact with it".to_owned(),
+                is_transient: true,
+            });
+        }
+        Ok(answer)
+    }
+
+    /// Like [`Self::ask_nodes`], but with at least one answer. The endpoints give it if no listed
+    /// node does, as through a tunnel.
+    pub(crate) async fn read<T>(
+        &self,
+        call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+    ) -> Result<NodeAnswers<T>, CallError> {
+        let mut answers = self.ask_nodes(&call).await;
+        if answers.received.is_empty() {
+            let answer = call(self.cluster).await?;
+            answers
+                .received
+                .push((self.cluster.last_endpoint(), answer));
+        }
+        Ok(answers)
+    }
+
+    /// Fails unless two listed nodes agree with the endpoints' last answer. Where `agrees` repeats a
+    /// change, an honest node has thereby made it.
+    pub(crate) async fn confirm(
+        &self,
+        agrees: impl AsyncFn(&ClusterClient) -> Result<bool, CallError>,
+    ) -> Result<(), CallError> {
+        let check = async |node: &ClusterClient| {
+            agrees(node)
+                .await?
+                .then_some(())
+                .ok_or_else(|| refusal("it answers otherwise".to_owned()))
+        };
+        let claim = format!("what {} has answered", self.cluster.last_endpoint());
+        self.ask_nodes(check).await.check_witnesses(&claim)
+    }
+
+    pub(crate) async fn logged_keys(&self) -> Result<LoggedKeys, CallError> {
+        let ask = async |node: &ClusterClient| {
+            Ok((keys::list(node).await?, node.instance().map(str::to_owned)))
+        };
+        let answers = self.read(ask).await?;
+
+        // Whether a key is open is each node's own matter, and not every release tells of deletions.
+        let comparable = |entry: &KeyEntry| {
+            (
+                entry.pubkey,
+                KeyEntry {
+                    open: false,
+                    was_deleted: false,
+                    ..entry.clone()
+                },
+            )
+        };
+        let (mut entries, doubt) = answers.agree(|(list, _)| list.iter().map(comparable).collect());
+
+        let all = || answers.values().flat_map(|(list, _)| list);
+        let deleted = BTreeSet::from_iter(all().filter(|it| it.was_deleted).map(|it| it.pubkey));
+        let (open, _) =
+            answers.agree(|(list, _)| list.iter().map(|it| (it.pubkey, it.open)).collect());
+        for (key, entry) in &mut entries {
+            entry.was_deleted = deleted.contains(key);
+            entry.open = open.get(key) == Some(&true);
+        }
+        Ok(LoggedKeys {
+            entries,
+            instance: answers
+                .agree_on(|(_, instance)| instance.clone())
+                .ok()
+                .flatten(),
+            doubt,
+        })
+    }
+}
+
+impl<T> NodeAnswers<T> {
+    pub fn values(&self) -> impl Iterator<Item = &T> {
+        self.received.iter().map(|(_, answer)| answer)
+    }
+
+    /// Fails unless an honest node is among those that have answered.
+    pub fn check_witnesses(&self, claim: &str) -> Result<(), CallError> {
+        if self.received.len() >= WITNESSES {
+            return Ok(());
+        }
+        Err(self.unconfirmed(claim))
+    }
+
+    /// Why the answers are one node's word, if they are.
+    pub fn doubt(&self) -> Option<String> {
+        Some(self.check_witnesses(&self.claim()).err()?.to_string())
+    }
+
+    /// What two nodes say, or else the only one that has answered; see [`Self::doubt`].
+    pub fn agree_on<V: Clone + PartialEq>(&self, part: impl Fn(&T) -> V) -> Result<V, CallError> {
+        match Vec::from_iter(self.values().map(part)).as_slice() {
+            [only] => Ok(only.clone()),
+            several => confirmed(several).ok_or_else(|| self.unconfirmed(&self.claim())),
+        }
+    }
+
+    /// The [`Agreement`] on a table, and why some of it is one node's word.
+    pub fn agree<K: Ord + Clone, V: Clone + PartialEq>(
+        &self,
+        table: impl Fn(&T) -> BTreeMap<K, V>,
+    ) -> (BTreeMap<K, V>, Option<String>) {
+        let Agreement {
+            entries,
+            unconfirmed,
+        } = Agreement::of(&Vec::from_iter(self.values().map(table)));
+        if unconfirmed.is_empty() {
+            return (entries, self.doubt());
+        }
+        (entries, Some(self.unconfirmed(&self.claim()).to_string()))
+    }
+
+    fn claim(&self) -> String {
+        let names = Vec::from_iter(self.received.iter().map(|(name, _)| name.as_str()));
+        format!("what {} has answered", names.join(" or "))
+    }
+
+    fn unconfirmed(&self, claim: &str) -> CallError {
+        let failures = self.failures.iter();
+        let reasons = String::from_iter(
+            failures
+                .clone()
+                .map(|(name, error)| format!("; {name}: {}", one_line(error))),
+        );
+        CallError::Holders {
+            reason: format!(
+                "no two nodes confirm {claim}{reasons}. Repeat the command while all nodes run, and \
+                 replace a host that goes on contradicting the others"
+            ),
+            is_transient: failures.filter(|(_, it)| !it.is_transient()).count() < WITNESSES,
+        }
+    }
+}

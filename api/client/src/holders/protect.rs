@@ -1,0 +1,73 @@
+//! Brings the operator's histories and floors to the holders, since the log stops no intruder.
+
+use super::{Answers, Holders, refusal};
+use crate::CallError;
+use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
+use consigner_rules::slashing::Floor;
+use consigner_rules::threshold::protection::{covers, is_floor_enforced, is_history_enforced};
+use consigner_rules::{HistoryImport, PublicKey};
+
+impl Holders<'_> {
+    /// Raises the holders' watermarks. No key stops for this. A failure does not hold up other keys.
+    pub(crate) async fn raise(&self, histories: &[HistoryImport]) -> Result<(), CallError> {
+        let mut result = Ok(());
+        for batch in histories.chunks(ORDER_KEYS_MAX) {
+            result = result.and(self.raise_batch(batch).await);
+        }
+        result
+    }
+
+    async fn raise_batch(&self, histories: &[HistoryImport]) -> Result<(), CallError> {
+        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
+        let mut answers = self.inspect(&keys, false).await;
+        let is_new = |(index, history)| {
+            let mut reports = answers.reports(index).into_iter().flatten();
+            reports.any(|it| !covers(&it.watermarks, history))
+        };
+
+        let mut raised = None;
+        if histories.iter().enumerate().any(is_new) {
+            raised = Some(
+                self.order_all(Order::Raise {
+                    histories: histories.to_vec(),
+                })
+                .await,
+            );
+            // A holder of 0.4.0 refuses that order, but may have no need of it.
+            answers = self.inspect(&keys, false).await;
+        }
+
+        let mut numbered = histories.iter().enumerate();
+        match numbered.find(|(index, it)| !is_history_enforced(&answers.reports(*index), it)) {
+            Some((_, history)) => Err(not_enforced(
+                "history",
+                &history.public_key,
+                &raised.unwrap_or(answers),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn raise_floors(&self, floor: Floor) -> Result<(), CallError> {
+        let raised = self.order_all(Order::RaiseFloors { floor }).await;
+        let census = self.census([]).await;
+        census.holders.enough()?;
+        match census
+            .keys
+            .iter()
+            .find(|(_, reports)| !is_floor_enforced(reports, floor))
+        {
+            Some((key, _)) => Err(not_enforced("floor", key, &raised)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn not_enforced(what: &str, key: &PublicKey, answers: &Answers) -> CallError {
+    let failures = String::from_iter(answers.failures(None).iter().map(|it| format!("; {it}")));
+    refusal(format!(
+        "too few holders have taken the {what} of {key}, so an intruder could get a rival signed. \
+         Repeat the command as an operator while all hosts run this version, or run `consigner keys \
+         repair --fresh-shares`{failures}"
+    ))
+}

@@ -1,0 +1,315 @@
+//! Reads and raises what validators have signed.
+
+pub use crate::records::KeySelection;
+
+use super::{Checked, confirm, holders_to_tell};
+use crate::holders::{Holders, parse_history};
+use crate::{CallError, ClusterClient, admin, records};
+use bytes::Bytes;
+use consigner_api::wire::{
+    Data, File, HighMark, HighWatermarkChanged, ImportedHistory, Marks, Page, Raised, Watermarks,
+};
+use consigner_rules::interchange::Interchange;
+use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
+use consigner_rules::threshold::command::{confirmed_marks, has_witnesses, is_timely};
+use consigner_rules::threshold::protection;
+use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The minimal interchange for another signer.
+pub async fn export(
+    client: &ClusterClient,
+    selection: &KeySelection,
+) -> Result<Checked<File>, CallError> {
+    let holders = match client.holders() {
+        Ok(Some(holders)) => holders,
+        other => {
+            return Ok(Checked::after(
+                records::minimal(client, selection).await?,
+                other.map(drop),
+            ));
+        }
+    };
+
+    let Checked {
+        value: file,
+        mut doubts,
+    } = agreed_history(&holders, selection).await?;
+    let mut histories =
+        BTreeMap::from_iter(file.reduce().into_iter().map(|it| (it.public_key, it)));
+    let census = match selection {
+        KeySelection::All => holders.census([]).await,
+        KeySelection::These(keys) => holders.census_of(keys.iter().copied()).await,
+    };
+
+    // Its cause is usually the same for all keys.
+    let mut doubt = census.holders.enough().err().map(|it| it.to_string());
+    for (key, reports) in &census.keys {
+        let history = histories
+            .entry(*key)
+            .or_insert_with(|| History::default().as_import(*key));
+        if !is_timely(reports, history) && !protection::is_history_enforced(reports, history) {
+            doubt.get_or_insert(format!("only the log has a record of {key} in the future"));
+        }
+        match protection::export(reports, history, false) {
+            Ok(merged) => *history = merged,
+            Err(_) => {
+                doubt.get_or_insert(format!("too few of the holders of {key} report on it"));
+            }
+        }
+    }
+    doubts.extend(doubt.map(|reason| {
+        format!("the holders do not confirm this history, so give the next signer that of `consigner keys delete`: {reason}")
+    }));
+
+    let file =
+        Interchange::for_other_signers(*file.genesis_validators_root(), histories.into_values());
+    let value = serde_json::from_str(&file.to_json()).map_err(|error| CallError::Holders {
+        reason: error.to_string(),
+        is_transient: false,
+    })?;
+    Ok(Checked { value, doubts })
+}
+
+/// The minimal interchange as the log has it. With threshold keys, no other signer may rely on it.
+pub async fn logged(
+    client: &ClusterClient,
+    selection: &KeySelection,
+) -> Result<Interchange, CallError> {
+    match client.holders()? {
+        Some(holders) => agreed_history(&holders, selection).await?.certain(),
+        None => history_at(client, selection).await,
+    }
+}
+
+async fn history_at(
+    node: &ClusterClient,
+    selection: &KeySelection,
+) -> Result<Interchange, CallError> {
+    parse_history(json!(records::minimal(node, selection).await?).to_string())
+}
+
+async fn agreed_history(
+    holders: &Holders<'_>,
+    selection: &KeySelection,
+) -> Result<Checked<Interchange>, CallError> {
+    let answers = holders
+        .read(async |node| history_at(node, selection).await)
+        .await?;
+    let root = answers.agree_on(|file| *file.genesis_validators_root())?;
+    let (histories, doubt) = answers.agree(|file| {
+        file.reduce()
+            .into_iter()
+            .map(|it| (it.public_key, it))
+            .collect()
+    });
+    Ok(Checked::doubted(
+        Interchange::minimal(root, histories.into_values()),
+        doubt,
+    ))
+}
+
+/// See [`records::recorded`].
+pub async fn page(
+    client: &ClusterClient,
+    after: &str,
+    upto: Option<&str>,
+    selection: &KeySelection,
+) -> Result<Checked<Page>, CallError> {
+    let page = records::recorded(client, after, upto, selection).await?;
+    let agrees = async |node: &ClusterClient| {
+        let own = records::recorded(node, after, Some(&page.upto), selection).await?;
+        Ok(own.interchange == page.interchange && own.next == page.next)
+    };
+    let check = confirm(client, agrees).await;
+    Ok(Checked::after(page, check))
+}
+
+/// The log's watermarks.
+pub async fn watermarks(
+    client: &ClusterClient,
+    selection: &KeySelection,
+) -> Result<Checked<Watermarks>, CallError> {
+    let ask = async |node: &ClusterClient| records::watermarks(node, selection).await;
+    let answers = match client.holders() {
+        Ok(Some(holders)) => holders.read(ask).await?,
+        other => return Ok(Checked::after(ask(client).await?, other.map(drop))),
+    };
+
+    let (rows, doubt) = answers.agree(|it| {
+        it.data
+            .iter()
+            .map(|row| (row.pubkey.clone(), row.clone()))
+            .collect()
+    });
+    let watermarks = Watermarks {
+        high_watermark: answers.agree_on(|it| it.high_watermark.clone())?,
+        data: rows.into_values().collect(),
+    };
+    Ok(Checked::doubted(watermarks, doubt))
+}
+
+/// The last block slot and vote target that the cluster has recorded for each key, without floors.
+pub async fn last_signed(
+    client: &ClusterClient,
+    keys: Vec<PublicKey>,
+) -> Result<BTreeMap<PublicKey, (Option<Slot>, Option<Epoch>)>, CallError> {
+    // Any member can put a record into the log. A lone holder, as after a restore, confirms none.
+    if let Some(holders) = client.holders()? {
+        let keys = holders.census_of(keys).await.keys.into_iter();
+        return Ok(keys
+            .map(|(key, reports)| (key, confirmed_marks(&reports)))
+            .collect());
+    }
+
+    let rows = records::watermarks(client, &KeySelection::These(keys))
+        .await?
+        .data;
+    let marks = rows.into_iter().filter_map(|row| {
+        let marks = row.floor.map_or(row.marks, |it| it.recorded);
+        Some((
+            row.pubkey.parse().ok()?,
+            (number(&marks.slot), number(&marks.target_epoch)),
+        ))
+    });
+    Ok(marks.collect())
+}
+
+/// See [`admin::import`].
+pub async fn import(
+    client: &ClusterClient,
+    file: Bytes,
+    allow_future: bool,
+) -> Result<Checked<Data<ImportedHistory>>, CallError> {
+    let merge = async |node: &ClusterClient| admin::import(node, file.clone(), allow_future).await;
+    let report = merge(client).await?;
+
+    let tell_holders = async {
+        let Some(holders) = holders_to_tell(client).await? else {
+            return Ok(());
+        };
+        // Holders never lower a watermark, so an honest node must have checked the chain and the time.
+        holders
+            .confirm(async |node| Ok(is_repetition(&report.data, &merge(node).await?.data)))
+            .await?;
+
+        let merged = report.data.iter().filter(|it| it.status != "error");
+        let merged: BTreeSet<PublicKey> = merged.flat_map(|it| it.pubkey.parse()).collect();
+        let mut histories = parse_history(&file)?.reduce();
+        histories.retain(|it| merged.contains(&it.public_key));
+        holders.raise(&histories).await
+    };
+    let check = tell_holders.await;
+    Ok(Checked::after(report, check))
+}
+
+/// The first import may have erased the records that prove two signers.
+fn is_repetition(first: &[ImportedHistory], again: &[ImportedHistory]) -> bool {
+    let is_same = |(first, again): (&ImportedHistory, &ImportedHistory)| {
+        first.pubkey == again.pubkey
+            && (&first.slot, &first.source_epoch, &first.target_epoch)
+                == (&again.slot, &again.source_epoch, &again.target_epoch)
+            && (first.status == "error") == (again.status == "error")
+            && (first.two_signers || !again.two_signers)
+    };
+    first.len() == again.len() && first.iter().zip(again).all(is_same)
+}
+
+/// See [`records::raise`].
+pub async fn raise(
+    client: &ClusterClient,
+    marks: &Marks,
+    selection: &KeySelection,
+    dry_run: bool,
+    allow_future: bool,
+) -> Result<Checked<Raised>, CallError> {
+    let raise = async |node: &ClusterClient| {
+        records::raise(node, marks, selection, dry_run, allow_future).await
+    };
+    let raised = raise(client).await?;
+
+    let tell_holders = async {
+        let Some(holders) = holders_to_tell(client).await? else {
+            return Ok(());
+        };
+        holders
+            .confirm(async |node| Ok(is_same_raise(&raised, &raise(node).await?, marks)))
+            .await?;
+        if dry_run {
+            return Ok(());
+        }
+
+        let keys: BTreeSet<PublicKey> = match selection {
+            KeySelection::These(keys) => keys.iter().copied().collect(),
+            KeySelection::All => {
+                let mut census = holders.census([]).await;
+                census.holders.enough()?;
+                census.keys.retain(|_, reports| has_witnesses(reports));
+                census.keys.into_keys().collect()
+            }
+        };
+        holders
+            .raise(&Vec::from_iter(
+                keys.into_iter().map(|key| as_history(key, marks)),
+            ))
+            .await
+    };
+    let check = tell_holders.await;
+    Ok(Checked::after(raised, check))
+}
+
+/// The validators go on signing, so the second answer may have higher watermarks.
+fn is_same_raise(first: &Raised, again: &Raised, wanted: &Marks) -> bool {
+    let mut rows = first.data.iter().zip(&again.data);
+    first.dry_run == again.dry_run
+        && first.data.len() == again.data.len()
+        && rows.all(|(first, again)| {
+            first.pubkey == again.pubkey
+                && (first.status == again.status || again.status == "unchanged")
+                && reaches(&again.after, &first.after)
+                && (reaches(&first.after, wanted) || first.status == "error")
+        })
+}
+
+/// See [`records::set_high_watermark`]. Holders have no high watermark.
+pub async fn set_high_watermark(
+    client: &ClusterClient,
+    watermark: Option<&HighMark>,
+    dry_run: bool,
+) -> Result<Checked<HighWatermarkChanged>, CallError> {
+    let set =
+        async |node: &ClusterClient| records::set_high_watermark(node, watermark, dry_run).await;
+    let changed = set(client).await?;
+    let agrees = async |node: &ClusterClient| {
+        Ok(set(node).await?.after == changed.after && changed.dry_run == dry_run)
+    };
+    let check = confirm(client, agrees).await;
+    Ok(Checked::after(changed, check))
+}
+
+fn as_history(public_key: PublicKey, marks: &Marks) -> HistoryImport {
+    let epochs = number(&marks.source_epoch).zip(number(&marks.target_epoch));
+    HistoryImport {
+        public_key,
+        block: number(&marks.slot).map(|slot| ImportedBlock {
+            slot,
+            signing_root: None,
+        }),
+        attestation: epochs.map(|(max_source_epoch, max_target_epoch)| ImportedAttestation {
+            max_source_epoch,
+            max_target_epoch,
+            at_max_target: None,
+        }),
+    }
+}
+
+fn reaches(marks: &Marks, other: &Marks) -> bool {
+    number(&marks.slot) >= number(&other.slot)
+        && number(&marks.source_epoch) >= number(&other.source_epoch)
+        && number(&marks.target_epoch) >= number(&other.target_epoch)
+}
+
+fn number(text: &Option<String>) -> Option<u64> {
+    text.as_ref()?.parse().ok()
+}

@@ -1,0 +1,136 @@
+//! What the hosts say together. The commands that decide about keys read the cluster only through
+//! this module, and import and delete through [`crate::keys`]; `cli/tests/layers` sees to that.
+//!
+//! With whole keys every node has all keys, so one node's answer is the cluster's. With threshold
+//! keys any one host may lie, and three rules hold:
+//!
+//! * One host's word can stop a command, which then names that host. It never lets a key sign, and
+//!   is never written to other hosts.
+//! * What the operator says to protect a key reaches the holders, not only the log.
+//! * A doubt is never exit code 0. It comes as an error, or in a [`Checked`].
+
+pub mod history;
+mod listing;
+pub mod resume;
+mod view;
+
+pub use listing::{KeyList, ListedKey, ListingEndpoint};
+pub use view::{ListedHost, View};
+
+use crate::holders::Holders;
+use crate::{CallError, ClusterClient, admin};
+use consigner_api::cluster_health::ClusterHealth;
+use consigner_api::holder_health::HolderHealth;
+use consigner_api::wire::ClusterStatus;
+use consigner_base::error::one_line;
+
+pub const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot reach their holders. \
+     Use the newest administrator's folder";
+
+/// A result, with the reasons why it may be wrong or may not hold.
+#[derive(Debug)]
+#[must_use]
+pub struct Checked<T> {
+    pub value: T,
+    pub doubts: Vec<String>,
+}
+
+impl<T> Checked<T> {
+    pub const fn sure(value: T) -> Self {
+        Self {
+            value,
+            doubts: Vec::new(),
+        }
+    }
+
+    /// Fails if there is a doubt.
+    pub fn certain(self) -> Result<T, CallError> {
+        if self.doubts.is_empty() {
+            return Ok(self.value);
+        }
+        Err(CallError::Holders {
+            reason: self.doubts.join("; "),
+            is_transient: false,
+        })
+    }
+
+    fn doubted(value: T, doubt: Option<String>) -> Self {
+        Self {
+            value,
+            doubts: Vec::from_iter(doubt),
+        }
+    }
+
+    fn after(value: T, check: Result<(), CallError>) -> Self {
+        Self::doubted(value, check.err().map(|it| one_line(&it)))
+    }
+}
+
+/// A fact from the cluster's status. With threshold keys, each node speaks only for itself.
+pub async fn fact<T: Clone + PartialEq>(
+    client: &ClusterClient,
+    read: impl Fn(&ClusterStatus) -> T,
+) -> Result<Checked<T>, CallError> {
+    let Some(holders) = client.holders()? else {
+        return Ok(Checked::sure(read(&admin::status(client).await?)));
+    };
+
+    let ask = async |node: &ClusterClient| {
+        let mut status = admin::status(node).await?;
+        status.nodes.retain(|it| it.id == status.node);
+        Ok(read(&status))
+    };
+    let answers = holders.read(ask).await?;
+    Ok(Checked::doubted(
+        answers.agree_on(T::clone)?,
+        answers.doubt(),
+    ))
+}
+
+/// With threshold keys, fails unless the status of two nodes agrees with the one that is shown.
+pub async fn confirm_status(
+    client: &ClusterClient,
+    agrees: impl Fn(&ClusterStatus) -> bool,
+) -> Result<(), CallError> {
+    confirm(client, async |node| Ok(agrees(&admin::status(node).await?))).await
+}
+
+/// The number of listed holders, once all of them answer.
+pub async fn reach_holders(client: &ClusterClient) -> Result<usize, CallError> {
+    match client.holders()? {
+        Some(holders) => Ok(holders.inspect(&[], false).await.all()?.len()),
+        None => Ok(0),
+    }
+}
+
+/// What the nodes say of their holders, for a caller that cannot ask those. `None` without threshold
+/// keys. A role that may not read the status must still work with whole keys, so it gets `None` too.
+pub async fn reported_by_nodes(client: &ClusterClient) -> Result<Option<HolderHealth>, CallError> {
+    match admin::status(client).await {
+        Ok(status) => Ok(ClusterHealth::of(&status).holders),
+        Err(error) if error.is_forbidden() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// See [`Holders::confirm`].
+async fn confirm(
+    client: &ClusterClient,
+    agrees: impl AsyncFn(&ClusterClient) -> Result<bool, CallError>,
+) -> Result<(), CallError> {
+    match client.holders()? {
+        Some(holders) => holders.confirm(agrees).await,
+        None => Ok(()),
+    }
+}
+
+/// The holders that must hear of a change. Fails if there are some that this caller cannot reach.
+async fn holders_to_tell(client: &ClusterClient) -> Result<Option<Holders<'_>>, CallError> {
+    if !client.has_threshold_keys() && matches!(reported_by_nodes(client).await, Ok(Some(_))) {
+        return Err(CallError::Holders {
+            reason: UNMARKED.to_owned(),
+            is_transient: false,
+        });
+    }
+    client.holders()
+}

@@ -1,0 +1,145 @@
+//! Sets or corrects the floors of the log and of the holders.
+
+use super::{Checked, fact, holders_to_tell};
+use crate::holders::Holders;
+use crate::{CallError, ClusterClient};
+use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
+use consigner_base::error::one_line;
+use consigner_rules::slashing::Floor;
+use consigner_rules::threshold::protection::{earlier_resume_floor, resume_floor};
+use http::StatusCode;
+
+pub enum Outcome {
+    Resumed(Resumed),
+    /// The log had no floor to correct, for this reason. The holders have floors of their own.
+    OnlyHolders(String),
+}
+
+/// Whether the cluster signs nothing until it is resumed.
+pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallError> {
+    let awaits = |status: &ClusterStatus| {
+        let mut times = status.reports().flat_map(|it| &it.description.time);
+        times.any(|time| time.awaits_resume)
+    };
+    fact(client, awaits).await
+}
+
+pub async fn resume(
+    client: &ClusterClient,
+    request: &Resume,
+) -> Result<Checked<Outcome>, CallError> {
+    let Some(holders) = client.holders()? else {
+        let check = holders_to_tell(client).await.map(drop);
+        return match (client.post(path::RESUME, request).await, check) {
+            (Err(error), Err(unmarked)) => Err(CallError::Holders {
+                reason: format!(
+                    "{}; the holders keep their floors: {unmarked}",
+                    one_line(&error)
+                ),
+                is_transient: false,
+            }),
+            (resumed, check) => Ok(Checked::after(Outcome::Resumed(resumed?), check)),
+        };
+    };
+
+    let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
+    let floor = floor_for_holders(&holders, request, is_paused).await;
+    if let Some(floor) = floor.filter(|_| is_paused) {
+        // First, because a repeated command would no longer find the cluster paused.
+        let _judged_below = holders.raise_floors(floor).await;
+    }
+
+    let outcome = resume_at(client, request).await?;
+    if let Outcome::OnlyHolders(reason) = &outcome
+        && is_awaited(client).await?.value
+    {
+        return Err(CallError::Status {
+            url: client.last_endpoint(),
+            status: StatusCode::CONFLICT,
+            message: reason.clone(),
+        });
+    }
+
+    let check = tell_holders(client, &holders, request, floor).await;
+    let doubt = check.err().map(|error| {
+        format!(
+            "a holder keeps its floors until the command is repeated: {}",
+            one_line(&error)
+        )
+    });
+    Ok(Checked::doubted(outcome, doubt))
+}
+
+async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, CallError> {
+    match node.post(path::RESUME, request).await {
+        Err(CallError::Status {
+            status: StatusCode::CONFLICT,
+            message,
+            ..
+        }) => Ok(Outcome::OnlyHolders(message)),
+        result => result.map(Outcome::Resumed),
+    }
+}
+
+/// Only the end of a pause brings a new floor. Otherwise the holders keep that of the last one, as far
+/// as the request does not lower it.
+async fn floor_for_holders(
+    holders: &Holders<'_>,
+    request: &Resume,
+    is_paused: bool,
+) -> Option<Floor> {
+    let census = holders.census([]).await;
+    let clocks = Vec::from_iter(census.holders.received().map(|it| it.holder));
+    let requested = match request.at {
+        Some(Number::Whole(epoch)) => resume_floor(&clocks, epoch),
+        Some(Number::Text(_)) => resume_floor(&clocks, 0),
+        None => None,
+    };
+
+    let floor = if is_paused {
+        requested?
+    } else {
+        let earlier = census
+            .keys
+            .values()
+            .filter_map(|it| earlier_resume_floor(it));
+        let earlier = earlier.max_by_key(|it| it.target)?;
+        requested
+            .filter(|it| it.target < earlier.target)
+            .unwrap_or(earlier)
+    };
+    Some(Floor {
+        source: request
+            .justified_epoch
+            .unwrap_or(floor.source)
+            .min(floor.target),
+        ..floor
+    })
+}
+
+async fn tell_holders(
+    client: &ClusterClient,
+    holders: &Holders<'_>,
+    request: &Resume,
+    floor: Option<Floor>,
+) -> Result<(), CallError> {
+    // An honest node checks the justified epoch before any holder lowers a floor to it.
+    holders
+        .confirm(async |node| resume_at(node, request).await.map(|_| true))
+        .await?;
+    if is_awaited(client).await?.certain()? {
+        return Err(CallError::Holders {
+            reason: format!(
+                "the cluster still waits, against the word of {}; name another node with --endpoint",
+                client.last_endpoint()
+            ),
+            is_transient: false,
+        });
+    }
+
+    let corrected = holders.correct_floors(request.justified_epoch).await;
+    if let Some(floor) = floor {
+        holders.raise_floors(floor).await?;
+    }
+    corrected.all().map(drop)
+}

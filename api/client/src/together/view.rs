@@ -1,0 +1,218 @@
+//! Which keys the cluster has. Any one member can add a key to the log or take one out, so the
+//! holders are asked too.
+
+use crate::holders::{Census, LoggedKeys};
+use crate::{CallError, ClusterClient, keys};
+use consigner_api::wire::KeyEntry;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::view::{Dispute, KeyView, Listing, is_undisputed, repairable};
+use std::collections::{BTreeMap, BTreeSet};
+
+const UNCONFIRMED: &str = "too few holders confirm this key, and any one node can put it into the log. If it may \
+     sign elsewhere, run `consigner keys delete` for it. If it belongs here and has no other signer, \
+     run `consigner keys import --pubkey-file` for it";
+
+/// What the log and the holders say about every key that any of them knows.
+pub struct View {
+    client: ClusterClient,
+    logged: LoggedKeys,
+    /// Its reports have moved into `keys`.
+    census: Census,
+    keys: BTreeMap<PublicKey, KeyView>,
+}
+
+/// A listed holder's host.
+pub struct ListedHost<'a> {
+    /// The name in its certificate.
+    pub name: &'a str,
+    /// `None` if its holder gave no answer, or claims the same node as another.
+    pub node: Option<u64>,
+    /// Whether its holder takes no orders from this administrator.
+    pub is_forbidden: bool,
+}
+
+impl View {
+    /// The holders are also asked about the `named` keys.
+    pub async fn take(client: &ClusterClient, named: &[PublicKey]) -> Result<Self, CallError> {
+        let Some(holders) = client.holders()? else {
+            let entries = keys::list(client).await?.into_iter();
+            let logged = LoggedKeys {
+                entries: entries.map(|it| (it.pubkey, it)).collect(),
+                instance: client.instance().map(str::to_owned),
+                doubt: None,
+            };
+            return Ok(Self::new(client, logged, Census::default()));
+        };
+
+        let logged = holders.logged_keys().await?;
+        let census = holders
+            .census(logged.entries.keys().chain(named).copied())
+            .await;
+        Ok(Self::new(client, logged, census))
+    }
+
+    fn new(client: &ClusterClient, logged: LoggedKeys, mut census: Census) -> Self {
+        let mut reports = std::mem::take(&mut census.keys);
+        for key in logged.entries.keys() {
+            reports.entry(*key).or_default();
+        }
+
+        let listing = |key| match logged.entries.get(&key) {
+            None => Listing::Absent,
+            // No member can forge a whole key that the others can open.
+            Some(entry) if client.has_threshold_keys() && (entry.shared || !entry.open) => {
+                Listing::Shared {
+                    was_deleted: entry.was_deleted || !entry.shared,
+                }
+            }
+            Some(_) => Listing::Whole,
+        };
+        let keys = reports
+            .into_iter()
+            .map(|(key, reports)| (key, KeyView::new(listing(key), reports)));
+        Self {
+            client: client.clone(),
+            keys: keys.collect(),
+            logged,
+            census,
+        }
+    }
+
+    /// Whether the certificate is marked for threshold keys.
+    #[must_use]
+    pub const fn has_holders(&self) -> bool {
+        self.client.has_threshold_keys()
+    }
+
+    #[must_use]
+    pub const fn keys(&self) -> &BTreeMap<PublicKey, KeyView> {
+        &self.keys
+    }
+
+    pub fn select(&self, matches: impl Fn(&KeyView) -> bool) -> BTreeSet<PublicKey> {
+        let matching = self.keys.iter().filter(|(_, view)| matches(view));
+        matching.map(|(key, _)| *key).collect()
+    }
+
+    /// The log's entry for a key.
+    #[must_use]
+    pub fn entry(&self, key: &PublicKey) -> Option<&KeyEntry> {
+        self.logged.entries.get(key)
+    }
+
+    /// The cluster's instance id.
+    #[must_use]
+    pub fn instance(&self) -> Option<&str> {
+        self.logged.instance.as_deref()
+    }
+
+    /// In the order of the positions in a [`KeyView`].
+    #[must_use]
+    pub fn hosts(&self) -> Vec<ListedHost<'_>> {
+        let answers = &self.census.holders;
+        let is_unique = |node: &u64| answers.received().filter(|it| it.node == *node).count() == 1;
+        let hosts = answers.0.iter().map(|(name, answer)| ListedHost {
+            name,
+            node: answer.as_ref().ok().map(|it| it.node).filter(is_unique),
+            is_forbidden: answer.as_ref().is_err_and(CallError::is_forbidden),
+        });
+        hosts.collect()
+    }
+
+    /// Whether this administrator may not ask the holders, as is usual for a viewer.
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        self.census.is_forbidden()
+    }
+
+    /// Why further keys might sign here. Unless this is empty, nothing may be called absent.
+    #[must_use]
+    pub fn doubts(&self) -> Vec<String> {
+        let mut doubts = self.census.doubts();
+        doubts.extend(self.logged.doubt.clone());
+        doubts
+    }
+
+    /// Fails unless this many holders have answered, and two nodes agree on the log.
+    pub fn require_holders(&self, needed: usize) -> Result<(), CallError> {
+        self.census.holders.at_least(needed)?;
+        match self.logged.doubt.clone() {
+            Some(reason) => Err(CallError::Holders {
+                reason,
+                is_transient: true,
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// The keys that a repair may deal.
+    #[must_use]
+    pub fn repairable(&self) -> BTreeSet<PublicKey> {
+        repairable(&self.keys, self.client.are_old_holders_stopped)
+    }
+
+    /// See [`is_undisputed`].
+    #[must_use]
+    pub fn is_undisputed(&self) -> bool {
+        is_undisputed(&self.keys)
+    }
+
+    /// Says where the hosts contradict each other about this key, and how to settle that.
+    #[must_use]
+    pub fn dispute(&self, key: &PublicKey) -> Option<String> {
+        let (dispute, positions) = self.keys.get(key)?.dispute()?;
+        let names = self.census.holders.names(&positions);
+        Some(match dispute {
+            Dispute::NotWhole => format!(
+                "the log has this key whole, so it signs here, but according to {names} it was \
+                 deleted or split, perhaps after a backup. Run `consigner keys delete` for it now. If \
+                 it belongs here and has no other signer, then import it with that history"
+            ),
+            Dispute::Stray => format!(
+                "the log lacks this key, but according to {names} it can sign here. Run `consigner keys \
+                 delete` for it before it signs elsewhere. If it belongs here and has no other \
+                 signer, run `consigner keys import --pubkey-file` for it"
+            ),
+            Dispute::PartlyDeleted => format!(
+                "according to {names}, the key was deleted here, so it may sign elsewhere. Run \
+                 `consigner keys delete` for it, because the log still lists it. Only if it belongs \
+                 here and has no other signer, run `consigner keys import` with --pubkey-file and \
+                 --accept for it instead"
+            ),
+            Dispute::UnconfirmedDeletion => format!(
+                "only {names} says that this key was deleted here, so no other holder is told. If \
+                 that is true, run `consigner keys delete` for it. Otherwise replace that host"
+            ),
+            Dispute::Unconfirmed if self.client.are_old_holders_stopped => UNCONFIRMED.to_owned(),
+            Dispute::Unconfirmed => format!(
+                "{UNCONFIRMED}. After a restore, or if most holders are new, run `consigner keys \
+                 repair --old-holders-stopped` instead"
+            ),
+        })
+    }
+
+    /// A line for each [`Self::dispute`].
+    #[must_use]
+    pub fn describe_disputes(&self) -> Vec<String> {
+        let keys = self.keys.keys();
+        keys.filter_map(|key| Some(format!("{key}: {}", self.dispute(key)?)))
+            .collect()
+    }
+
+    /// Tells each holder of the deletions that it has missed, because it is new or was away.
+    pub async fn pass_on_deletions(&self) -> Result<(), CallError> {
+        match self.client.holders()? {
+            Some(holders) => holders.pass_on_deletions(&self.keys).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Has the holders expect shares of these keys. A later repair can then finish this one, although
+    /// the holders are no longer new.
+    pub async fn announce(&self, keys: &[PublicKey]) -> Result<(), CallError> {
+        match self.client.holders()? {
+            Some(holders) => holders.announce(&self.census, keys).await,
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Lets a command finish a step that must not be cut off.
+
+use futures::stream::{self, StreamExt as _};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Runs `work` to its end, and calls `on_signal` for each SIGINT, SIGTERM or SIGHUP meanwhile. A
+/// second one does no more than the first, because `timeout` and a closing terminal send two. The
+/// process ignores these signals afterwards, so the command must end soon.
+pub(crate) async fn defer<T>(
+    work: impl Future<Output = T>,
+    on_signal: impl Fn(),
+) -> std::io::Result<T> {
+    let mut signals = stream::SelectAll::new();
+    for kind in [
+        SignalKind::interrupt(),
+        SignalKind::terminate(),
+        SignalKind::hangup(),
+    ] {
+        if !is_ignored(kind) {
+            let mut signal = signal(kind)?;
+            signals.push(stream::poll_fn(move |context| signal.poll_recv(context)));
+        }
+    }
+
+    tokio::pin!(work);
+    loop {
+        tokio::select! {
+            biased;
+            Some(()) = signals.next() => on_signal(),
+            result = &mut work => return Ok(result),
+        }
+    }
+}
+
+/// As SIGHUP is under `nohup`. Only Linux tells this without unsafe code.
+fn is_ignored(kind: SignalKind) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (kind.as_raw_value() - 1)) != 0)
+}

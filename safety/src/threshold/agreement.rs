@@ -1,0 +1,49 @@
+//! What several hosts say together, if any one of them may lie. Each function takes at most one
+//! answer from each host.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Among this many hosts, one is honest.
+pub const WITNESSES: usize = 2;
+
+/// The answer on which two hosts agree.
+pub fn confirmed<T: Clone + PartialEq>(answers: &[T]) -> Option<T> {
+    let is_shared = |answer: &&T| answers.iter().filter(|it| it == answer).count() >= WITNESSES;
+    answers.iter().find(is_shared).cloned()
+}
+
+/// The highest value that two hosts have reached, so that an honest one has.
+pub fn reached(values: impl IntoIterator<Item = u64>) -> Option<u64> {
+    let mut values = Vec::from_iter(values);
+    values.sort_unstable();
+    values.into_iter().nth_back(WITNESSES - 1)
+}
+
+/// The hosts' copies of one table, compared entry by entry. Honest copies differ only in the
+/// entries that changed while they were read.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Agreement<K, V> {
+    pub entries: BTreeMap<K, V>,
+    /// Those of the entries that are only one host's word.
+    pub unconfirmed: BTreeSet<K>,
+}
+
+impl<K: Ord + Clone, V: Clone + PartialEq> Agreement<K, V> {
+    pub fn of(tables: &[BTreeMap<K, V>]) -> Self {
+        let mut agreement = Self {
+            entries: BTreeMap::new(),
+            unconfirmed: BTreeSet::new(),
+        };
+        for key in BTreeSet::from_iter(tables.iter().flat_map(BTreeMap::keys)) {
+            let answers = Vec::from_iter(tables.iter().map(|table| table.get(key)));
+            let entry = confirmed(&answers).unwrap_or_else(|| {
+                agreement.unconfirmed.insert(key.clone());
+                answers.iter().copied().flatten().next()
+            });
+            agreement
+                .entries
+                .extend(entry.map(|it| (key.clone(), it.clone())));
+        }
+        agreement
+    }
+}

@@ -1,0 +1,205 @@
+//! All that a command may know about a key. The holders' reports go in, and only conclusions come out.
+
+use super::census::{
+    Standing, best_dealing, is_floor_stuck, is_signer, is_unconfirmed_deletion, may_finish_repair,
+    may_trust_log, missed_deletion, spare_holders,
+};
+use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
+use super::holder::Record;
+use super::protection::is_history_enforced;
+use super::{HOLDERS, Stop};
+use crate::primitives::PublicKey;
+use crate::slashing::HistoryImport;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How the log lists a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listing {
+    Absent,
+    Whole,
+    Shared {
+        /// Whether the log has ever deleted it.
+        was_deleted: bool,
+    },
+}
+
+/// What the operator has to settle about a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dispute {
+    /// The log has it whole, but a holder has had an order for it.
+    NotWhole,
+    Stray,
+    PartlyDeleted,
+    Unconfirmed,
+    /// See [`is_unconfirmed_deletion`].
+    UnconfirmedDeletion,
+}
+
+#[derive(Debug)]
+pub struct KeyView {
+    listing: Listing,
+    /// One for each listed holder; none in a cluster with whole keys.
+    reports: Vec<Option<Report>>,
+}
+
+impl KeyView {
+    pub const fn new(listing: Listing, reports: Vec<Option<Report>>) -> Self {
+        Self { listing, reports }
+    }
+
+    pub fn is_whole(&self) -> bool {
+        self.listing == Listing::Whole
+    }
+
+    /// Its standing as a threshold key.
+    pub fn standing(&self) -> Standing {
+        Standing::of(
+            &self.reports,
+            matches!(self.listing, Listing::Shared { .. }),
+        )
+    }
+
+    /// Whether the log or a holder has it.
+    pub fn may_sign_here(&self) -> bool {
+        self.listing != Listing::Absent || self.standing() == Standing::Stray
+    }
+
+    /// Whether the holders confirm it, whatever the log says.
+    pub fn is_with_holders(&self) -> bool {
+        Standing::of(&self.reports, true) == Standing::Held
+    }
+
+    /// Whether any holder says that it was deleted.
+    pub fn may_have_left(&self) -> bool {
+        may_sign_elsewhere(&self.reports, None)
+    }
+
+    /// Whether the log lists it again after a deletion, although no import has reached the holders.
+    /// They know nothing of a key that left while keys were whole.
+    pub fn has_returned_unseen(&self) -> bool {
+        self.listing == Listing::Shared { was_deleted: true }
+            && self.standing() == Standing::Unconfirmed
+    }
+
+    /// Whether this cluster can be why the key is live. Records cannot tell that: aggregates and sync
+    /// committee messages leave none, and pass a floor.
+    pub fn is_signed_here(&self) -> bool {
+        self.is_whole() || (self.standing().is_logged() && is_signer(&self.reports))
+    }
+
+    /// See [`is_dealt`].
+    pub fn is_dealt(&self) -> bool {
+        is_dealt(&self.reports)
+    }
+
+    /// Whether all listed holders answer, and its shares are not with exactly those.
+    pub fn needs_repair(&self) -> bool {
+        let is_own = self.standing().is_logged() || self.is_with_holders();
+        is_own && !self.reports.contains(&None) && !self.is_dealt()
+    }
+
+    /// See [`spare_holders`].
+    pub fn spare_holders(&self, vouched_for: usize) -> Option<usize> {
+        spare_holders(&self.reports, vouched_for)
+    }
+
+    /// See [`best_dealing`].
+    pub fn best_dealing(&self) -> Option<(Vec<usize>, usize)> {
+        best_dealing(&self.reports)
+    }
+
+    /// Whether it would lose its signer if only the holders at these positions stayed.
+    pub fn needs_others_than(&self, staying: &[usize]) -> bool {
+        let remaining = Vec::from_iter(
+            staying
+                .iter()
+                .filter_map(|it| self.reports.get(*it).cloned()),
+        );
+        (self.standing().is_logged() || has_enough_holders(&self.reports))
+            && !has_enough_holders(&remaining)
+    }
+
+    /// Whether a repair would turn it from a safe split into 2 of 3.
+    pub fn loses_fourth_holder(&self) -> bool {
+        let fewest = *HOLDERS.start();
+        let mut sets = self.reports.iter().flatten().flat_map(|it| &it.record.sets);
+        self.standing().is_logged()
+            && self.reports.len() == fewest
+            && sets.any(|it| it.ids().len() > fewest)
+    }
+
+    /// Whether the floor of a holder with a share waits for the operator.
+    pub fn has_stuck_floor(&self) -> bool {
+        let mut reports = self.reports.iter().flatten();
+        reports.any(|it| it.record.share.is_some() && is_floor_stuck(it, &self.reports))
+    }
+
+    /// See [`is_history_enforced`].
+    pub fn holders_enforce(&self, history: &HistoryImport) -> bool {
+        is_history_enforced(&self.reports, history)
+    }
+
+    /// See [`missed_deletion`].
+    pub fn missed_deletion(&self, position: usize) -> Option<Stop> {
+        self.reports.get(position)?;
+        missed_deletion(&self.reports, position)
+    }
+
+    /// With the positions of the holders on whose word it rests.
+    pub fn dispute(&self) -> Option<(Dispute, Vec<usize>)> {
+        let with_order = self.positions(|it| it.last_stop.is_some());
+        if self.is_whole() && !with_order.is_empty() {
+            return Some((Dispute::NotWhole, with_order));
+        }
+
+        let with_deletion = self.positions(|it| it.deleted_at_ms().is_some());
+        match self.standing() {
+            Standing::Stray => Some((
+                Dispute::Stray,
+                self.positions(|it| it.imported_among().is_some()),
+            )),
+            Standing::PartlyDeleted => Some((Dispute::PartlyDeleted, with_deletion)),
+            Standing::Unconfirmed => Some((Dispute::Unconfirmed, Vec::new())),
+            Standing::Absent if is_unconfirmed_deletion(&self.reports) => {
+                Some((Dispute::UnconfirmedDeletion, with_deletion))
+            }
+            Standing::Held | Standing::Unknown | Standing::Absent => None,
+        }
+    }
+
+    fn positions(&self, matches: fn(&Record) -> bool) -> Vec<usize> {
+        let is_match = |position: &usize| {
+            self.reports[*position]
+                .as_ref()
+                .is_some_and(|it| matches(&it.record))
+        };
+        (0..self.reports.len()).filter(is_match).collect()
+    }
+}
+
+/// (k) The keys that a repair may deal.
+pub fn repairable(
+    keys: &BTreeMap<PublicKey, KeyView>,
+    are_others_stopped: bool,
+) -> BTreeSet<PublicKey> {
+    let trusts_log = may_trust_log(
+        keys.values().map(|it| it.reports.as_slice()),
+        are_others_stopped,
+    );
+    let may_repair = |view: &KeyView| {
+        view.standing()
+            .may_repair(trusts_log || may_finish_repair(&view.reports, are_others_stopped))
+    };
+    keys.iter()
+        .filter(|(_, view)| may_repair(view))
+        .map(|(key, _)| *key)
+        .collect()
+}
+
+/// Whether the holders contradict neither the log nor each other. After a restore they can sign with
+/// no key, and are not expected to confirm any.
+pub fn is_undisputed(keys: &BTreeMap<PublicKey, KeyView>) -> bool {
+    let await_repair = keys.values().all(|it| it.spare_holders(0).is_none());
+    let mut disputes = keys.values().filter_map(KeyView::dispute);
+    disputes.all(|(dispute, _)| dispute == Dispute::Unconfirmed && await_repair)
+}
