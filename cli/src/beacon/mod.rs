@@ -21,7 +21,7 @@ use clap::Args;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
-use consigner_rules::{Epoch, PublicKey};
+use consigner_rules::{Epoch, HistoryImport, Network, PublicKey};
 use futures::future::join_all;
 use live::LiveKeys;
 use node::BeaconNode;
@@ -76,9 +76,19 @@ impl BeaconArgs {
         access: &AccessArgs,
         client: &ClusterClient,
     ) -> CommandResult<Beacons> {
+        self.connect_on(None, access, client).await
+    }
+
+    /// With a `network`, the cluster need not run.
+    pub(crate) async fn connect_on(
+        &self,
+        network: Option<&Network>,
+        access: &AccessArgs,
+        client: &ClusterClient,
+    ) -> CommandResult<Beacons> {
         let mut beacons = Beacons {
             cluster: client.clone(),
-            chain: OnceCell::new(),
+            chain: OnceCell::new_with(network.and_then(Chain::on)),
             explicit: Vec::new(),
             standing: RefCell::new(access.beacon_urls()?),
             allow_live_keys: self.allow_live_keys,
@@ -218,6 +228,25 @@ impl Beacons {
         }
         self.standing.replace(answered);
         Ok(())
+    }
+
+    /// Like [`Self::signing_elsewhere`], for the keys and records of a cluster that is stopped.
+    pub(crate) async fn live_beyond(
+        &self,
+        histories: Vec<HistoryImport>,
+    ) -> Result<BTreeMap<PublicKey, String>> {
+        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
+        let mut live = self.live_keys(&keys).await?;
+        if !live.is_empty() {
+            live.explain_by_former_signer(
+                self.chain().await?,
+                FormerSigner {
+                    histories,
+                    still_runs: false,
+                },
+            );
+        }
+        Ok(live.into_refusals())
     }
 
     /// Those of the `live` keys that neither their former signer's records nor the cluster's explain,

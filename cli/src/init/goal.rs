@@ -21,6 +21,7 @@ use consigner_node::batch;
 use consigner_node::certs::Key;
 use consigner_node::config::NetworkConfig;
 use consigner_node::serve::network;
+use consigner_rules::Network;
 use consigner_rules::clock::SlotClock;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -72,6 +73,10 @@ impl<'a> Directory<'a> {
     }
 
     pub fn slot_clock(&self) -> Option<SlotClock> {
+        self.network()?.clock()
+    }
+
+    pub fn network(&self) -> Option<Network> {
         let plan = &self.plan;
         let name_or_file = match plan.network.as_str() {
             NETWORK_FILE => self.dir.join(NETWORK_FILE).display().to_string(),
@@ -85,7 +90,7 @@ impl<'a> Directory<'a> {
                 .and_then(|it| it.parse().ok()),
             genesis_time: plan.genesis_time,
         };
-        network::load(&config).ok()?.0.clock()
+        Some(network::load(&config).ok()?.0)
     }
 
     /// Without this, an edit would look as if the hosts had it.

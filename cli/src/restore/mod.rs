@@ -1,6 +1,7 @@
 //! The flags and the exit code of `consigner restore`. The work is in [`consigner_apply::restore`].
 
 mod report;
+mod way_back;
 
 use crate::apply::{LoginArgs, RepairFlags};
 use crate::cluster::backup;
@@ -21,6 +22,7 @@ use report::Terminal;
 use std::ffi::OsString;
 use std::path::{PathBuf, absolute};
 use std::time::Duration;
+use way_back::WayBack;
 
 /// The flags of the repair that `cluster resume` takes too.
 const RESUME_FLAGS: [&str; 3] = ["--beacon-url", "--allow-live-keys", "--skip-beacon-check"];
@@ -128,6 +130,11 @@ pub async fn main(args: RestoreArgs) -> CommandResult {
     output::stderr_line("looking at the machines");
     let mut terminal = Terminal {
         job: &job,
+        way_back: WayBack::new(
+            &directory,
+            &args.dir,
+            args.passed_on(|flag| RESUME_FLAGS.contains(&flag)),
+        )?,
         yes: args.yes,
         is_dry: args.dry_run,
         answer: Ok(()),

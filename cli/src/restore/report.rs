@@ -1,5 +1,6 @@
 //! Shows the plan, the progress and the result of `consigner restore`.
 
+use super::way_back::WayBack;
 use crate::apply::{explain_stop, section};
 use crate::cluster::describe_doubts;
 use crate::confirm::require_confirmation;
@@ -13,6 +14,7 @@ use consigner_base::time::now_ms;
 
 pub(super) struct Terminal<'a> {
     pub job: &'a Job,
+    pub way_back: WayBack<'a>,
     pub yes: bool,
     pub is_dry: bool,
     /// The answer to the last question.
@@ -20,7 +22,7 @@ pub(super) struct Terminal<'a> {
 }
 
 impl Operator for Terminal<'_> {
-    fn approves(&mut self, plan: &Plan<'_>) -> bool {
+    async fn approves(&mut self, plan: &Plan<'_>) -> bool {
         let steps = (1..).zip(&plan.steps);
         let mut lines = Vec::from_iter(steps.map(|(number, step)| format!("{number:>4}. {step}")));
         lines.extend(section("The sources:", &self.sources(plan)));
@@ -40,7 +42,8 @@ impl Operator for Terminal<'_> {
         );
         lines.extend(section("Before you go on:", &warnings));
         output::line(&format!("{}\n", join_escaped(&lines)));
-        if self.is_dry {
+        self.answer = self.way_back.check(plan).await;
+        if self.is_dry || self.answer.is_err() {
             return false;
         }
 

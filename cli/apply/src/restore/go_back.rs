@@ -1,13 +1,17 @@
 //! Plans the way back to the old cluster. Its steps only move files, and stop or start nodes.
 
-use super::facts::{Facts, Folder, Host};
+use super::facts::{Disk, Facts, Folder, Host};
 use super::job::Job;
 use super::plan::Plan;
 use super::record::Stage;
 use super::step::{Action, Step};
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_raft::restore::deleted_since;
+use consigner_rules::slashing::History;
+use consigner_rules::{PublicKey, State};
 use consigner_safety::restore::{Clearance, NewHost, may_go_back};
+use std::collections::BTreeMap;
 
 pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
     let attempts = job.attempts();
@@ -67,7 +71,44 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
     }
     plan.steps.sort_by_key(|it| it.action == Action::PutBack);
     plan.deleted.clone_from(&job.record.told.deleted);
+    if facts
+        .reached()
+        .any(|(_, host)| marked_folders(job, host).any(|it| is_of_lost_cluster(job, it)))
+    {
+        add_keys(job, facts, &mut plan);
+    }
     Ok(plan)
+}
+
+/// Finds the old cluster's keys, and those that were deleted from the new one.
+fn add_keys(job: &Job, facts: &Facts, plan: &mut Plan<'_>) {
+    let disks = facts.reached().flat_map(|(_, host)| host.disks());
+    let (old, new): (Vec<_>, Vec<_>) = disks
+        .filter_map(Disk::source)
+        .partition(|it| Some(it.identity.cluster_id) == job.lost());
+
+    let mut histories: BTreeMap<PublicKey, History> = BTreeMap::new();
+    for source in old.iter().chain(&new) {
+        for (key, validator) in source
+            .state
+            .validators()
+            .filter(|(key, _)| source.state.holds(key))
+        {
+            histories
+                .entry(*key)
+                .or_default()
+                .merge(&validator.history.as_import(*key));
+        }
+    }
+    for source in new {
+        let deleted = deleted_since(&source.state, &State::default()).into_iter();
+        plan.deleted
+            .extend(deleted.filter(|key| histories.contains_key(key)));
+    }
+    plan.restarted = histories
+        .iter()
+        .map(|(key, it)| it.as_import(*key))
+        .collect();
 }
 
 /// The folders into which this restore has moved what it found.

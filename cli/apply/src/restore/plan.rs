@@ -8,7 +8,7 @@ use consigner_base::bail;
 use consigner_base::error::{Error, Result};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{PublicKey, State};
+use consigner_rules::{HistoryImport, PublicKey, State};
 use consigner_safety::restore::{Clearance, has_majority};
 use std::collections::BTreeSet;
 
@@ -21,6 +21,8 @@ pub struct Plan<'a> {
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
+    /// The keys that going back lets sign again, with what the old cluster has signed.
+    pub restarted: Vec<HistoryImport>,
     pub(super) backup: Option<&'a Backup>,
     pub(super) disks: Vec<&'a Disk>,
 }

@@ -17,7 +17,7 @@ use consigner_base::error::Error;
 
 pub trait Operator {
     /// Shows a plan, and returns whether to carry it out.
-    fn approves(&mut self, plan: &Plan<'_>) -> bool;
+    fn approves(&mut self, plan: &Plan<'_>) -> impl Future<Output = bool>;
     /// Announces a step, which is the `number`th of `total`.
     fn begins(&mut self, step: &Step, number: usize, total: usize);
     /// Shows what `cluster restore` has printed.
@@ -143,7 +143,7 @@ impl<'a, S: Site> Run<'a, S> {
             plan.steps.retain(|step| !self.done.contains(step));
             let is_approved =
                 approved.is_some_and(|it| plan.steps.iter().all(|step| it.contains(step)));
-            if !is_approved && !operator.approves(&plan) {
+            if !is_approved && !operator.approves(&plan).await {
                 return Err(Stop::NotApproved);
             }
             approved = Some(plan.steps.clone());
@@ -190,7 +190,7 @@ impl<'a, S: Site> Run<'a, S> {
                 let is_before_floor = plan
                     .steps
                     .iter()
-                    .any(|it| it.action == Action::Resume && !self.done.contains(it));
+                    .any(|it| it.action == Action::Resume && it != step && !self.done.contains(it));
                 let way_back = if is_before_floor {
                     "\nUntil the floor is set, --go-back brings the old nodes back"
                 } else {

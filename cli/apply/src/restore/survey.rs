@@ -100,7 +100,7 @@ async fn examine(site: &mut impl Site, job: &Job, name: &str) -> Result<Option<H
     };
 
     let wanted = if job.goes_back {
-        job.attempts()
+        job.attempts().into_iter().chain(job.lost()).collect()
     } else if job.reads_disk_of(name) {
         job.unstopped()
     } else {

@@ -59,6 +59,7 @@ ssh root@10.0.0.5 '! systemctl is-active consigner'
 
 # The next one stops when the old disks have been moved. A second administrator finds that.
 ends 1 "configures no database" "${restore[@]}" password.txt --yes --archive --deleted "$moving"
+ends 1 "which you have deleted" sh restored/restore.sh --yes --go-back
 consigner init restore --dir cluster --to rival --host 10.0.0.3,10.0.0.4,10.0.0.5
 ends 1 "--former-cluster" sh rival/restore.sh --yes "${flags[@]}"
 
