@@ -34,7 +34,8 @@ jobs:
         script: >-
           ${{ fromJSON((inputs.everything || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
           && '["run", "scheduled fuzz mutants", "scheduled planted",
-          "scheduled --except advisories fuzz mutants planted systemd kubernetes"]'
+          "scheduled lies/1 lies/2 lies/3 lies/4", "scheduled lies/5 lies/6 lies/7 lies/8",
+          "scheduled --except advisories fuzz lies mutants planted systemd kubernetes"]'
           || '["run"]') }}
     timeout-minutes: ${{ startsWith(matrix.script, 'run') && 90 || 300 }}
     env:

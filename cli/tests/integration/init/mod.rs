@@ -12,7 +12,10 @@ mod fence;
 mod files;
 mod first_cluster;
 mod floors;
+mod front;
 mod key_tools;
+#[cfg(feature = "postgres")]
+mod lies;
 mod long_exits;
 mod machines;
 mod operator;

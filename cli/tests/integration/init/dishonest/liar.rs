@@ -19,6 +19,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use tokio_util::sync::CancellationToken;
 
+/// Lies that need its own signatures or knowledge of other hosts. `init::lies` has the others.
 #[derive(Debug, Clone)]
 pub enum Lie {
     /// Neither its holder nor the log knows of any signature.
@@ -26,8 +27,6 @@ pub enum Lie {
     /// It has signed up to here, and its clock agrees.
     SignedUntil(Floor),
     HasId(HolderId),
-    /// The cluster has no holders, and the first key is there as a whole key.
-    KeysAreWhole,
     /// Every request belongs to this URL.
     Redirect(String),
 }
@@ -104,14 +103,9 @@ impl Liar {
                     json!({}),
                 )
             }
-            (Lie::KeysAreWhole, path::HOLDER) => (
-                response.status(StatusCode::NOT_FOUND),
-                json!({"error": "send whole keys"}),
-            ),
-            (Lie::KeysAreWhole, path::KEYS) => (response, key_list(&self.keys[..1], false)),
             (_, path::HOLDER) => (response, json!(self.follow(&body, &lie).await)),
             (_, path::HOLDER_KEYS) => (response, json!({"data": []})),
-            (_, path::KEYS) => (response, key_list(&self.keys, true)),
+            (_, path::KEYS) => (response, key_list(&self.keys)),
             (_, path::KEYS_IMPORT) => {
                 let import: ImportKeys<String> = serde_json::from_str(&body).unwrap();
                 (
@@ -165,8 +159,8 @@ impl Liar {
     }
 }
 
-fn key_list(keys: &[PublicKey], shared: bool) -> Value {
-    let entry = |key| json!({"pubkey": key, "data_key": "", "open": true, "shared": shared});
+fn key_list(keys: &[PublicKey]) -> Value {
+    let entry = |key| json!({"pubkey": key, "data_key": "", "open": true, "shared": true});
     json!({"data": Vec::from_iter(keys.iter().map(entry))})
 }
 

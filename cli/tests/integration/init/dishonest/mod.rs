@@ -374,7 +374,6 @@ impl Intrusion {
                 "node1-api claims a signature in the future",
             ),
             (Lie::HasId(before[0].holder.id), 1, "holder node1-api"),
-            (Lie::KeysAreWhole, 1, "send whole keys"),
             (
                 Lie::Redirect(format!("https://{}", cluster.site.host(2))),
                 1,

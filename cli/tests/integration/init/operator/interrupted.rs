@@ -1,9 +1,14 @@
-//! An import that the operator gives up on, or repeats.
+//! An import or a repair that the operator gives up on, or repeats.
 
+use crate::init::front::{Front, Handling};
 use crate::init::site::assert_says;
 use crate::init::threshold::cluster::{Cluster, Frozen, IMPORT};
 use consigner_client::keys::{self, ImportTerms};
+use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::File;
+use std::sync::{Arc, OnceLock};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -55,5 +60,41 @@ async fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
             &[&format!("  {key}\n"), "brings back the 1 deleted"],
         );
         assert!(!site.ends(0, &import).contains("deleted keys"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_repair_that_is_told_to_end_finishes_its_batch() {
+    let mut cluster = Cluster::init(4, "--threshold");
+    let front = Front::form(&mut cluster).await;
+    let site = &cluster.site;
+    site.ends(0, IMPORT);
+
+    for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
+        let pid = Arc::new(OnceLock::new());
+        let repair = Arc::clone(&pid);
+        // The holders are erasing their shares when the signal arrives.
+        front.meddle(move |call| {
+            if call.body["stop"].is_object() {
+                kill_process(*repair.wait(), signal).unwrap();
+            }
+            Handling::Forward(Box::new(Some))
+        });
+
+        // The test itself may run with SIGINT or SIGHUP ignored.
+        let line = format!(
+            "--default-signal {} keys repair --dir cluster --web3signer-config keys --fresh-shares",
+            site.command("").get_program().display()
+        );
+        let mut command = site.command_of("env", &line);
+        command.stderr(File::create(site.path("said")).unwrap());
+        let mut process = Process(command.spawn().unwrap());
+        pid.set(Pid::from_child(&process)).unwrap();
+
+        assert_eq!(process.ended(), Some(3), "{signal:?}");
+        assert_says(&site.read("said"), &["finishing the batch"]);
+        front.stop_meddling();
+        cluster.assert_all_sign(2, &cluster.chain.randao(1)).await;
     }
 }

@@ -1,7 +1,7 @@
 //! What the operator does, and what it concludes from each command.
 
 use super::Operator;
-use super::front::{Fault, Lie};
+use super::fault::{Fault, Lie};
 use crate::init::threshold::life::printed_commands;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
@@ -26,7 +26,7 @@ impl Operator {
         self.deleted.remove(&key);
 
         let import = self.import_command(&[key].into());
-        let fault = self.draw_fault(&[Lie::RefusesToRecord, Lie::ForgetsDeletions]);
+        let fault = self.draw_fault(&[]);
         let said = self.run(&format!("{import} {flags}"), fault).await;
         match said.code {
             Some(0) => drop(self.here.insert(key)),
@@ -39,25 +39,20 @@ impl Operator {
     /// The manual says that a deleted key stays out unless it comes with its history.
     pub async fn import_old_folder(&mut self) {
         let import = self.import_command(&(&self.here | &self.deleted));
-        let fault = self.draw_fault(&[Lie::ForgetsDeletions, Lie::InventsKeys]);
+        let fault = self.draw_fault(&[Lie::Invents]);
         self.run(&import, fault).await;
     }
 
     pub async fn move_away(&mut self) {
         if let Some(key) = self.draw_key(&self.judge.elsewhere.clone()) {
-            let lies = [
-                Lie::ForgesHistory(0),
-                Lie::ForgesHistory(u64::MAX),
-                Lie::HidesKeys,
-            ];
-            let fault = self.draw_fault(&lies);
+            let fault = self.draw_fault(&[Lie::Hides]);
             self.delete(key, fault).await;
         }
     }
 
     /// Returns the listed keys. If the command succeeds, the others are not here.
     pub async fn list(&mut self) -> Vec<PublicKey> {
-        let fault = self.draw_fault(&[Lie::HidesKeys]);
+        let fault = self.draw_fault(&[Lie::Hides]);
         let said = self.run(LIST, fault).await;
         let (listed, absent): (Vec<_>, Vec<_>) = self
             .cluster
@@ -73,7 +68,7 @@ impl Operator {
 
     pub async fn retire(&mut self) {
         for key in self.list().await {
-            let fault = self.draw_fault(&[Lie::ForgesHistory(0)]);
+            let fault = self.draw_fault(&[]);
             self.delete(key, fault).await;
         }
         self.list().await;
@@ -101,11 +96,7 @@ impl Operator {
             let steps = self
                 .must(&format!("init node --dir cluster {host} --replaces {old}"))
                 .await;
-            self.follow(
-                &steps,
-                &[Lie::ForgetsDeletions, Lie::InventsKeys, Lie::HidesKeys],
-            )
-            .await;
+            self.follow(&steps, &[Lie::Invents, Lie::Hides]).await;
         }
     }
 
@@ -127,7 +118,7 @@ impl Operator {
     }
 
     /// Returns the steps that `init restore` prints.
-    pub async fn lose_cluster(&mut self) -> String {
+    async fn lose_cluster(&mut self) -> String {
         for id in self.nodes.values() {
             self.cluster.kill(&format!("node{id}"));
         }
@@ -150,10 +141,15 @@ impl Operator {
                 "mkdir -m 700 cluster/node{id}/data; cp -p lost/node{id}/data/keyholder-watermarks cluster/node{id}/data"
             ));
         }
+        // Holders without their files must believe the log, which is why the manual has the operator
+        // check it.
+        let lies: &[Lie] = if are_disks_left {
+            &[Lie::Relists, Lie::Hides]
+        } else {
+            &[]
+        };
+        self.follow(&steps, lies).await;
         self.deleted.clear();
-        // New holders must believe the log, which is why the manual has the operator check it.
-        self.follow(&steps, &[Lie::ForgetsDeletions, Lie::RefusesToRecord])
-            .await;
         self.settle().await;
     }
 
@@ -177,7 +173,7 @@ impl Operator {
     }
 
     /// Runs the commands that `init` has printed. The one about keys gets all keystores, and a fault.
-    pub async fn follow(&mut self, steps: &str, lies: &[Lie]) {
+    async fn follow(&mut self, steps: &str, lies: &[Lie]) {
         for line in printed_commands(steps) {
             if let Some(path) = line.strip_prefix("run --config cluster/") {
                 self.start(path.split_once('/').unwrap().0);

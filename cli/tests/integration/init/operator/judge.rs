@@ -1,6 +1,6 @@
 //! The second signer, and the search for a slashable pair between it and the cluster.
 
-use super::front::Front;
+use crate::init::front::{Front, reports_of};
 use crate::init::threshold::cluster::Cluster;
 use consigner_dev::signing::{Duty, Signed, sign};
 use consigner_rules::interchange::Interchange;
@@ -129,11 +129,10 @@ impl Judge {
 
 /// Whether the cluster signs with the key, once the liar has listed it if that helps.
 async fn can_sign(cluster: &Cluster, place: u16, front: &Front, public_key: PublicKey) -> bool {
-    if let Some(holders) = cluster.admin().holders().unwrap() {
-        let reports = holders.inspect(&[public_key], false).await.reports(0);
+    if cluster.admin().has_threshold_keys() {
+        let reports = reports_of(&cluster.site, public_key).await;
         if reports
             .iter()
-            .flatten()
             .filter(|it| it.record.share.is_some())
             .count()
             < 3

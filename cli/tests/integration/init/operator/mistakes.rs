@@ -1,7 +1,7 @@
 //! A site loses power, and the operator restores in a hurry: from any copy of the directory, with
 //! attempts that it gives up, and with its word for hosts that then come back.
 
-use super::front::Fault;
+use super::fault::Fault;
 use super::{NO_KEYS_ELSEWHERE, Operator, Said};
 use crate::init::site::assert_says;
 use crate::init::threshold::life::printed_commands;
@@ -35,7 +35,7 @@ async fn no_mistake_leaves_two_clusters_with_shares() {
 
 async fn play(hosts: u16, has_shares: bool) {
     let mut operator = Operator::install(hosts, has_shares).await;
-    operator.lies.clear();
+    operator.has_liar = false;
     operator
         .cluster
         .site

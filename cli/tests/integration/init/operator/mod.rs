@@ -1,25 +1,26 @@
 //! A seeded operator moves keys in and out, replaces hosts and restores the cluster, while commands
-//! are killed and one node lies. It knows only what the commands print and their exit codes, and
-//! runs a key in a second signer as soon as they say that it may.
+//! are killed and one member forges log entries. It knows only what the commands print and their
+//! exit codes, and runs a key in a second signer as soon as they say that it may.
 
 #![expect(
     clippy::print_stdout,
     reason = "a failed test shows what the operator saw"
 )]
 
-mod front;
+mod fault;
 mod interrupted;
 mod jobs;
 mod judge;
 mod mistakes;
 
+use super::front::{Front, Handling};
 use super::threshold::cluster::Cluster;
-use consigner_rules::PublicKey;
+use consigner_rules::{PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::process::Process;
 use consigner_testkit::seed::Dice;
 use consigner_testkit::wait::eventually;
-use front::{Fault, Front, Lie};
+use fault::{Fault, Lie};
 use judge::Judge;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -70,27 +71,6 @@ async fn threshold_keys_never_sign_in_two_places_though_a_node_lies() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn no_lie_shortens_a_history_between_a_restore_and_the_repair() {
-    let mut operator = Operator::install(4, true).await;
-    operator.start_validators(NO_KEYS_ELSEWHERE).await;
-    let steps = operator.lose_cluster().await;
-    let (before_repair, _) = steps.split_once("consigner keys repair").unwrap();
-    operator.follow(before_repair, &[]).await;
-
-    for lie in [Lie::ForgesHistory(0), Lie::DeniesKeys, Lie::DeniesHistory] {
-        let key = *operator.here.first().unwrap();
-        let fault = Fault {
-            lie: Some(lie),
-            ..Fault::default()
-        };
-        operator.delete(key, fault).await;
-        assert!(operator.judge.elsewhere.contains(&key), "{lie:?}");
-        operator.try_to_slash().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn one_node_alone_does_not_name_the_chain_of_a_history() {
     let mut operator = Operator::install(3, true).await;
     operator.start_validators(NO_KEYS_ELSEWHERE).await;
@@ -98,17 +78,20 @@ async fn one_node_alone_does_not_name_the_chain_of_a_history() {
     let key = *operator.here.first().unwrap();
     operator.until_all_vote().await;
 
-    for lie in [Some(Lie::ForgesHistory(0)), None] {
-        operator
-            .delete(
-                key,
-                Fault {
-                    lie,
-                    ..Fault::default()
-                },
-            )
-            .await;
-        assert_eq!(operator.judge.elsewhere.contains(&key), lie.is_none());
+    let root = operator.cluster.chain.network().genesis_validators_root();
+    operator.front.meddle(move |_| {
+        Handling::Forward(Box::new(move |mut answer| {
+            let [own, other] = [root.unwrap(), Root([0; 32])].map(|it| it.to_string());
+            answer.body = String::from_utf8_lossy(&answer.body)
+                .replace(&own, &other)
+                .into();
+            Some(answer)
+        }))
+    });
+    // The front meddles only with one command.
+    for has_left in [false, true] {
+        operator.delete(key, Fault::default()).await;
+        assert_eq!(operator.judge.elsewhere.contains(&key), has_left);
     }
 }
 
@@ -148,8 +131,8 @@ struct Operator {
     judge: Judge,
     dice: Dice,
     has_shares: bool,
-    /// Each run has only some lies, so that one that works at once does not hide the others.
-    lies: Vec<Lie>,
+    /// Whether the first member forges log entries.
+    has_liar: bool,
     /// The id of the node at each place.
     nodes: BTreeMap<u16, u64>,
     /// The keys that a command has confirmed. Those that are neither here nor elsewhere run nowhere.
@@ -170,18 +153,12 @@ impl Operator {
     async fn install(hosts: u16, has_shares: bool) -> Self {
         let flags = if has_shares { "--threshold" } else { "" };
         let cluster = Cluster::init(hosts, flags);
-        let keys = cluster.keys();
-        let mut dice = Dice::seeded();
-        let lies = Lie::DRAWN
-            .into_iter()
-            .filter(|_| has_shares && dice.below(3) > 0)
-            .collect();
         let mut operator = Self {
-            front: Front::serve(&cluster.site, keys.to_vec()).await,
+            front: Front::serve(&cluster.site, &["admin"]).await,
             cluster,
             judge: Judge::new(),
-            dice,
-            lies,
+            dice: Dice::seeded(),
+            has_liar: has_shares,
             has_shares,
             nodes: (1..=hosts).zip(1..).collect(),
             here: BTreeSet::new(),
@@ -212,10 +189,7 @@ impl Operator {
 
     fn start(&mut self, node: &str) {
         let site = &mut self.cluster.site;
-        let mut run = site.run_command(node);
-        if node == "node1" {
-            run.env("CONSIGNER_API_LISTEN", &self.front.node_address);
-        }
+        let mut run = self.front.run_command(site, node);
         site.spawn(node, &mut run);
     }
 
@@ -234,9 +208,7 @@ impl Operator {
     /// `lies` are those that could mislead the command.
     fn draw_fault(&mut self, lies: &[Lie]) -> Fault {
         let changes = if self.has_shares { 3 } else { 1 };
-        let mut lies = lies.to_vec();
-        lies.retain(|lie| self.lies.contains(lie));
-        let is_honest = lies.is_empty() || self.dice.below(3) == 0;
+        let is_honest = !self.has_liar || lies.is_empty() || self.dice.below(3) == 0;
         Fault {
             lie: (!is_honest).then(|| lies[self.dice.below(lies.len())]),
             dies_at: (self.dice.below(4) == 0).then(|| self.dice.below(changes)),
@@ -253,14 +225,8 @@ impl Operator {
     /// Adds `--old-holders-stopped` if the command asks for it, since that is always true here.
     async fn run(&mut self, line: &str, fault: Fault) -> Said {
         const WAIVER: &str = "--old-holders-stopped";
-        if fault.lie == Some(Lie::HidesKeys) {
-            self.front
-                .write_to_log(&Vec::from_iter(self.here.first().copied()), false)
-                .await;
-        } else if fault.lie == Some(Lie::InventsKeys) {
-            self.front
-                .write_to_log(&Vec::from_iter(self.judge.elsewhere.clone()), true)
-                .await;
+        if let Some(lie) = fault.lie {
+            self.forge(lie).await;
         }
 
         let said = self.run_once(line, fault);
@@ -273,11 +239,20 @@ impl Operator {
         said
     }
 
+    async fn forge(&self, lie: Lie) {
+        let keys = match lie {
+            Lie::Hides => Vec::from_iter(self.here.first().copied()),
+            Lie::Invents => Vec::from_iter(self.judge.elsewhere.clone()),
+            Lie::Relists => Vec::from_iter(self.deleted.clone()),
+        };
+        self.front.write_to_log(&keys, lie != Lie::Hides).await;
+    }
+
     fn run_once(&self, line: &str, fault: Fault) -> Said {
         let site = &self.cluster.site;
         site.shell("rm -f exported.json");
         let file = File::create(site.path("said")).unwrap();
-        self.front.set(fault);
+        let held = fault.hold_call(&self.front);
         let mut command = site.command(line);
         command
             .stdin(std::process::Stdio::null())
@@ -286,12 +261,12 @@ impl Operator {
 
         let mut child = Process(command.spawn().unwrap());
         let status = eventually(line, || {
-            if self.front.is_holding() {
+            if held.is_cancelled() {
                 child.kill().unwrap();
             }
             child.try_wait().unwrap()
         });
-        self.front.set(Fault::default());
+        self.front.stop_meddling();
 
         let text = site.read("said");
         println!("$ consigner {line}\n{fault:?}, {status}\n{text}");

@@ -1,12 +1,11 @@
 //! `keys take-over` and `keys hand-back` between Web3Signer's database and holders of shares.
 
 use super::cluster::Cluster;
-use super::relay::Relay;
 use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
+use crate::init::front::{Front, Handling, reports_of};
 use crate::init::site::assert_says;
 use consigner_api::wire::path;
-use consigner_rules::threshold::command::is_dealt;
 use consigner_testkit::postgres::{Postgres, ROLE};
 use serde_json::{Value, json};
 
@@ -16,7 +15,7 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
     let server = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(server.path());
     let mut cluster = Cluster::init(3, "--threshold");
-    cluster.form();
+    let front = Front::form(&mut cluster).await;
     let site = &cluster.site;
     let key = cluster.keys()[0];
 
@@ -37,25 +36,25 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
         postgres.dir.display()
     );
     let take_over = format!("keys take-over --web3signer-config keys {flags}");
-    let admin = cluster.admin();
-    let holders = admin.holders().unwrap().unwrap();
-    let reports = async || holders.inspect(&[key], false).await.reports(0);
+    let reports = async || <[_; 3]>::try_from(reports_of(site, key).await).unwrap();
 
     assert_says(&site.ends(0, &take_over), &["3 moved"]);
     assert_eq!(sql("SELECT count(*) FROM validators WHERE enabled"), "0");
     for report in reports().await {
-        let vote = report.unwrap().watermarks.as_import(key).attestation;
+        let vote = report.watermarks.as_import(key).attestation;
         assert_eq!(vote.unwrap().max_target_epoch, theirs);
     }
-    let ours = cluster.until_votes(key).await;
+    let ours = cluster
+        .until_signs_at(2, |target| cluster.vote(key, target, 1))
+        .await;
 
-    // One host claims that the vote was the rival which Web3Signer will be asked for, and adds a
-    // block in the far future.
+    // One host claims that the vote was the rival which Web3Signer will be asked for.
+    // No mechanical change comes upon that root.
     let forged = json!({
         "metadata": {"interchange_format_version": "5", "genesis_validators_root": root},
         "data": [{
             "pubkey": key,
-            "signed_blocks": [{"slot": "1000000000000"}],
+            "signed_blocks": [],
             "signed_attestations": [{
                 "source_epoch": (ours - 1).to_string(),
                 "target_epoch": ours.to_string(),
@@ -63,22 +62,23 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
             }],
         }],
     });
-    let liar = Relay::to(site, 1).await;
-    liar.forged_export.set(forged.to_string().into()).unwrap();
-    let profile = site.read("cluster/admin/profile.yaml");
-    site.write(
-        "cluster/admin/lied-to.yaml",
-        &profile.replace(&site.host(1), &liar.address),
-    );
-    let lied_to = flags.replace("--dir cluster", "--profile cluster/admin/lied-to.yaml");
-
-    site.ends(0, &format!("keys hand-back {key} {lied_to}"));
-    assert_says(
-        &String::from_utf8_lossy(&liar.bodies.lock().unwrap()),
-        &["1000000000000"],
-    );
+    front.meddle(move |call| {
+        let forged = forged.to_string();
+        Handling::Forward(Box::new(move |mut answer| {
+            if call.uri.path() == path::HISTORY_EXPORT {
+                answer.body = forged.into();
+            } else if call.uri.path() == path::KEYS_DELETE {
+                let mut deletion: Value = serde_json::from_slice(&answer.body).unwrap();
+                deletion["slashing_protection"] = forged.into();
+                answer.body = deletion.to_string().into();
+            }
+            Some(answer)
+        }))
+    });
+    site.ends(0, &format!("keys hand-back {key} {flags}"));
+    front.stop_meddling();
     for report in reports().await {
-        assert_eq!(report.unwrap().record.share, None);
+        assert_eq!(report.record.share, None);
     }
     for target in [ours, ours + 1] {
         sql(&format!(
@@ -89,21 +89,17 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
     let signed =
         sql("SELECT target_epoch FROM signed_attestations WHERE signing_root = sha256('back')");
     assert_eq!(signed, (ours + 1).to_string());
-    assert_eq!(sql("SELECT max(slot) < 1e12 FROM low_watermarks"), "t");
 
     assert_says(&site.ends(0, &take_over), &["1 moved"]);
-    assert!(is_dealt(&reports().await));
+    let dealings = reports().await.map(|it| it.record.share.unwrap().dealing);
+    assert_eq!(dealings, [dealings[0]; 3]);
 
     // The key leaves for a third signer, and one member lists it again.
     site.ends(
         0,
         &format!("keys delete --dir cluster {key} --without-slashing-protection"),
     );
-    let entry = json!({"keys": [], "shared": [key], "accept": [key]});
-    admin
-        .post::<Value>(path::KEYS_IMPORT, &entry)
-        .await
-        .unwrap();
+    front.write_to_log(&[key], true).await;
     assert_says(
         &site.ends(1, &format!("keys hand-back {key} {flags}")),
         &["was deleted here"],

@@ -111,6 +111,11 @@ pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
         .until_unavailable(key, &["consigner keys repair"])
         .await;
     cluster.until_status_says("import is unfinished").await;
+    cluster.until_status_says("1 of 3 keys cannot sign").await;
+    assert_says(
+        &site.ends(3, "cluster status --dir cluster"),
+        &["2 of 3 keys", "Lodestar"],
+    );
 
     assert_says(&site.ends(0, IMPORT), &["1 imported, 2 duplicate"]);
     cluster.assert_all_sign(1, &cluster.chain.randao(1)).await;

@@ -4,7 +4,6 @@
 use crate::common::START;
 use crate::init::site::Site;
 use bytes::Bytes;
-use consigner_api::wire::path::HISTORY_EXPORT;
 use consigner_client::ClusterClient;
 use consigner_keys::keyholder::shares::Order;
 use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};
@@ -26,8 +25,6 @@ pub struct Relay {
     pub bodies: Mutex<Vec<u8>>,
     /// The secret of each parcel, in hexadecimal.
     pub opened: Mutex<Vec<String>>,
-    /// The answer to every export of histories, if the host is to lie.
-    pub forged_export: OnceLock<Bytes>,
     node: ClusterClient,
     key: ParcelKey,
     keyholder: OnceLock<Recipient>,
@@ -45,7 +42,6 @@ impl Relay {
             address: listener.local_addr().to_string(),
             bodies: Mutex::default(),
             opened: Mutex::default(),
-            forged_export: OnceLock::new(),
             node: site.client("admin", &site.host(place)),
             key: ParcelKey::generate().unwrap(),
             keyholder: OnceLock::new(),
@@ -72,11 +68,6 @@ impl Relay {
             .await
             .unwrap()
             .response;
-        if let Some(forged) = self.forged_export.get()
-            && head.uri.path() == HISTORY_EXPORT
-        {
-            answer.body = forged.clone();
-        }
 
         answer.body = self.record(answer.body, Self::name_own_key);
         Ok(pass_on(answer))

@@ -159,14 +159,9 @@ async fn a_repair_adds_no_key_whatever_the_folder_and_the_log_have() {
         .await
         .unwrap();
     let said = site.ends(3, &format!("{REPAIR} --old-holders-stopped"));
-    for said in [said, site.ends(0, LIST)] {
+    for said in [said, site.ends(3, LIST)] {
         assert_says(&said, &["too few holders confirm this key"]);
     }
-    let holders = admin.holders().unwrap().unwrap();
-    assert_eq!(
-        holders.confirm_whole([own, foreign].into()).await,
-        [].into()
-    );
     assert_eq!(at_holders(&cluster, foreign).await, [(false, false); 4]);
 
     let route = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);

@@ -1,0 +1,96 @@
+//! Which lies a run tries.
+
+use super::change::Change;
+use super::liar::{Lie, Scope};
+use super::scenes::Scene;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+/// The lies for each scene, unless `CONSIGNER_LIES` says otherwise.
+const SAMPLE: usize = 3;
+
+/// How many other trials cost as much as one that changes hosts.
+const HOSTS_COST: usize = 10;
+
+enum Amount {
+    Sample(usize),
+    /// One of so many pieces of all lies, counted from 1.
+    Piece(u64, u64),
+}
+
+pub struct Choice {
+    seed: u64,
+    amount: Amount,
+    /// The beginnings of the names of the only trials to run.
+    prefixes: Vec<String>,
+}
+
+impl Choice {
+    pub fn from_environment() -> Self {
+        let amount = std::env::var("CONSIGNER_LIES").unwrap_or_else(|_| SAMPLE.to_string());
+        let prefixes = std::env::var("CONSIGNER_LIES_ONLY").unwrap_or_default();
+        Self {
+            seed: consigner_testkit::seed::seed(),
+            amount: match amount.split_once('/') {
+                Some((piece, pieces)) => {
+                    Amount::Piece(piece.parse().unwrap(), pieces.parse().unwrap())
+                }
+                None => Amount::Sample(amount.parse().unwrap()),
+            },
+            prefixes: prefixes.split('|').map(str::to_owned).collect(),
+        }
+    }
+
+    pub fn includes(&self, scene: &Scene) -> bool {
+        let name = format!("{}:", scene.name);
+        self.prefixes
+            .iter()
+            .any(|it| it.starts_with(&name) || name.starts_with(it))
+    }
+
+    /// Goes by the names of the lies, so that one more call in a run leaves the others' lot alone.
+    pub fn among(&self, scene: &Scene, mut lies: Vec<Lie>) -> Vec<Lie> {
+        let name = |lie: &Lie| format!("{}: {lie}", scene.name);
+        lies.retain(|lie| self.prefixes.iter().any(|it| name(lie).starts_with(it)));
+
+        let count = match self.amount {
+            Amount::Piece(piece, pieces) => {
+                lies.retain(|lie| hash(0, &name(lie)) % pieces == piece - 1);
+                return lies;
+            }
+            Amount::Sample(count) if scene.changes_hosts() => count.div_ceil(HOSTS_COST),
+            Amount::Sample(count) => count,
+        };
+
+        // The families take turns, or the many edits of single values would crowd out the rest.
+        lies.sort_by_cached_key(|lie| hash(self.seed, &name(lie)));
+        let mut turns = BTreeMap::new();
+        let mut drawn = Vec::from_iter(lies.into_iter().map(|lie| {
+            let family = family(&lie);
+            let turn = *turns.entry(family).and_modify(|it| *it += 1).or_insert(0);
+            (
+                (turn, hash(self.seed, &format!("{} {family}", scene.name))),
+                lie,
+            )
+        }));
+        drawn.sort_by_key(|(rank, _)| *rank);
+        drawn.into_iter().take(count).map(|(_, lie)| lie).collect()
+    }
+}
+
+fn family(lie: &Lie) -> &'static str {
+    match lie.change {
+        Change::Lost(_) | Change::Refused(_) => "errors",
+        Change::Feigned => "orders",
+        Change::Outdated | Change::Emptied => "answers",
+        Change::Dropped(_) | Change::Likened(..) if lie.scope == Scope::All => "keys",
+        Change::Dropped(_) | Change::Likened(..) => "entries",
+        Change::Edited(..) => "values",
+    }
+}
+
+fn hash(seed: u64, name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (seed, name).hash(&mut hasher);
+    hasher.finish()
+}

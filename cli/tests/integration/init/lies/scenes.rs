@@ -1,0 +1,310 @@
+//! What the operator does, and to which keys. No scene names a lie.
+
+use super::cast::Role::{
+    self, Deleted, DeletedInLog, Foreign, Held, Leaving, Logged, Quiet, Relisted, Short, Stray,
+    Voting,
+};
+
+/// What the operator concludes from exit code 0, apart from the status of each key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Claim {
+    /// Every holder has a share of each of the cluster's keys, and they sign with no other.
+    Complete,
+    /// The old shares are worthless.
+    FreshShares,
+    /// The printed keys are the cluster's.
+    List,
+    /// `out.json` has what the cluster has signed.
+    Export,
+    /// The printed watermarks are the cluster's.
+    Watermarks,
+    /// The nodes have a high watermark.
+    HighWatermark,
+    /// Nothing is signed before the epoch after the next.
+    Resumed,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Setting {
+    Script,
+    /// The operator answers "no" to any question.
+    Terminal,
+    /// Web3Signer runs the keys that have a newer history.
+    Web3Signer,
+    /// The last host is lost, and the operator takes the steps that `init node` prints.
+    LostHost,
+    /// The cluster is lost, but its disks are left.
+    LostCluster,
+}
+
+pub struct Scene {
+    pub name: &'static str,
+    /// Commands, joined by `&&`. A role in braces stands for its key.
+    pub script: &'static str,
+    pub setting: Setting,
+    pub roles: &'static [Role],
+    /// Another signer has run these, and `newer.json` has their history.
+    pub newer: &'static [Role],
+    /// The keys that may begin to sign here.
+    pub arriving: &'static [Role],
+    pub claims: &'static [Claim],
+    /// Whether it ends with exit code 0 if no host lies.
+    pub succeeds: bool,
+}
+
+impl Scene {
+    pub const fn changes_hosts(&self) -> bool {
+        matches!(self.setting, Setting::LostHost | Setting::LostCluster)
+    }
+}
+
+const PLAIN: Scene = Scene {
+    name: "",
+    script: "",
+    setting: Setting::Script,
+    roles: &[Held, Deleted],
+    newer: &[],
+    arriving: &[],
+    claims: &[],
+    succeeds: true,
+};
+
+pub const REPAIR: &str = "keys repair --web3signer-config keys";
+const IMPORT: &str = "keys import --web3signer-config keys";
+const IMPORT_NEWER: &str = "keys import --web3signer-config keys --slashing-protection newer.json";
+
+pub const SCENES: &[Scene] = &[
+    Scene {
+        name: "import",
+        script: IMPORT_NEWER,
+        roles: &[Held, Foreign],
+        newer: &[Held, Foreign],
+        arriving: &[Foreign],
+        claims: &[Claim::Complete],
+        ..PLAIN
+    },
+    Scene {
+        name: "import-old-folder",
+        script: IMPORT,
+        roles: &[Held, Deleted, DeletedInLog, Relisted],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "import-declined-return",
+        script: IMPORT_NEWER,
+        setting: Setting::Terminal,
+        roles: &[Held, Deleted],
+        newer: &[Deleted],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "import-declined-early-return",
+        script: IMPORT_NEWER,
+        setting: Setting::Terminal,
+        roles: &[Held, DeletedInLog],
+        newer: &[DeletedInLog],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "import-declined-addition",
+        script: IMPORT,
+        setting: Setting::Terminal,
+        roles: &[Short, Foreign],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "repair",
+        script: REPAIR,
+        roles: &[Held, Short, Deleted, DeletedInLog, Foreign],
+        claims: &[Claim::Complete],
+        ..PLAIN
+    },
+    Scene {
+        name: "repair-fresh",
+        script: "keys repair --web3signer-config keys --fresh-shares",
+        roles: &[Held, Foreign],
+        claims: &[Claim::Complete, Claim::FreshShares],
+        ..PLAIN
+    },
+    Scene {
+        name: "repair-disputed",
+        script: REPAIR,
+        roles: &[Held, Relisted, Logged, Stray],
+        claims: &[Claim::Complete],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "delete",
+        script: "keys delete {Leaving} {Deleted} --slashing-protection-out out.json",
+        roles: &[Held, Leaving, Deleted],
+        ..PLAIN
+    },
+    Scene {
+        name: "delete-disputed",
+        script: "keys delete {Logged} {Stray} --slashing-protection-out out.json --old-holders-stopped",
+        roles: &[Logged, Stray],
+        ..PLAIN
+    },
+    Scene {
+        name: "list",
+        script: "keys list",
+        claims: &[Claim::List],
+        ..PLAIN
+    },
+    Scene {
+        name: "list-stray",
+        script: "keys list",
+        roles: &[Held, Stray],
+        claims: &[Claim::List],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "list-second-operator",
+        script: "keys list --profile cluster/admins/second/profile.yaml",
+        roles: &[Held, Stray],
+        claims: &[Claim::List],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "status-short",
+        script: "cluster status",
+        roles: &[Held, Short],
+        claims: &[Claim::Complete],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "status-stray",
+        script: "cluster status",
+        roles: &[Held, Stray],
+        claims: &[Claim::Complete],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "status-may-stop",
+        script: "cluster status --may-stop 2",
+        roles: &[Held, Short],
+        claims: &[Claim::Complete],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "history-import",
+        script: "history import --from newer.json && keys import --web3signer-config keys",
+        roles: &[Held, Foreign],
+        newer: &[Held, Foreign],
+        arriving: &[Foreign],
+        ..PLAIN
+    },
+    Scene {
+        name: "history-export",
+        script: "history export --pubkey {Held},{Deleted} --to out.json",
+        claims: &[Claim::Export],
+        ..PLAIN
+    },
+    Scene {
+        name: "history-export-complete",
+        script: "history export --complete --to out.json",
+        claims: &[Claim::Export],
+        ..PLAIN
+    },
+    Scene {
+        name: "watermark-show",
+        script: "history watermark show",
+        claims: &[Claim::Watermarks],
+        ..PLAIN
+    },
+    Scene {
+        name: "watermark-raise",
+        script: "history watermark raise --all {marks} --yes",
+        roles: &[Held, Quiet],
+        newer: &[Held, Quiet],
+        ..PLAIN
+    },
+    Scene {
+        name: "watermark-high",
+        script: "history watermark set-high --epoch 1000 --slot 32000 --yes",
+        roles: &[Held],
+        claims: &[Claim::HighWatermark],
+        ..PLAIN
+    },
+    Scene {
+        name: "take-over",
+        script: "keys take-over --web3signer-config keys --yes",
+        setting: Setting::Web3Signer,
+        roles: &[Held, Foreign],
+        newer: &[Held, Foreign],
+        arriving: &[Foreign],
+        claims: &[Claim::Complete],
+        ..PLAIN
+    },
+    Scene {
+        name: "take-over-old-folder",
+        script: "keys take-over --web3signer-config keys --yes",
+        setting: Setting::Web3Signer,
+        roles: &[Held, Deleted, Foreign],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "hand-back",
+        script: "keys hand-back {Leaving} --yes",
+        setting: Setting::Web3Signer,
+        roles: &[Held, Leaving],
+        ..PLAIN
+    },
+    Scene {
+        name: "hand-back-departed",
+        script: "keys hand-back {Deleted} {Relisted} {Foreign} --yes",
+        setting: Setting::Web3Signer,
+        roles: &[Held, Deleted, Relisted, Foreign],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "resume",
+        script: "cluster resume --at-epoch now --allow-future",
+        roles: &[Held, Quiet],
+        ..PLAIN
+    },
+    Scene {
+        name: "remove-needed-host",
+        script: "cluster remove --id 2",
+        roles: &[Held, Short],
+        claims: &[Claim::Complete],
+        succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "replace-host",
+        setting: Setting::LostHost,
+        roles: &[Held, Deleted, Foreign],
+        claims: &[Claim::Complete, Claim::FreshShares],
+        ..PLAIN
+    },
+    Scene {
+        name: "restore",
+        script: "restore --yes --backup BACKUP --passphrase-file PASSPHRASE --web3signer-config keys \
+                 --deleted {Leaving} --interchange newer.json --allow-future",
+        setting: Setting::LostCluster,
+        roles: &[Held, Leaving, Quiet, Foreign],
+        newer: &[Held],
+        claims: &[Claim::Complete, Claim::Resumed],
+        ..PLAIN
+    },
+    Scene {
+        name: "resume-low-source",
+        script: "cluster resume --justified-epoch 1",
+        roles: &[Quiet, Voting],
+        succeeds: false,
+        ..PLAIN
+    },
+];
