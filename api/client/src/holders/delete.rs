@@ -2,7 +2,7 @@
 //! stopped first, and their watermarks join the exported history.
 
 use super::census::stop_order;
-use super::nodes::LoggedKeys;
+use super::nodes::{ELECTION_PATIENCE, LoggedKeys};
 use super::{Holders, key_error, new_stop, parse_history, refusal};
 use crate::{CallError, ClusterClient, keys, retry};
 use consigner_api::wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
@@ -16,10 +16,6 @@ use consigner_rules::threshold::command::{
 };
 use consigner_rules::{HistoryImport, PublicKey, Root};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-/// Outlasts an election.
-const LOG_PATIENCE: Duration = Duration::from_secs(15);
 
 const IN_FUTURE: &str =
     "the history lies in the future, so the next signer will not sign until then";
@@ -61,7 +57,7 @@ impl Holders<'_> {
         let mut outcomes = self.stop_for_deletion(keys).await?;
         let stopped = Vec::from_iter(outcomes.keys().filter(|key| outcomes[key].is_ok()).copied());
         let listed = self.listed_before(&outcomes).await;
-        let logged = retry(LOG_PATIENCE, CallError::is_transient, || {
+        let logged = retry(ELECTION_PATIENCE, CallError::is_transient, || {
             self.delete_from_log(&stopped)
         });
         let mut logged = logged.await.map_err(|error| CallError::Holders {

@@ -297,7 +297,15 @@ impl Holders<'_> {
 
         let is_accepted = terms.accept.contains(&history.public_key);
         if !is_accepted && may_sign_elsewhere(&reports, terms.history.map(|_| history)) {
-            return Err(DELETED.to_owned());
+            let has_deletion = |position: &usize| {
+                let report = reports[*position].as_ref();
+                report.is_some_and(|it| it.record.deleted_at_ms().is_some())
+            };
+            let witnesses = Vec::from_iter((0..reports.len()).filter(has_deletion));
+            return Err(format!(
+                "{DELETED} (according to {})",
+                answers.names(&witnesses)
+            ));
         }
 
         let mut all_waivers = Vec::new();

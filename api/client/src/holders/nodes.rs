@@ -8,8 +8,13 @@ use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::agreement::{Agreement, WITNESSES, confirmed};
 use futures::future::join_all;
+use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
 use tokio::sync::watch;
+
+pub(super) const ELECTION_PATIENCE: Duration = Duration::from_secs(15);
 
 /// What the listed nodes have answered to one call.
 pub(crate) struct NodeAnswers<T> {
@@ -28,9 +33,19 @@ pub(crate) struct LoggedKeys {
 }
 
 impl Holders<'_> {
+    /// Asks all listed nodes, and again while an election keeps two of them from answering.
     pub(crate) async fn ask_nodes<T>(
         &self,
         call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+    ) -> NodeAnswers<T> {
+        let round = || async { Err::<Infallible, _>(self.ask_nodes_once(&call).await) };
+        let Err(answers) = retry(ELECTION_PATIENCE, NodeAnswers::await_leader, round).await;
+        answers
+    }
+
+    async fn ask_nodes_once<T>(
+        &self,
+        call: &impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
     ) -> NodeAnswers<T> {
         let ended = watch::Sender::new(0);
         let calls = self.listed.iter().map(async |holder| {
@@ -47,7 +62,7 @@ impl Holders<'_> {
                     .get_or_init(|| vec!["it has not answered in time".to_owned()])
             };
             let answer = tokio::select! {
-                answer = self.ask_node(holder, &call) => answer,
+                answer = self.ask_node(holder, call) => answer,
                 reasons = is_late => Err(CallError::Unreachable(reasons.clone())),
             };
             ended.send_modify(|count| *count += 1);
@@ -164,6 +179,20 @@ impl Holders<'_> {
 impl<T> NodeAnswers<T> {
     pub fn values(&self) -> impl Iterator<Item = &T> {
         self.received.iter().map(|(_, answer)| answer)
+    }
+
+    fn await_leader(&self) -> bool {
+        let waiting = self.failures.iter().filter(|(_, error)| {
+            matches!(
+                error,
+                CallError::Status {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    ..
+                }
+            )
+        });
+        let received = self.received.len();
+        received < WITNESSES && received + waiting.count() >= WITNESSES
     }
 
     /// Fails unless an honest node is among those that have answered.

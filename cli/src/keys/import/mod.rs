@@ -375,7 +375,7 @@ fn conclude(
         ));
     }
     if report.stopped.is_none() {
-        let (errors, warnings) = selection.describe_missing(&found);
+        let (errors, warnings) = selection.describe_missing(&outcomes);
         outcomes.extend(errors);
         report.warnings.extend(warnings);
     }

@@ -197,11 +197,12 @@ impl Selection {
         }
     }
 
-    /// The errors and the warnings about keys that need something, but are not among `found`.
+    /// The errors and the warnings about keys that need something which these outcomes lack.
     pub(super) fn describe_missing(
         &self,
-        found: &BTreeSet<PublicKey>,
+        outcomes: &[KeyOutcome],
     ) -> (Vec<KeyOutcome>, Vec<String>) {
+        let found = &BTreeSet::from_iter(outcomes.iter().filter_map(|it| it.pubkey));
         let mut errors = BTreeMap::new();
         let mut warnings = Vec::new();
         match &self.scope {
@@ -239,10 +240,11 @@ impl Selection {
             }
         }
 
-        let strays = self
-            .strays
+        let dealt = outcomes
             .iter()
-            .filter(|(key, _)| !(found.contains(key) && self.sends(key)));
+            .filter(|it| matches!(it.status, "imported" | DUPLICATE));
+        let dealt = BTreeSet::from_iter(dealt.filter_map(|it| it.pubkey));
+        let strays = self.strays.iter().filter(|(key, _)| !dealt.contains(key));
         warnings.extend(strays.map(|(key, reason)| format!("{key}: {reason}")));
         let errors = errors
             .into_iter()

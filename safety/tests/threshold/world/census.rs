@@ -7,7 +7,7 @@ use super::liar::Lie;
 use super::{Action, Group, LIAR, World, members};
 use crate::scenario::{Kind, Plan, Rule, Scenario};
 use consigner_safety::threshold::census::{
-    Standing, may_finish_repair, may_trust_log, missed_deletion,
+    Standing, is_unconfirmed_deletion, may_finish_repair, may_trust_log, missed_deletion,
 };
 use consigner_safety::threshold::command::Report;
 use consigner_safety::threshold::holder::{Record, Waivers};
@@ -90,6 +90,15 @@ impl World {
         };
         self.has_deletion_begun(scenario)
             || self.views(scenario, list).into_iter().any(is_passed_on)
+    }
+
+    /// The command names a deletion that has a single witness, and the operator does not ignore that.
+    pub(super) fn refuse(&mut self, scenario: &Scenario) -> Option<()> {
+        let next = self.commands.len();
+        self.skip_key(scenario);
+        let reports = self.inspect(scenario, self.lists[next], Lie::Silence);
+        (scenario.plans[next].kind != Kind::Import || !is_unconfirmed_deletion(&reports))
+            .then_some(())
     }
 
     pub(super) fn find_absent(&mut self, scenario: &Scenario) -> Option<()> {

@@ -205,7 +205,7 @@ impl World {
                 }
             }
             Action::FindAbsent => self.find_absent(scenario)?,
-            Action::Refuse => self.skip_key(scenario),
+            Action::Refuse => self.refuse(scenario)?,
             Action::TellOfDeletion { host } => {
                 self.tell_of_deletion(scenario, host, &Stop::EARLIER_DELETION)?
             }

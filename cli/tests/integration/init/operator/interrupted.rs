@@ -87,7 +87,7 @@ async fn a_repair_that_is_told_to_end_finishes_its_batch() {
             "--default-signal {} keys repair --dir cluster --web3signer-config keys --fresh-shares",
             site.command("").get_program().display()
         );
-        let mut command = site.command_of("env", &line);
+        let mut command = site.command_of("/usr/bin/env", &line);
         command.stderr(File::create(site.path("said")).unwrap());
         let mut process = Process(command.spawn().unwrap());
         pid.set(Pid::from_child(&process)).unwrap();
