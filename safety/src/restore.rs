@@ -60,6 +60,15 @@ impl Traces {
     }
 }
 
+/// A cluster's id is restored once. No fence tells two clusters with the same id apart.
+pub fn may_restore(
+    new: ClusterId,
+    was_resumed: bool,
+    mut ids_in_use: impl Iterator<Item = ClusterId>,
+) -> bool {
+    !was_resumed && ids_in_use.all(|it| it != new)
+}
+
 /// A machine on which a restore has put a node, or would have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NewHost {

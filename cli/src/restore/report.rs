@@ -34,7 +34,7 @@ impl Operator for Terminal<'_> {
             },
             &Vec::from_iter(plan.deleted.iter().map(ToString::to_string)),
         ));
-        let mut warnings = plan.warnings.clone();
+        let mut warnings = [plan.left.as_slice(), &plan.warnings].concat();
         warnings.extend(
             plan.content
                 .as_ref()

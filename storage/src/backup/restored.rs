@@ -43,6 +43,9 @@ impl Predecessors {
     }
 }
 
+/// Stands for the id of a node of which only the address is known.
+pub const UNKNOWN_NODE: u64 = 0;
+
 /// A member of a cluster that was lost.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OldMember {

@@ -2,10 +2,12 @@
 
 use super::job::Job;
 use consigner_base::error::Result;
+use consigner_base::host;
 use consigner_raft::restore::Source;
+use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
 use consigner_safety::restore::Traces;
-use consigner_storage::backup::OldMember;
+use consigner_storage::backup::{OldMember, UNKNOWN_NODE};
 use std::collections::{BTreeMap, BTreeSet};
 use zeroize::Zeroizing;
 
@@ -18,12 +20,21 @@ pub(super) struct Facts {
     pub hosts: BTreeMap<String, Result<Host>>,
     /// The cluster that answers on a host that is said to be switched off.
     pub answering: BTreeMap<String, ClusterId>,
-    /// The cluster that the sidecar on a machine was last given.
-    pub sidecars: BTreeMap<String, ClusterId>,
+    /// By machine.
+    pub sidecars: BTreeMap<String, Sidecar>,
+    /// The keys of the new cluster, if it answers.
+    pub keys: Option<BTreeSet<PublicKey>>,
     /// `None` unless the new cluster answers.
     pub progress: Option<Progress>,
     /// Whether this copy of the directory has restored the first node.
     pub has_started: bool,
+}
+
+/// What a sidecar was last given.
+pub(super) struct Sidecar {
+    pub cluster: ClusterId,
+    /// The peer addresses of its endpoints.
+    nodes: Vec<String>,
 }
 
 #[derive(Clone, Default)]
@@ -77,6 +88,26 @@ pub(super) struct Progress {
     pub is_resumed: bool,
     /// Whether a node has just met another cluster with the same keys.
     pub meets_others: bool,
+}
+
+impl Sidecar {
+    pub fn new(cluster: ClusterId, profile: &str) -> Self {
+        let words = profile.lines().filter(|it| !it.starts_with('#'));
+        let words = words.flat_map(|it| it.split([' ', '"', '\'', ',']));
+        // `init` puts the peers on the port after that of the API.
+        let peer_addr = |word: &str| {
+            let (name, port) = host::split(word.strip_prefix("https://")?)?;
+            Some(format!(
+                "{}:{}",
+                host::bracketed(name),
+                port.checked_add(1)?
+            ))
+        };
+        Self {
+            cluster,
+            nodes: words.filter_map(peer_addr).collect(),
+        }
+    }
 }
 
 impl Progress {
@@ -182,14 +213,32 @@ impl Facts {
             .chain(job.backup.iter().map(|it| &it.source))
     }
 
-    /// Every old member that the record or a source names.
+    /// Every old member that the record, a source or a sidecar names.
     pub fn members(&self, job: &Job) -> BTreeSet<OldMember> {
         let replaced = job.replaced();
         let sources = self
             .sources(job)
             .filter(|it| replaced.contains(&it.identity.cluster_id));
         let named = sources.flat_map(|it| &it.restored.old_members);
-        named.chain(&job.record.members).cloned().collect()
+        let mut members = BTreeSet::from_iter(named.chain(&job.record.members).cloned());
+
+        let unstopped = job.unstopped();
+        for Sidecar { cluster, nodes } in self
+            .sidecars
+            .values()
+            .filter(|it| unstopped.contains(&it.cluster))
+        {
+            for peer_addr in nodes {
+                if members.iter().all(|it| it.peer_addr != *peer_addr) {
+                    members.insert(OldMember {
+                        cluster: *cluster,
+                        node: UNKNOWN_NODE,
+                        peer_addr: peer_addr.clone(),
+                    });
+                }
+            }
+        }
+        members
     }
 
     /// Those of them that may run again, and that are on none of the hosts.

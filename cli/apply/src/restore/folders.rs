@@ -1,6 +1,6 @@
 //! The folders of a trial cluster, whose nodes the operator starts and stops by hand.
 
-use super::facts::{Disk, Folder, Host};
+use super::facts::{Disk, Folder, Host, Sidecar};
 use super::job::Job;
 use super::plan::Plan;
 use super::record::{PREDECESSORS_FILE, STARTED, write_file};
@@ -68,7 +68,7 @@ impl Site for Folders<'_> {
         Source::from_survivor(disk.path.as_ref())
     }
 
-    async fn sidecars(&self) -> BTreeMap<String, ClusterId> {
+    async fn sidecars(&self) -> BTreeMap<String, Sidecar> {
         BTreeMap::new()
     }
 

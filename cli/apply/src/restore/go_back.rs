@@ -25,7 +25,7 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         || job.record.stage >= Stage::Resumed
 // The script of 0.4.0 has set the floor with the first node.
 || (facts.has_started && job.record.backup.is_none())
-        || facts.sidecars.values().any(|it| attempts.contains(it))
+        || facts.sidecars.values().any(|it| attempts.contains(&it.cluster))
         || facts.progress.as_ref().is_some_and(|it| it.is_resumed)
     {
         bail!("{too_late}");

@@ -1,13 +1,13 @@
 //! The machines of a production cluster, which are reached as `apply` reaches them.
 
-use super::facts::{Disk, Files, Folder, Host};
+use super::facts::{Disk, Files, Folder, Host, Sidecar};
 use super::job::Job;
 use super::plan::Plan;
 use super::record::PREDECESSORS_FILE;
 use super::site::{ByHand, SUCCESSOR, Site};
 use crate::act::Actor;
 use crate::facts::{Facts, Found, State};
-use crate::goal::{LOCALHOST, NODE_SETTINGS, Service, Target};
+use crate::goal::{LOCALHOST, NODE_SETTINGS, PROFILE, Service, Target};
 use crate::plan::{Action, Step};
 use crate::remote::{Lock, Login, OLD_FILES, TASK_TIMEOUT};
 use crate::survey::look_at;
@@ -185,18 +185,21 @@ impl Site for Machines<'_> {
         Source::from_survivor(copy.path())
     }
 
-    async fn sidecars(&self) -> BTreeMap<String, ClusterId> {
+    async fn sidecars(&self) -> BTreeMap<String, Sidecar> {
         let goal = &self.job.goal;
-        let mut clusters = BTreeMap::new();
+        let mut sidecars = BTreeMap::new();
         for (service, target) in &goal.targets {
             if matches!(service, Service::Sidecar(_))
                 && let Ok(found) = look_at(&self.tools.login, goal, &target.host, service).await
                 && let Some(Ok(cluster)) = found.cluster_of_client(service).map(|it| it.parse())
             {
-                clusters.insert(target.host.clone(), cluster);
+                sidecars.insert(
+                    target.host.clone(),
+                    Sidecar::new(cluster, found.text(PROFILE)),
+                );
             }
         }
-        clusters
+        sidecars
     }
 
     fn check_locks(&mut self) -> Result<()> {

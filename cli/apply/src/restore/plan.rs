@@ -2,14 +2,14 @@
 
 use super::facts::{Disk, Facts, Host};
 use super::job::{Backup, Job};
-use super::record::Told;
+use super::record::{Stage, Told};
 use super::step::{Action, Step};
 use consigner_base::bail;
 use consigner_base::error::{Error, Result};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Clearance, has_majority};
+use consigner_safety::restore::{Clearance, has_majority, may_restore};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -17,6 +17,8 @@ pub struct Plan<'a> {
     pub steps: Vec<Step>,
     /// What the operator must know before agreeing.
     pub warnings: Vec<String>,
+    /// What only the operator can settle. It does not hold up the steps.
+    pub left: Vec<String>,
     /// What the first node gets, unless it is restored already.
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
@@ -92,10 +94,10 @@ impl Planner<'_> {
                 ));
             }
         }
-        for (name, cluster) in &facts.sidecars {
+        for (name, sidecar) in &facts.sidecars {
             traces.push((
                 format!("the sidecar on {name} belongs to"),
-                *cluster,
+                sidecar.cluster,
                 String::new(),
             ));
         }
@@ -239,9 +241,17 @@ impl Planner<'_> {
 
     fn restore_first_node(&mut self) -> Result<()> {
         let job = self.job;
-        if job.first().joins || job.goal.nodes.iter().any(|it| self.has_new_node(it.id)) {
+        let nodes = self
+            .facts
+            .reached()
+            .filter_map(|(_, it)| Some(it.installed.node?.cluster));
+        let in_use = nodes.chain(self.facts.sidecars.values().map(|it| it.cluster));
+        if job.first().joins
+            || !may_restore(job.cluster, job.record.stage >= Stage::Resumed, in_use)
+        {
             bail!(
-                "the first node of the new cluster is gone. {}",
+                "this cluster has been restored before, and its first node is gone. If it still has a \
+                 quorum, replace that host with its newest directory. {}",
                 job.how_to_start_again()
             );
         }
@@ -395,12 +405,47 @@ impl Planner<'_> {
 
         // A host that has come back meanwhile may know of further deletions.
         let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
-        if !is_resumed && let Ok((_, Combined { state, .. })) = self.choose_sources() {
+        if !is_resumed && let Ok((cluster, content)) = self.choose_sources() {
+            self.warn_of_quorum(cluster, &content);
             self.plan
                 .deleted
-                .extend(deleted_since(&state, &State::default()));
+                .extend(deleted_since(&content.state, &State::default()));
         }
+        self.compare_with_former_hosts();
         Ok(())
+    }
+
+    /// Those hosts may have been off when the first node was restored.
+    fn compare_with_former_hosts(&mut self) {
+        let Self { job, facts, .. } = *self;
+        let Some(keys) = &facts.keys else {
+            return;
+        };
+
+        for (name, host) in facts
+            .reached()
+            .filter(|(name, _)| job.node_on(name).is_none())
+        {
+            let disks = host.disks().filter(|it| it.owner.cluster != job.cluster);
+            for Source { state, .. } in disks.filter_map(Disk::source) {
+                let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
+                for key in &(&deleted & keys) - &self.plan.deleted {
+                    self.plan.left.push(format!(
+                        "The new cluster signs with {key}, but the disk on {name} records its deletion. Run \
+                         `consigner keys delete` for it now. If you have imported it again since, add \
+                         --switched-off {name}"
+                    ));
+                }
+
+                let held = BTreeSet::from_iter(state.keys().map(|it| it.public_key));
+                for key in &(&held - keys) - &self.plan.deleted {
+                    self.plan.warnings.push(format!(
+                        "The new cluster lacks {key}, which the disk on {name} has. If it belongs here and \
+                         has no other signer, import it"
+                    ));
+                }
+            }
+        }
     }
 
     fn complete_cluster(&mut self) {

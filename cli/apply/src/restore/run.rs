@@ -162,6 +162,7 @@ impl<'a, S: Site> Run<'a, S> {
             )
             .await?;
             if stops.is_none() {
+                self.restorer.left.extend(plan.left);
                 return Ok(());
             }
         }

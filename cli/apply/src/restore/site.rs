@@ -1,6 +1,6 @@
 //! Where the nodes run: on machines, or in the folders of a trial.
 
-use super::facts::{Disk, Folder, Host};
+use super::facts::{Disk, Folder, Host, Sidecar};
 use super::plan::Plan;
 use consigner_base::error::Result;
 use consigner_raft::restore::Source;
@@ -20,7 +20,7 @@ pub(super) trait Site {
     /// `None` for a further name of a host that has been looked at.
     async fn look_at(&mut self, host: &str) -> Result<Option<Host>>;
     async fn read(&self, host: &str, disk: &mut Disk) -> Result<Source>;
-    async fn sidecars(&self) -> BTreeMap<String, ClusterId>;
+    async fn sidecars(&self) -> BTreeMap<String, Sidecar>;
     /// Fails unless other runs are kept away from all hosts that have been looked at.
     fn check_locks(&mut self) -> Result<()>;
 

@@ -7,13 +7,16 @@ use super::site::Site;
 use crate::tools::Tools;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::host;
+use consigner_client::together::View;
 use consigner_client::{ClusterClient, admin};
 use consigner_rules::primitives::ClusterId;
+use consigner_safety::threshold::view::KeyView;
 use std::collections::BTreeSet;
 
 pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Result<Facts> {
     let mut facts = Facts {
         has_started: job.goal.dir.join(STARTED).try_exists()?,
+        sidecars: site.sidecars().await,
         ..Facts::default()
     };
 
@@ -57,8 +60,11 @@ pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
             facts.answering.extend(cluster.map(|it| (name, it)));
         }
     }
-    facts.sidecars = site.sidecars().await;
     facts.progress = progress(tools, job).await.ok();
+    if facts.progress.is_some() {
+        let view = View::take(&tools.client.only(&job.first().url), &[]).await;
+        facts.keys = view.ok().map(|it| it.select(KeyView::may_sign_here));
+    }
     Ok(facts)
 }
 
@@ -102,7 +108,10 @@ async fn examine(site: &mut impl Site, job: &Job, name: &str) -> Result<Option<H
     let wanted = if job.goes_back {
         job.attempts().into_iter().chain(job.lost()).collect()
     } else if job.reads_disk_of(name) {
-        job.unstopped()
+        // A host that was off during an earlier restore still has that cluster's node.
+        let returned = host.installed.disk.as_ref().map(|it| it.owner.cluster);
+        let returned = returned.filter(|it| job.replaced().contains(it));
+        job.unstopped().into_iter().chain(returned).collect()
     } else {
         BTreeSet::new()
     };

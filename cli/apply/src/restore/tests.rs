@@ -1,6 +1,6 @@
 //! The plans for a restore onto the host `a` of a cluster that had `a`, `b` and `c`.
 
-use super::facts::{Disk, Facts, Folder, Host, NodeName};
+use super::facts::{Disk, Facts, Folder, Host, NodeName, Progress, Sidecar};
 use super::record::Stage;
 use super::step::Action;
 use super::{Job, Record, Told, go_back, plan};
@@ -328,4 +328,58 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
     );
     job.record.stage = Stage::Resumed;
     assert_refused(&job, &facts(Host::default(), None), "has been resumed");
+}
+
+#[test]
+fn a_cluster_is_restored_once_under_its_id() {
+    const RESTORED: &str = "has been restored before";
+    let mut job = job();
+    assert_refused(
+        &job,
+        &facts(host(OLD, 1), Some(running(host(NEW, 2)))),
+        RESTORED,
+    );
+
+    let mut facts = facts(host(OLD, 1), Some(host(OLD, 2)));
+    facts
+        .sidecars
+        .insert("client".to_owned(), Sidecar::new(NEW, ""));
+    assert_refused(&job, &facts, RESTORED);
+
+    facts.sidecars.clear();
+    job.record.stage = Stage::Resumed;
+    assert_refused(&job, &facts, RESTORED);
+}
+
+#[test]
+fn a_sidecar_names_the_members_that_no_source_knows() {
+    let mut facts = facts(host(OLD, 1), Some(host(OLD, 2)));
+    let profile = "# See https://e:1\nendpoint: [\"https://a:0\", \"https://d:9000\", \"https://[::2]:9000\"]\n";
+    facts
+        .sidecars
+        .insert("client".to_owned(), Sidecar::new(OLD, profile));
+
+    let missing = facts.missing_members(&job()).into_iter();
+    assert_eq!(
+        Vec::from_iter(missing.map(|it| it.peer_addr)),
+        ["[::2]:9001", "d:9001", "c:1"]
+    );
+}
+
+#[test]
+fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_key_signs() {
+    let key = PublicKey([9; 48]);
+    let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let mut facts = facts(running(host(NEW, 1)), Some(returned));
+    facts.progress = Some(Progress {
+        is_resumed: true,
+        ..Progress::default()
+    });
+
+    for (keys, count) in [(vec![key], 1), (Vec::new(), 0)] {
+        facts.keys = Some(keys.into_iter().collect());
+        let job = job();
+        let plan = plan::plan(&job, &facts).unwrap();
+        assert_eq!((plan.left.len(), plan.deleted.len()), (count, 0));
+    }
 }
