@@ -6,7 +6,7 @@
 
 use crate::holder_health::HolderHealth;
 use crate::wire::{ClusterStatus, Finding, Level, MemberStatus};
-use consigner_raft::{FloorStatus, NodeStatus, Sealing, majority};
+use consigner_raft::{FloorStatus, NodeStatus, OtherSigner, Sealing, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -116,7 +116,15 @@ impl<'a> ClusterHealth<'a> {
         let met = Vec::from_iter(self.reports().flat_map(|it| &it.description.other_signers));
         let is_running = met.iter().map(|it| it.is_running).max()?;
         let named = met.iter().filter(|it| it.is_running == is_running);
-        let names = BTreeMap::from_iter(named.map(|it| ((it.cluster, it.node), it.to_string())));
+        // The members may know one node under different names.
+        let identity = |it: &OtherSigner| {
+            (
+                it.cluster,
+                it.node,
+                it.is_unidentified().then(|| it.host.clone()),
+            )
+        };
+        let names = BTreeMap::from_iter(named.map(|it| (identity(it), it.to_string())));
         let names = Vec::from_iter(names.into_values()).join(", ");
 
         let page = "docs/runbooks/restore.md#if-old-hosts-return";

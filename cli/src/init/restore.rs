@@ -107,6 +107,10 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     Ok(Exit::Done)
 }
 
+const NOT_ADMITTED: &str = "the old nodes' allowlist admits none of these hosts, so the new cluster cannot tell an old \
+     node to stop. Restore only once the old hosts that you cannot reach have been off for an hour; \
+     they then pause by themselves";
+
 /// Keeps the nodes on these hosts, and gives each other host a new one.
 fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
     if hosts.len() > VOTERS_MAX {
@@ -117,6 +121,7 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
 
     plan.last_removed_id = plan.last_id();
     let former = std::mem::take(&mut plan.nodes);
+    let mut is_any_admitted = false;
     for host in hosts {
         let kept = former
             .iter()
@@ -133,7 +138,10 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
             joins: true,
             replaces: None,
         });
-        extend_allowlist(plan, host)?;
+        is_any_admitted |= extend_allowlist(plan, host)?.is_none();
+    }
+    if !is_any_admitted {
+        output::stderr_line(&format!("warning: {NOT_ADMITTED}"));
     }
     plan.nodes.sort_by_key(|node| node.id);
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
 use consigner_safety::succession::{Descent, Notice};
+use consigner_storage::backup::UNKNOWN_NODE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -44,6 +45,8 @@ struct Meeting {
 pub struct Strangers {
     descent: Mutex<Descent>,
     meetings: Mutex<BTreeMap<(ClusterId, u64), Meeting>>,
+    /// When each old address has last turned this node away, and whether it still listens.
+    listeners: Mutex<BTreeMap<String, (OtherSigner, Instant)>>,
     has_notices: Notify,
 }
 
@@ -52,6 +55,7 @@ impl Strangers {
         Self {
             descent: Mutex::new(Descent::of_formed(cluster)),
             meetings: Mutex::default(),
+            listeners: Mutex::default(),
             has_notices: Notify::new(),
         }
     }
@@ -75,8 +79,30 @@ impl Strangers {
         }
     }
 
+    /// Records that an address of this old cluster hangs up, as a node does whose allowlist lacks ours.
+    pub fn record_listener(&self, cluster: ClusterId, address: &str) {
+        let host = consigner_base::host::of(address).to_owned();
+        count_meeting(&host);
+        let signer = OtherSigner {
+            cluster,
+            node: UNKNOWN_NODE,
+            host,
+            is_running: true,
+        };
+        let earlier = self
+            .listeners
+            .lock()
+            .insert(address.to_owned(), (signer, Instant::now()));
+        if earlier.is_none_or(|(it, _)| !it.is_running) {
+            tracing::error!(%cluster, address, "an old member's address turns this node away, so it cannot be told to stop");
+        }
+    }
+
     /// Records that nothing listens at this address any more.
     pub fn record_silence(&self, address: &str) {
+        if let Some((signer, _)) = self.listeners.lock().get_mut(address) {
+            signer.is_running = false;
+        }
         for meeting in self.meetings.lock().values_mut() {
             meeting.signer.is_running &= meeting.called.as_deref() != Some(address);
         }
@@ -84,12 +110,13 @@ impl Strangers {
 
     pub fn other_signers(&self) -> Vec<OtherSigner> {
         let meetings = self.meetings.lock();
-        let recent = meetings
-            .values()
-            .filter(|it| it.at.elapsed() < REPORTED_FOR);
-        let signers = recent.map(|it| OtherSigner {
-            is_running: it.signer.is_running && it.at.elapsed() < GONE_AFTER,
-            ..it.signer.clone()
+        let listeners = self.listeners.lock();
+        let all = meetings.values().map(|it| (&it.signer, it.at));
+        let all = all.chain(listeners.values().map(|(signer, at)| (signer, *at)));
+        let recent = all.filter(|(_, at)| at.elapsed() < REPORTED_FOR);
+        let signers = recent.map(|(signer, at)| OtherSigner {
+            is_running: signer.is_running && at.elapsed() < GONE_AFTER,
+            ..signer.clone()
         });
         signers.collect()
     }
@@ -117,8 +144,7 @@ impl Strangers {
         else {
             return;
         };
-        metrics::counter!("consigner_other_signer_meetings_total", "host" => host.to_owned())
-            .increment(1);
+        count_meeting(host);
 
         let mut meetings = self.meetings.lock();
         let earlier = meetings.remove(&(cluster, node));
@@ -157,6 +183,11 @@ impl Strangers {
             },
         );
     }
+}
+
+fn count_meeting(host: &str) {
+    metrics::counter!("consigner_other_signer_meetings_total", "host" => host.to_owned())
+        .increment(1);
 }
 
 /// The cluster of a node that has refused a call because it came from another.

@@ -6,7 +6,7 @@ use crate::local::LocalNode;
 use crate::peer::error::CallError;
 use crate::peer::strangers::notice_header;
 use crate::peer::{Peers, wire};
-use crate::restore::old_members::{PROBE_TIMEOUT, call_stranger};
+use crate::restore::old_members::{PROBE_TIMEOUT, call_stranger, is_anybody_at};
 use crate::status::readiness::Readiness;
 use consigner_base::backoff::Backoff;
 use consigner_base::dial;
@@ -14,9 +14,10 @@ use consigner_base::error::{Context as _, Result};
 use consigner_base::time::now_ms;
 use consigner_net::tls::{ALPN_PEER, ClientConfig};
 use consigner_net::{ChannelError, ReloadableClientTls};
+use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::FloorCause;
 use consigner_safety::succession::{Descent, Notice};
-use consigner_storage::backup::Restored;
+use consigner_storage::backup::{Predecessors, Restored};
 use http::{HeaderName, HeaderValue, StatusCode};
 use std::convert::Infallible;
 use std::io;
@@ -100,10 +101,20 @@ impl Lookout {
 
     /// Calls every old address that no member has taken over.
     pub async fn look(&self, record: &Restored) {
-        let addresses = record.predecessors().addresses.into_iter();
-        let calls = addresses.map(|address| async move {
-            if self.member_at(&address).await.is_none() {
-                self.call(&address).await;
+        let Predecessors {
+            clusters,
+            addresses,
+        } = record.predecessors();
+        let clusters = &clusters;
+        let calls = addresses.into_iter().map(|address| async move {
+            let address = &address;
+            let member = record
+                .old_members
+                .iter()
+                .find(|it| it.peer_addr == *address);
+            let cluster = member.map(|it| it.cluster).or(clusters.first().copied());
+            if self.member_at(address).await.is_none() {
+                self.call(address, cluster).await;
             }
         });
         futures::future::join_all(calls).await;
@@ -129,7 +140,7 @@ impl Lookout {
         None
     }
 
-    async fn call(&self, address: &str) {
+    async fn call(&self, address: &str, old_cluster: Option<ClusterId>) {
         let links = &self.peers.links;
         let cluster = links.me().cluster_id;
         let headers = Vec::from_iter(self.notice().into_iter().chain([links.me().node_header()]));
@@ -145,9 +156,16 @@ impl Lookout {
                 answer.headers_mut().remove(wire::HEADER_SUCCESSOR);
             }
         }
-        match answer {
-            Ok(answer) => links.strangers.record_answer(address, &answer),
-            Err(_) => links.strangers.record_silence(address),
+        // Until the resume, `cluster resume` itself refuses while anything listens.
+        let old_cluster = old_cluster.filter(|_| self.resumed_ms.get().is_some());
+        match (answer, old_cluster) {
+            (Ok(answer), _) => links.strangers.record_answer(address, &answer),
+            (Err(ChannelError::Connect { source, .. }), Some(cluster))
+                if source.kind() != io::ErrorKind::TimedOut && is_anybody_at(address).await =>
+            {
+                links.strangers.record_listener(cluster, address);
+            }
+            (Err(_), _) => links.strangers.record_silence(address),
         }
     }
 

@@ -155,7 +155,7 @@ pub(super) async fn call_stranger(
 
 /// Whether anything accepts TCP connections at this address. An old node may still be running there
 /// without answering our call: it may be frozen, admit only its own members, or trust another CA.
-async fn is_anybody_at(address: &str) -> bool {
+pub(super) async fn is_anybody_at(address: &str) -> bool {
     connect(address).await.is_some()
 }
 

@@ -4,6 +4,7 @@
 use crate::status::floor::FloorStatus;
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
+use consigner_storage::backup::UNKNOWN_NODE;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -84,8 +85,22 @@ pub struct OtherSigner {
     pub is_running: bool,
 }
 
+impl OtherSigner {
+    #[must_use]
+    pub const fn is_unidentified(&self) -> bool {
+        self.node == UNKNOWN_NODE
+    }
+}
+
 impl fmt::Display for OtherSigner {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_unidentified() {
+            return write!(
+                formatter,
+                "an unidentified listener at an old member's address on {}",
+                self.host
+            );
+        }
         write!(
             formatter,
             "node {} of cluster {} on {}",
@@ -147,6 +162,9 @@ pub struct TimeStatus {
     /// Whether the cluster signs nothing until it is resumed; 0.2.0 does not report it.
     #[serde(default)]
     pub awaits_resume: bool,
+    /// The cluster's floor, if a resume has set it; 0.4.0 does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resume_floor: Option<consigner_rules::slashing::Floor>,
 }
 
 /// A sealer, and whether it can unwrap its data keys.

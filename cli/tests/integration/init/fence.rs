@@ -208,3 +208,39 @@ fn a_host_under_a_new_name_is_not_taken_for_an_old_node() {
     start_restored(&mut cluster, "node4");
     until_says(&cluster, RESUME, "the cluster signs from epoch");
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_old_node_whose_allowlist_shuts_out_its_successor_raises_the_alarm() {
+    let mut cluster = backed_up();
+    cluster.nodes().iter().for_each(|node| cluster.kill(node));
+    cluster
+        .site
+        .ends(0, &format!("{RESTORE} --resume-at-epoch now"));
+    start_restored(&mut cluster, "node4");
+    cluster.site.ends(0, UNTIL_READY);
+
+    // That is what a listener does with a caller that its list lacks.
+    let port: u16 = cluster
+        .site
+        .host(2)
+        .split_once(':')
+        .unwrap()
+        .1
+        .parse()
+        .unwrap();
+    let listener = std::net::TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let status = "cluster status --dir restored";
+    let said = eventually("the alarm", || {
+        listener.incoming().map_while(Result::ok).for_each(drop);
+        let output = cluster.site.command(status).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat())
+            .ok()
+            .filter(|it| it.contains("unidentified listener"))
+    });
+    assert_says(&said, &["another cluster with the same keys runs"]);
+
+    drop(listener);
+    until_says(&cluster, status, "the same keys has run");
+}
