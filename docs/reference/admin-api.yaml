@@ -424,6 +424,7 @@ paths:
       x-permission: [admin.keys-import]
       parameters:
         - {name: signer_stopped, in: query, schema: {type: boolean}, description: "The caller has itself just stopped the signer that wrote the history. Keys that it used in this epoch or the last get no floor."}
+        - {name: as_absent, in: query, schema: {type: boolean}, description: "Judge the keys of `check` as if the log did not list them. Any member can list a deleted threshold key again."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/ImportKeys"}}}
       responses:
@@ -908,7 +909,7 @@ components:
             required: [cluster, node, host, is_running]
             properties:
               cluster: {type: string, description: That node's cluster.}
-              node: {type: integer, description: Its id there.}
+              node: {type: integer, description: "Its id there, or 0 for a listener at an old member's address that turns this node away."}
               host: {type: string, description: Its name or address.}
               is_running: {type: boolean, description: Whether it has called or answered in the last seconds.}
         holder:
@@ -1198,7 +1199,6 @@ components:
         sealer: {type: [string, "null"], description: Kind of the sealer that wrapped that data key.}
         open: {type: boolean, description: Whether the node that answers has unsealed it.}
         shared: {type: boolean, description: "True for a threshold key, whose `data_key` is empty."}
-        was_deleted: {type: boolean, description: True for a threshold key that the log has deleted before.}
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.
@@ -1788,6 +1788,14 @@ components:
           anyOf: [{$ref: "#/components/schemas/FloorStatus"}, {type: "null"}]
           description: "The floor in force, whether or not it needs the operator."
         awaits_resume: {type: boolean, description: Whether the cluster signs nothing until it is resumed.}
+        resume_floor:
+          description: The cluster's floor, if a resume has set it.
+          type: object
+          required: [slot, source, target]
+          properties:
+            slot: {type: integer, description: No block at or below it is signed.}
+            source: {type: integer, description: No attestation with a lower source epoch is signed.}
+            target: {type: integer, description: No attestation with this or a lower target epoch is signed.}
 
     FloorStatus:
       description: A floor that refuses duties.

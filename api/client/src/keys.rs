@@ -4,9 +4,9 @@ use super::keyholder::post_parcels;
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use bytes::Bytes;
 use consigner_api::wire::{
-    CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys, IdleReport,
-    ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap,
-    Rewrapped, SIGNER_STOPPED, path,
+    AS_ABSENT, CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys,
+    IdleReport, ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys,
+    RemovedDataKey, Rewrap, Rewrapped, SIGNER_STOPPED, path,
 };
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::{Parcel, Recipient};
@@ -54,15 +54,25 @@ pub struct ImportTerms<'a> {
     pub allow_lower_source: bool,
     /// See [`SIGNER_STOPPED`].
     pub is_signer_stopped: bool,
+    /// See [`AS_ABSENT`].
+    pub doubts_listing: bool,
 }
 
 impl ImportTerms<'_> {
     fn path(&self) -> String {
-        if self.is_signer_stopped {
-            format!("{}?{SIGNER_STOPPED}", path::KEYS_IMPORT)
-        } else {
-            path::KEYS_IMPORT.to_owned()
+        let flags = [
+            (SIGNER_STOPPED, self.is_signer_stopped),
+            (AS_ABSENT, self.doubts_listing),
+        ];
+        let query = Vec::from_iter(
+            flags
+                .into_iter()
+                .filter_map(|(flag, is_set)| is_set.then_some(flag)),
+        );
+        if query.is_empty() {
+            return path::KEYS_IMPORT.to_owned();
         }
+        format!("{}?{}", path::KEYS_IMPORT, query.join("&"))
     }
 }
 

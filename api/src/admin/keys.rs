@@ -12,7 +12,9 @@ use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
 use crate::query;
 use crate::secrets;
-use crate::wire::{Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED};
+use crate::wire::{
+    AS_ABSENT, Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED,
+};
 use axum::extract::Request;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
@@ -30,6 +32,7 @@ pub(crate) async fn import(
     admin.take_key_call_permit().await?;
     let query = request.uri().query().unwrap_or_default();
     let is_signer_stopped = query::contains(query, SIGNER_STOPPED);
+    let doubts_listing = query::contains(query, AS_ABSENT);
     let body = admin
         .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
         .await?;
@@ -42,6 +45,7 @@ pub(crate) async fn import(
         to_check,
     } = run_blocking(move || parse_import(&body, &root)).await??;
     protection.is_signer_stopped = is_signer_stopped;
+    protection.doubts_listing = doubts_listing && !to_check.is_empty();
 
     if let Some(recipient) = &recipient {
         check_recipient(&admin.app, recipient)?;

@@ -54,7 +54,6 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 sealer: sealers.get(data_key).cloned(),
                 open: admin.app.signer.keys().is_open(&pubkey) || open_shares.contains(&pubkey),
                 shared,
-                was_deleted: shared && admin.app.cluster.read(|state| state.deletions(&pubkey) > 0),
             })
         };
 

@@ -19,9 +19,6 @@ pub struct KeyEntry {
     /// Whether it is a threshold key, which has no data key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
-    /// Whether it is a threshold key that the log has deleted before. Unknown to 0.4.0.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub was_deleted: bool,
 }
 
 /// Imports secret keys. `S` holds the text of one secret, so that client and server can each erase
@@ -59,6 +56,9 @@ pub struct ImportKeys<S> {
 /// The query by which the sender of [`ImportKeys`] states that it has itself just stopped the signer
 /// that wrote the history. It is not a field, because earlier versions refuse unknown fields.
 pub const SIGNER_STOPPED: &str = "signer_stopped=true";
+
+/// The query that has the keys of a check judged as if the log did not list them. Unknown to 0.4.0.
+pub const AS_ABSENT: &str = "as_absent=true";
 
 /// One key of [`ImportKeys`].
 #[derive(Serialize, Deserialize)]

@@ -88,6 +88,12 @@ pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -
     are_others_stopped && claims(reports).count() >= WITNESSES
 }
 
+/// Whether an import must not rely on the log's having the key. Any member can list a deleted key
+/// again, and the holders know nothing of one that left while keys were whole.
+pub fn doubts_listing(reports: &[Option<Report>], are_others_stopped: bool) -> bool {
+    Standing::of(reports, true) == Standing::Unconfirmed && !are_others_stopped
+}
+
 /// (l) The deletion of which the holder at this position is to be told.
 ///
 /// That takes two witnesses, because no order removes a record. A holder that has a record gets

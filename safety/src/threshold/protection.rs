@@ -2,8 +2,8 @@
 //!
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
-use super::agreement::{confirmed, reached};
-use super::command::{Obstacle, Report, check_deletion, has_witnesses};
+use super::agreement::{WITNESSES, confirmed, reached};
+use super::command::{Obstacle, Report, check_deletion, has_witnesses, is_timely};
 use super::holder::Holder;
 use super::threshold;
 use crate::primitives::Epoch;
@@ -63,6 +63,36 @@ pub fn earlier_resume_floor(reports: &[Option<Report>]) -> Option<Floor> {
     let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
     let resumed = floors.filter(|it| it.cause == FloorCause::Resume);
     confirmed(&Vec::from_iter(resumed.map(|it| it.marks)))
+}
+
+/// The holders' floor after a `cluster resume` that has not ended a pause itself. They keep the `earlier`
+/// one and catch up with the log's, but never beyond what the operator has `requested`.
+pub fn continued_floor(
+    requested: Option<Floor>,
+    earlier: Option<Floor>,
+    logged: Option<Floor>,
+) -> Option<Floor> {
+    let Some(requested) = requested else {
+        return earlier;
+    };
+    let known = earlier
+        .into_iter()
+        .chain(logged)
+        .max_by_key(|it| it.target)?;
+    Some(Floor {
+        slot: known.slot.min(requested.slot),
+        source: known.source.min(requested.source),
+        target: known.target.min(requested.target),
+    })
+}
+
+/// Whether more than the log vouches for the end of a history, which could silence the next signer.
+pub fn is_plausible(reports: &[Option<Report>], history: &HistoryImport) -> bool {
+    let covering = reports
+        .iter()
+        .flatten()
+        .filter(|it| covers(&it.watermarks, history));
+    is_timely(reports, history) || covering.count() >= WITNESSES
 }
 
 /// The history of a key that goes on signing: the log's, raised to what a deletion would export.

@@ -17,10 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum Listing {
     Absent,
     Whole,
-    Shared {
-        /// Whether the log has ever deleted it.
-        was_deleted: bool,
-    },
+    Shared,
 }
 
 /// What the operator has to settle about a key.
@@ -53,10 +50,7 @@ impl KeyView {
 
     /// Its standing as a threshold key.
     pub fn standing(&self) -> Standing {
-        Standing::of(
-            &self.reports,
-            matches!(self.listing, Listing::Shared { .. }),
-        )
+        Standing::of(&self.reports, self.listing == Listing::Shared)
     }
 
     /// Whether the log or a holder has it.
@@ -72,13 +66,6 @@ impl KeyView {
     /// Whether any holder says that it was deleted.
     pub fn may_have_left(&self) -> bool {
         may_sign_elsewhere(&self.reports, None)
-    }
-
-    /// Whether the log lists it again after a deletion, although no import has reached the holders.
-    /// They know nothing of a key that left while keys were whole.
-    pub fn has_returned_unseen(&self) -> bool {
-        self.listing == Listing::Shared { was_deleted: true }
-            && self.standing() == Standing::Unconfirmed
     }
 
     /// Whether this cluster can be why the key is live. Records cannot tell that: aggregates and sync

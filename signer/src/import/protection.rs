@@ -58,6 +58,8 @@ pub struct Protection {
     allow_lower_source: bool,
     /// Whether the caller has itself just stopped the signer that wrote the histories.
     pub is_signer_stopped: bool,
+    /// Whether a key that the log lists is judged as any other.
+    pub doubts_listing: bool,
 }
 
 impl Protection {
@@ -112,7 +114,7 @@ impl Protection {
     }
 
     fn objection(&self, signer: &Signer, state: &State, key: &PublicKey) -> Option<String> {
-        if self.accepted.contains(key) || state.holds(key) {
+        if self.accepted.contains(key) || (state.holds(key) && !self.doubts_listing) {
             return None;
         }
 

@@ -15,6 +15,7 @@ use consigner_keys::threshold::split;
 use consigner_rules::clock::{SlotClock, is_dated_ahead};
 use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::Stop;
+use consigner_rules::threshold::census::doubts_listing;
 use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
@@ -181,6 +182,32 @@ impl Holders<'_> {
         Ok(statuses)
     }
 
+    async fn objections_of_log(
+        &self,
+        keys: &[PublicKey],
+        terms: ImportTerms<'_>,
+    ) -> Result<Failures, CallError> {
+        let answers = self.inspect(keys, false).await;
+        let mut groups: BTreeMap<bool, Vec<PublicKey>> = BTreeMap::new();
+        for (index, key) in keys.iter().enumerate() {
+            let is_doubted = doubts_listing(
+                &answers.reports(index),
+                self.cluster.are_old_holders_stopped,
+            );
+            groups.entry(is_doubted).or_default().push(*key);
+        }
+
+        let mut failures = Failures::new();
+        for (doubts_listing, keys) in groups {
+            let terms = ImportTerms {
+                doubts_listing,
+                ..terms
+            };
+            failures.extend(self.nodes_objections(&keys, terms).await?);
+        }
+        Ok(failures)
+    }
+
     /// Only the log knows of a key that left while keys were whole, so any node's objection counts.
     async fn nodes_objections(
         &self,
@@ -240,7 +267,7 @@ impl Holders<'_> {
         let mut histories = BTreeMap::from_iter(histories.map(|it| (it.public_key, it)));
 
         // A node's refusal must come before the shares are out.
-        let mut failures = self.nodes_objections(&keys, terms).await?;
+        let mut failures = self.objections_of_log(&keys, terms).await?;
         keys.retain(|key| !failures.contains_key(key));
 
         // Dated before the reports, so that any order after them supersedes it.

@@ -9,7 +9,7 @@ use consigner_rules::PublicKey;
 use consigner_rules::threshold::agreement::{Agreement, WITNESSES, confirmed};
 use futures::future::join_all;
 use http::StatusCode;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -144,25 +144,21 @@ impl Holders<'_> {
         };
         let answers = self.read(ask).await?;
 
-        // Whether a key is open is each node's own matter, and not every release tells of deletions.
+        // Whether a key is open is each node's own matter.
         let comparable = |entry: &KeyEntry| {
             (
                 entry.pubkey,
                 KeyEntry {
                     open: false,
-                    was_deleted: false,
                     ..entry.clone()
                 },
             )
         };
         let (mut entries, doubt) = answers.agree(|(list, _)| list.iter().map(comparable).collect());
 
-        let all = || answers.values().flat_map(|(list, _)| list);
-        let deleted = BTreeSet::from_iter(all().filter(|it| it.was_deleted).map(|it| it.pubkey));
         let (open, _) =
             answers.agree(|(list, _)| list.iter().map(|it| (it.pubkey, it.open)).collect());
         for (key, entry) in &mut entries {
-            entry.was_deleted = deleted.contains(key);
             entry.open = open.get(key) == Some(&true);
         }
         Ok(LoggedKeys {

@@ -27,13 +27,21 @@ impl Holders<'_> {
 
         let mut raised = None;
         if histories.iter().enumerate().any(is_new) {
-            raised = Some(
-                self.order_all(Order::Raise {
-                    histories: histories.to_vec(),
+            // A holder of 0.4.0 refuses that order, but may have no need of it. One that took it alone
+            // would look as if it lied about the time.
+            let mut orders = self
+                .order_all(Order::Raise {
+                    histories: Vec::new(),
                 })
-                .await,
-            );
-            // A holder of 0.4.0 refuses that order, but may have no need of it.
+                .await;
+            if orders.enough().is_ok() {
+                orders = self
+                    .order_all(Order::Raise {
+                        histories: histories.to_vec(),
+                    })
+                    .await;
+            }
+            raised = Some(orders);
             answers = self.inspect(&keys, false).await;
         }
 
@@ -67,7 +75,6 @@ fn not_enforced(what: &str, key: &PublicKey, answers: &Answers) -> CallError {
     let failures = String::from_iter(answers.failures(None).iter().map(|it| format!("; {it}")));
     refusal(format!(
         "too few holders have taken the {what} of {key}, so an intruder could get a rival signed. \
-         Repeat the command as an operator while all hosts run this version, or run `consigner keys \
-         repair --fresh-shares`{failures}"
+         Repeat the command as an operator while all hosts run this version{failures}"
     ))
 }

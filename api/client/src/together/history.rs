@@ -11,7 +11,7 @@ use consigner_api::wire::{
 };
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
-use consigner_rules::threshold::command::{confirmed_marks, has_witnesses, is_timely};
+use consigner_rules::threshold::command::{confirmed_marks, has_witnesses};
 use consigner_rules::threshold::protection;
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use serde_json::json;
@@ -39,7 +39,7 @@ pub async fn export(
     let mut histories =
         BTreeMap::from_iter(file.reduce().into_iter().map(|it| (it.public_key, it)));
     let census = match selection {
-        KeySelection::All => holders.census([]).await,
+        KeySelection::All => holders.census(histories.keys().copied()).await,
         KeySelection::These(keys) => holders.census_of(keys.iter().copied()).await,
     };
 
@@ -49,7 +49,7 @@ pub async fn export(
         let history = histories
             .entry(*key)
             .or_insert_with(|| History::default().as_import(*key));
-        if !is_timely(reports, history) && !protection::is_history_enforced(reports, history) {
+        if !protection::is_plausible(reports, history) {
             doubt.get_or_insert(format!("only the log has a record of {key} in the future"));
         }
         match protection::export(reports, history, false) {

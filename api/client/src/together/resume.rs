@@ -6,7 +6,7 @@ use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
 use consigner_rules::slashing::Floor;
-use consigner_rules::threshold::protection::{earlier_resume_floor, resume_floor};
+use consigner_rules::threshold::protection::{continued_floor, earlier_resume_floor, resume_floor};
 use http::StatusCode;
 
 pub enum Outcome {
@@ -43,7 +43,7 @@ pub async fn resume(
     };
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
-    let floor = floor_for_holders(&holders, request, is_paused).await;
+    let floor = floor_for_holders(client, &holders, request, is_paused).await;
     if let Some(floor) = floor.filter(|_| is_paused) {
         // First, because a repeated command would no longer find the cluster paused.
         let _judged_below = holders.raise_floors(floor).await;
@@ -81,9 +81,9 @@ async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, Ca
     }
 }
 
-/// Only the end of a pause brings a new floor. Otherwise the holders keep that of the last one, as far
-/// as the request does not lower it.
+/// Only the end of a pause brings a new floor.
 async fn floor_for_holders(
+    client: &ClusterClient,
     holders: &Holders<'_>,
     request: &Resume,
     is_paused: bool,
@@ -103,10 +103,13 @@ async fn floor_for_holders(
             .keys
             .values()
             .filter_map(|it| earlier_resume_floor(it));
-        let earlier = earlier.max_by_key(|it| it.target)?;
-        requested
-            .filter(|it| it.target < earlier.target)
-            .unwrap_or(earlier)
+        let read = |status: &ClusterStatus| {
+            status
+                .reports()
+                .find_map(|it| it.description.time.as_ref()?.resume_floor)
+        };
+        let logged = fact(client, read).await.ok().and_then(|it| it.value);
+        continued_floor(requested, earlier.max_by_key(|it| it.target), logged)?
     };
     Some(Floor {
         source: request

@@ -61,9 +61,7 @@ impl View {
             None => Listing::Absent,
             // No member can forge a whole key that the others can open.
             Some(entry) if client.has_threshold_keys() && (entry.shared || !entry.open) => {
-                Listing::Shared {
-                    was_deleted: entry.was_deleted || !entry.shared,
-                }
+                Listing::Shared
             }
             Some(_) => Listing::Whole,
         };

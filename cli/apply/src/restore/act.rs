@@ -12,9 +12,11 @@ use crate::act::Actor;
 use crate::goal::Scope;
 use crate::survey::survey;
 use crate::tools::Tools;
+use consigner_api::wire::{Number, Resume};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_client::together::{View, history};
+use consigner_client::together::resume::resume;
+use consigner_client::together::{Checked, View, history};
 use consigner_client::{ClusterClient, keys, retry};
 use consigner_rules::PublicKey;
 use consigner_safety::threshold::view::KeyView;
@@ -182,7 +184,7 @@ impl<S: Site> Restorer<'_, S> {
     }
 
     /// The holders have kept their records, and so would vouch for a key that only the log has lost.
-    async fn repair(&self, plan: &Plan<'_>) -> Result<()> {
+    async fn repair(&mut self, plan: &Plan<'_>) -> Result<()> {
         let Self { tools, job, .. } = *self;
         let deleted = Vec::from_iter(plan.deleted.iter().copied());
         if !deleted.is_empty() {
@@ -213,7 +215,20 @@ impl<S: Site> Restorer<'_, S> {
                 "keys repair --old-holders-stopped",
                 &tools.repair_flags,
             )
+            .await?;
+
+        // Only a holder with a share takes a floor, and that of the restore lasts longer than a repair's.
+        let request = Resume {
+            at: Some(Number::Text("now".to_owned())),
+            allow_future: job.allow_future,
+            justified_epoch: None,
+            allow_lower_source: false,
+        };
+        let resumed = resume(&self.client(), &request)
             .await
+            .and_then(Checked::certain);
+        self.left.extend(resumed.err().map(|it| it.to_string()));
+        Ok(())
     }
 
     /// A client of the new cluster alone.

@@ -17,7 +17,10 @@ pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
         && health
             .other_signer_finding()
             .is_none_or(|it| it.level < Level::Critical)
-        && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
+        && health
+            .holders
+            .as_ref()
+            .is_none_or(|it| it.spare() > 0 && !it.has_strays)
 }
 
 /// What a healthy report lacks, the worst first. Anything above a notice forbids a restart.

@@ -205,6 +205,7 @@ impl Importer {
             justified_epoch: (self.given.justified_epoch).max(self.justified_on_chain.get()),
             allow_lower_source: self.given.allow_lower_source,
             is_signer_stopped: false,
+            doubts_listing: false,
         }
     }
 

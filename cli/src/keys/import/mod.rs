@@ -143,12 +143,7 @@ async fn import(
         );
     }
 
-    let selection = Arc::new(Selection::new(
-        &view,
-        scope,
-        args.fresh_shares,
-        &additions.accept,
-    ));
+    let selection = Arc::new(Selection::new(&view, scope, args.fresh_shares));
     let mut opening = Opening::new(
         gathered.candidates,
         args.source.pool(),
@@ -450,9 +445,12 @@ async fn merge_unsent(
                 outcome.append(TWO_SIGNERS)
             }
             Ok(_) => {}
-            Err(error) => outcome.append(&format!(
-                "its signing history was not merged; pass the file again: {error}"
-            )),
+            Err(error) => {
+                outcome.status = "error";
+                outcome.append(&format!(
+                    "its signing history was not merged; pass the file again: {error}"
+                ));
+            }
         }
     }
 }

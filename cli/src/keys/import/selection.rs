@@ -10,10 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
      delete`, and import it again with the history that the deletion writes";
 
-const RETURNED_UNSEEN: &str = "the key was deleted here, and only the log lists it again, which any one node can \
-     bring about. If it may sign elsewhere, run `consigner keys delete` for it. If it has no other \
-     signer, pass it with --accept; after a restore, pass --old-holders-stopped instead";
-
 /// Which keys the operator means.
 pub(super) enum Scope {
     /// Every key of the sources.
@@ -41,12 +37,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(
-        view: &View,
-        scope: Scope,
-        wants_fresh_shares: bool,
-        accept: &[PublicKey],
-    ) -> Self {
+    pub(super) fn new(view: &View, scope: Scope, wants_fresh_shares: bool) -> Self {
         let mut selection = Self {
             scope,
             wants_fresh_shares,
@@ -66,11 +57,11 @@ impl Selection {
                 .refused
                 .extend(whole.into_iter().map(|key| (key, HELD_WHOLE.to_owned())));
         }
-        selection.add_threshold_keys(view, accept);
+        selection.add_threshold_keys(view);
         selection
     }
 
-    fn add_threshold_keys(&mut self, view: &View, accept: &[PublicKey]) {
+    fn add_threshold_keys(&mut self, view: &View) {
         let repairable = view.repairable();
         for (key, entry) in view.keys() {
             let dispute = entry.dispute().map(|(dispute, _)| dispute);
@@ -84,8 +75,6 @@ impl Selection {
                 self.unconfirmed.extend(is_unconfirmed.then_some(*key));
             } else if self.is_repair() {
                 self.refused.extend(described());
-            } else if entry.has_returned_unseen() && !accept.contains(key) {
-                self.refused.insert(*key, RETURNED_UNSEEN.to_owned());
             } else if is_unconfirmed {
                 self.due.insert(*key, false);
                 self.unconfirmed.push(*key);

@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::threshold::agreement::Agreement;
-use crate::threshold::census::is_floor_stuck;
+use crate::threshold::census::{doubts_listing, is_floor_stuck};
 use crate::threshold::command::has_enough_holders;
 use crate::threshold::protection::{
-    earlier_resume_floor, export, is_floor_enforced, is_history_enforced, resume_floor,
+    continued_floor, earlier_resume_floor, export, is_floor_enforced, is_history_enforced,
+    is_plausible, resume_floor,
 };
 use crate::threshold::view::{Dispute, KeyView, Listing, is_undisputed};
 use std::collections::BTreeMap;
@@ -108,4 +109,34 @@ fn a_deletion_with_one_witness_is_a_dispute_that_names_it() {
     );
     assert_eq!(view.missed_deletion(0), None);
     assert!(!is_undisputed(&[(KEY, view)].into()));
+}
+
+#[test]
+fn the_log_raises_the_holders_floor_only_as_far_as_the_operator_has_asked() {
+    let [low, asked, high] = [90, 101, 500].map(|it| Some(end_of(it)));
+    assert_eq!(continued_floor(asked, None, high), asked);
+    assert_eq!(continued_floor(asked, None, low), low);
+    assert_eq!(continued_floor(asked, high, low), asked);
+    assert_eq!(continued_floor(asked, None, None), None);
+    assert_eq!(continued_floor(None, low, high), low);
+}
+
+#[test]
+fn a_record_in_the_future_needs_two_holders_even_without_shares() {
+    let history = end_of(5000).as_import(KEY);
+    let mut reports = Vec::from_iter((0..4).map(|it| Some(new_report(holder(it)))));
+    assert!(is_plausible(&reports, &end_of(100).as_import(KEY)));
+    for position in 0..2 {
+        assert!(!is_plausible(&reports, &history));
+        edit(&mut reports, position).watermarks.merge(&history);
+    }
+    assert!(is_plausible(&reports, &history));
+}
+
+#[test]
+fn only_the_holders_or_the_operator_vouch_for_a_listing() {
+    let new = Vec::from_iter((0..4).map(|it| Some(new_report(holder(it)))));
+    assert!(doubts_listing(&new, false));
+    assert!(!doubts_listing(&new, true));
+    assert!(!doubts_listing(&dealt(4), false));
 }

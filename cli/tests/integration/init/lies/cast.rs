@@ -41,13 +41,15 @@ pub enum Role {
     Quiet,
     /// It has just voted, which needs short epochs.
     Voting,
-    /// The last holder lacks its share.
+    /// The last holder knows nothing of it.
     Short,
     Deleted,
     /// It was deleted while keys were whole, so no holder knows of it.
     DeletedInLog,
     /// It was deleted, and a member has put it into the log again.
     Relisted,
+    /// Like `DeletedInLog`, and a member has put it into the log again.
+    RelistedInLog,
     /// Only the log has it, as after a restore.
     Logged,
     /// Only the holders have it, as after an import that died.
@@ -68,7 +70,10 @@ impl Role {
 
     /// Whether the log and the holders disagree, which only the operator can settle.
     pub const fn is_disputed(self) -> bool {
-        matches!(self, Self::Relisted | Self::Logged | Self::Stray)
+        matches!(
+            self,
+            Self::Relisted | Self::RelistedInLog | Self::Logged | Self::Stray
+        )
     }
 
     const fn was_dealt(self) -> bool {
@@ -111,7 +116,7 @@ impl Cast {
         cast.deal(lab, dealt.filter(|(role, _)| role.was_dealt()))
             .await;
         let deleted = cast.select(|it| matches!(it, Role::Deleted | Role::Relisted));
-        stop(lab, &deleted, None).await;
+        stop(lab, |_| deleted.clone(), None).await;
         cast.write_log(lab).await;
 
         if let Some(key) = cast.keys.get(&Role::Voting) {
@@ -144,7 +149,7 @@ impl Cast {
     /// Deletes some keys at the holders and in the log.
     pub async fn remove(&self, lab: &Lab, matches: impl Fn(Role) -> bool) {
         let keys = self.select(matches);
-        stop(lab, &keys, None).await;
+        stop(lab, |_| keys.clone(), None).await;
         lab.front.write_to_log(&keys, false).await;
     }
 
@@ -155,14 +160,14 @@ impl Cast {
         };
         let holders = join_all(PLACES.map(|place| lab.order(place, &inspect))).await;
         let set = HolderSet::try_from(Vec::from_iter(holders.iter().map(|it| it.holder.id)));
-        let stop = stop(lab, &self.select(Role::was_dealt), Some(set.unwrap())).await;
+        let is_due = |role: Role, place| role.was_dealt() && (role, place) != (Role::Short, 4);
+        let keys_at = |place| self.select(|role| is_due(role, place));
+        let stop = stop(lab, keys_at, Some(set.unwrap())).await;
 
         let split = Vec::from_iter(secrets.map(|(role, secret)| (role, split(secret, 4).unwrap())));
         for (place, holder) in PLACES.into_iter().zip(holders) {
             let position = usize::from(stop.share_of(holder.holder.id).unwrap().position);
-            let due = split
-                .iter()
-                .filter(|(role, _)| (*role, place) != (Role::Short, 4));
+            let due = split.iter().filter(|(role, _)| is_due(*role, place));
             let shares = due.map(|(role, shares)| {
                 let share = &shares[position - 1];
                 let parcel = Parcel::of_secret(&self.keys[role], share, &holder.recipient);
@@ -192,12 +197,16 @@ impl Cast {
         let history: Value = self.history(lab, &signed, OWN).parse().unwrap();
         post(&lab.node(2), path::HISTORY_IMPORT, &history).await;
 
-        let deleted = self.select(|it| matches!(it, Role::Deleted | Role::DeletedInLog));
+        let deleted = self
+            .select(|it| matches!(it, Role::Deleted | Role::DeletedInLog | Role::RelistedInLog));
         lab.front.write_to_log(&deleted, false).await;
+        if let Some(key) = self.keys.get(&Role::RelistedInLog) {
+            lab.front.write_to_log(&[*key], true).await;
+        }
     }
 }
 
-async fn stop(lab: &Lab, keys: &[PublicKey], next: Option<HolderSet>) -> Stop {
+async fn stop(lab: &Lab, keys_at: impl Fn(u16) -> Vec<PublicKey>, next: Option<HolderSet>) -> Stop {
     let mut id = [0; OrderId::LENGTH];
     getrandom::fill(&mut id).unwrap();
     let stop = Stop {
@@ -205,10 +214,16 @@ async fn stop(lab: &Lab, keys: &[PublicKey], next: Option<HolderSet>) -> Stop {
         at_ms: now_ms(),
         next,
     };
-    let order = Order::Stop {
-        stop: stop.clone(),
-        keys: keys.iter().map(|key| (*key, Waivers::default())).collect(),
+    let order_at = async |place| {
+        let keys = keys_at(place)
+            .into_iter()
+            .map(|key| (key, Waivers::default()));
+        let order = Order::Stop {
+            stop: stop.clone(),
+            keys: keys.collect(),
+        };
+        lab.order(place, &order).await
     };
-    join_all(PLACES.map(|place| lab.order(place, &order))).await;
+    join_all(PLACES.map(order_at)).await;
     stop
 }

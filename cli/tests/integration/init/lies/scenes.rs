@@ -1,8 +1,8 @@
 //! What the operator does, and to which keys. No scene names a lie.
 
 use super::cast::Role::{
-    self, Deleted, DeletedInLog, Foreign, Held, Leaving, Logged, Quiet, Relisted, Short, Stray,
-    Voting,
+    self, Deleted, DeletedInLog, Foreign, Held, Leaving, Logged, Quiet, Relisted, RelistedInLog,
+    Short, Stray, Voting,
 };
 
 /// What the operator concludes from exit code 0, apart from the status of each key.
@@ -86,7 +86,7 @@ pub const SCENES: &[Scene] = &[
     Scene {
         name: "import-old-folder",
         script: IMPORT,
-        roles: &[Held, Deleted, DeletedInLog, Relisted],
+        roles: &[Held, Deleted, DeletedInLog, Relisted, RelistedInLog],
         succeeds: false,
         ..PLAIN
     },
