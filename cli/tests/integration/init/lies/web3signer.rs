@@ -12,10 +12,12 @@ use tempfile::TempDir;
 /// count. It signs at a low watermark, but not below.
 const ENABLED: &str = "SELECT '0x' || encode(public_key, 'hex'),
     greatest(0, low.slot - 1,
-        (SELECT max(slot) FROM signed_blocks WHERE validator_id = v.id AND coalesce(encode(signing_root, 'hex'), '') ~ '^0*$')),
+        (SELECT max(slot) FROM signed_blocks WHERE validator_id = v.id
+            AND coalesce(encode(signing_root, 'hex'), '') ~ '^0*$')),
     greatest(0, low.source_epoch, (SELECT max(source_epoch) FROM signed_attestations WHERE validator_id = v.id)),
     greatest(0, low.target_epoch - 1,
-        (SELECT max(target_epoch) FROM signed_attestations WHERE validator_id = v.id AND coalesce(encode(signing_root, 'hex'), '') ~ '^0*$'))
+        (SELECT max(target_epoch) FROM signed_attestations WHERE validator_id = v.id
+            AND coalesce(encode(signing_root, 'hex'), '') ~ '^0*$'))
     FROM validators v LEFT JOIN low_watermarks low ON low.validator_id = v.id WHERE enabled";
 
 pub struct Web3Signer {
