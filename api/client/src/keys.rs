@@ -12,6 +12,7 @@ use consigner_keys::SecretKey;
 use consigner_keys::keyholder::{Parcel, Recipient};
 use consigner_rules::PublicKey;
 use serde_json::json;
+use std::collections::BTreeSet;
 use zeroize::Zeroizing;
 
 /// All keys, and whether the node that answers has unsealed each.
@@ -54,6 +55,8 @@ pub struct ImportTerms<'a> {
     pub allow_lower_source: bool,
     /// See [`SIGNER_STOPPED`].
     pub is_signer_stopped: bool,
+    /// The threshold keys that a repair may deal, even if only the log has them.
+    pub repairable: Option<&'a BTreeSet<PublicKey>>,
     /// See [`AS_ABSENT`].
     pub doubts_listing: bool,
 }

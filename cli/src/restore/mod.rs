@@ -25,7 +25,13 @@ use std::time::Duration;
 use way_back::WayBack;
 
 /// The flags of the repair that `cluster resume` takes too.
-const RESUME_FLAGS: [&str; 3] = ["--beacon-url", "--allow-live-keys", "--skip-beacon-check"];
+const RESUME_FLAGS: [&str; 5] = [
+    "--justified-epoch",
+    "--allow-lower-source",
+    "--beacon-url",
+    "--allow-live-keys",
+    "--skip-beacon-check",
+];
 
 /// `consigner restore`.
 #[derive(Debug, Args)]

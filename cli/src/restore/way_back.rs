@@ -1,7 +1,7 @@
 //! Going back starts the old cluster's keys, which may have moved on while the restore stood still.
 
 use crate::access::AccessArgs;
-use crate::beacon::BeaconArgs;
+use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::exit::{CommandResult, failed, usage};
 use crate::init::Directory;
 use clap::{Args as _, Command, FromArgMatches as _};
@@ -21,15 +21,15 @@ impl<'a> WayBack<'a> {
     pub fn new(
         directory: &'a Directory<'a>,
         dir: &Path,
-        mut beacon_flags: Vec<OsString>,
+        mut resume_flags: Vec<OsString>,
     ) -> CommandResult<Self> {
-        beacon_flags.retain(|it| it != "--yes");
-        beacon_flags.extend(["--dir".into(), dir.into()]);
-        let command =
-            AccessArgs::augment_args(BeaconArgs::augment_args(Command::new("consigner restore")));
+        resume_flags.retain(|it| it != "--yes");
+        resume_flags.extend(["--dir".into(), dir.into()]);
+        let command = JustifiedArgs::augment_args(Command::new("consigner restore"));
+        let command = AccessArgs::augment_args(BeaconArgs::augment_args(command));
         let matches = command
             .no_binary_name(true)
-            .try_get_matches_from(beacon_flags)
+            .try_get_matches_from(resume_flags)
             .map_err(usage)?;
         Ok(Self {
             directory,

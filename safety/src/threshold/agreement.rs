@@ -12,11 +12,11 @@ pub fn confirmed<T: Clone + PartialEq>(answers: &[T]) -> Option<T> {
     answers.iter().find(is_shared).cloned()
 }
 
-/// The highest value that two hosts have reached, so that an honest one has.
-pub fn reached(values: impl IntoIterator<Item = u64>) -> Option<u64> {
+/// The highest value that this many hosts have reached.
+pub fn reached(hosts: usize, values: impl IntoIterator<Item = u64>) -> Option<u64> {
     let mut values = Vec::from_iter(values);
     values.sort_unstable();
-    values.into_iter().nth_back(WITNESSES - 1)
+    values.into_iter().nth_back(hosts.checked_sub(1)?)
 }
 
 /// The hosts' copies of one table, compared entry by entry. Honest copies differ only in the

@@ -90,8 +90,8 @@ pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -
 
 /// Whether an import must not rely on the log's having the key. Any member can list a deleted key
 /// again, and the holders know nothing of one that left while keys were whole.
-pub fn doubts_listing(reports: &[Option<Report>], are_others_stopped: bool) -> bool {
-    Standing::of(reports, true) == Standing::Unconfirmed && !are_others_stopped
+pub fn doubts_listing(reports: &[Option<Report>], is_repairable: bool) -> bool {
+    Standing::of(reports, true) != Standing::Held && !is_repairable
 }
 
 /// (l) The deletion of which the holder at this position is to be told.

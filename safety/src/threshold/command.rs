@@ -103,11 +103,24 @@ pub fn is_timely(reports: &[Option<Report>], history: &HistoryImport) -> bool {
 }
 
 /// The highest block slot and vote target that two holders have reached, so that an honest one has.
+/// A holder that has missed a deletion goes on signing in vain, so then it takes as many as must sign.
 pub fn confirmed_marks(reports: &[Option<Report>]) -> (Option<Slot>, Option<Epoch>) {
-    let watermarks = || reports.iter().flatten().map(|it| it.watermarks);
+    let answered = || reports.iter().flatten();
+    let is_deleted = answered().any(|it| it.record.deleted_at_ms().is_some());
+    let needed = if is_deleted {
+        threshold(reports.len())
+    } else {
+        WITNESSES
+    };
     (
-        reached(watermarks().filter_map(|it| Some(it.block?.max_slot))),
-        reached(watermarks().filter_map(|it| Some(it.attestation?.max_target))),
+        reached(
+            needed,
+            answered().filter_map(|it| Some(it.watermarks.block?.max_slot)),
+        ),
+        reached(
+            needed,
+            answered().filter_map(|it| Some(it.watermarks.attestation?.max_target)),
+        ),
     )
 }
 

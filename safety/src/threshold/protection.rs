@@ -54,7 +54,7 @@ fn is_enforced(reports: &[Option<Report>], refuses: impl Fn(&Report) -> bool) ->
 /// The floor of `cluster resume` at this epoch, or at the earliest one that the holders' clocks allow.
 pub fn resume_floor(holders: &[Holder], epoch: Epoch) -> Option<Floor> {
     let clock = confirmed(&Vec::from_iter(holders.iter().filter_map(|it| it.clock)))?;
-    let now_ms = reached(holders.iter().map(|it| it.now_ms))?;
+    let now_ms = reached(WITNESSES, holders.iter().map(|it| it.now_ms))?;
     Floor::before(clock, epoch.max(earliest_resumption(clock, now_ms)))
 }
 
@@ -75,9 +75,14 @@ pub fn continued_floor(
     let Some(requested) = requested else {
         return earlier;
     };
-    let known = earlier
+    // Any member can choose the log's source, and a low one allows a surround vote.
+    let logged = logged.map(|it| Floor {
+        source: it.target.saturating_sub(1),
+        ..it
+    });
+    let known = logged
         .into_iter()
-        .chain(logged)
+        .chain(earlier)
         .max_by_key(|it| it.target)?;
     Some(Floor {
         slot: known.slot.min(requested.slot),

@@ -190,10 +190,8 @@ impl Holders<'_> {
         let answers = self.inspect(keys, false).await;
         let mut groups: BTreeMap<bool, Vec<PublicKey>> = BTreeMap::new();
         for (index, key) in keys.iter().enumerate() {
-            let is_doubted = doubts_listing(
-                &answers.reports(index),
-                self.cluster.are_old_holders_stopped,
-            );
+            let is_repairable = terms.repairable.is_some_and(|it| it.contains(key));
+            let is_doubted = doubts_listing(&answers.reports(index), is_repairable);
             groups.entry(is_doubted).or_default().push(*key);
         }
 

@@ -4,7 +4,7 @@ use super::{Answers, Holders, refusal};
 use crate::CallError;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::slashing::Floor;
-use consigner_rules::threshold::protection::{covers, is_floor_enforced, is_history_enforced};
+use consigner_rules::threshold::protection::{is_floor_enforced, is_history_enforced};
 use consigner_rules::{HistoryImport, PublicKey};
 
 impl Holders<'_> {
@@ -18,40 +18,23 @@ impl Holders<'_> {
     }
 
     async fn raise_batch(&self, histories: &[HistoryImport]) -> Result<(), CallError> {
-        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
-        let mut answers = self.inspect(&keys, false).await;
-        let is_new = |(index, history)| {
-            let mut reports = answers.reports(index).into_iter().flatten();
-            reports.any(|it| !covers(&it.watermarks, history))
+        // A holder of 0.4.0 refuses this order, but may have no need of it. One that took it alone would
+        // look as if it lied about the time.
+        let raise = |histories: &[HistoryImport]| {
+            self.order_all(Order::Raise {
+                histories: histories.to_vec(),
+            })
         };
-
-        let mut raised = None;
-        if histories.iter().enumerate().any(is_new) {
-            // A holder of 0.4.0 refuses that order, but may have no need of it. One that took it alone
-            // would look as if it lied about the time.
-            let mut orders = self
-                .order_all(Order::Raise {
-                    histories: Vec::new(),
-                })
-                .await;
-            if orders.enough().is_ok() {
-                orders = self
-                    .order_all(Order::Raise {
-                        histories: histories.to_vec(),
-                    })
-                    .await;
-            }
-            raised = Some(orders);
-            answers = self.inspect(&keys, false).await;
+        let mut raised = raise(&[]).await;
+        if raised.enough().is_ok() {
+            raised = raise(histories).await;
         }
 
+        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
+        let answers = self.inspect(&keys, false).await;
         let mut numbered = histories.iter().enumerate();
         match numbered.find(|(index, it)| !is_history_enforced(&answers.reports(*index), it)) {
-            Some((_, history)) => Err(not_enforced(
-                "history",
-                &history.public_key,
-                &raised.unwrap_or(answers),
-            )),
+            Some((_, history)) => Err(not_enforced("history", &history.public_key, &raised)),
             None => Ok(()),
         }
     }

@@ -12,17 +12,17 @@ use crate::act::Actor;
 use crate::goal::Scope;
 use crate::survey::survey;
 use crate::tools::Tools;
-use consigner_api::wire::{Number, Resume};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_client::together::resume::resume;
-use consigner_client::together::{Checked, View, history};
+use consigner_client::together::{View, history};
 use consigner_client::{ClusterClient, keys, retry};
 use consigner_rules::PublicKey;
 use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+const RESUME: &str = "cluster resume --at-epoch now";
 
 /// The new nodes take a moment to see that an old one has stopped calling.
 const FORGETTING_TIME: Duration = Duration::from_secs(30);
@@ -168,14 +168,7 @@ impl<S: Site> Restorer<'_, S> {
         let _has_timed_out = retry(FORGETTING_TIME, |()| true, is_alone).await;
 
         let job = self.job;
-        let result = self
-            .tools
-            .order(
-                &job.goal,
-                "cluster resume --at-epoch now",
-                &job.resume_flags,
-            )
-            .await;
+        let result = self.tools.order(&job.goal, RESUME, &job.resume_flags).await;
         // The command also reports the holders' floors, which the repair sets anew.
         if self.await_leader().await?.is_resumed {
             return Record::update(&job.goal.dir, |it| it.stage = Stage::Resumed);
@@ -218,15 +211,7 @@ impl<S: Site> Restorer<'_, S> {
             .await?;
 
         // Only a holder with a share takes a floor, and that of the restore lasts longer than a repair's.
-        let request = Resume {
-            at: Some(Number::Text("now".to_owned())),
-            allow_future: job.allow_future,
-            justified_epoch: None,
-            allow_lower_source: false,
-        };
-        let resumed = resume(&self.client(), &request)
-            .await
-            .and_then(Checked::certain);
+        let resumed = tools.order(&job.goal, RESUME, &job.resume_flags).await;
         self.left.extend(resumed.err().map(|it| it.to_string()));
         Ok(())
     }

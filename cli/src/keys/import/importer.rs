@@ -87,6 +87,8 @@ pub(in crate::keys) struct Importer {
     pub(in crate::keys) beacons: Beacons,
     /// What the chain last reported.
     justified_on_chain: Cell<Option<u64>>,
+    /// See [`ImportTerms::repairable`].
+    pub(super) repairable: BTreeSet<PublicKey>,
     weakest_used: Cell<Option<Encryption>>,
     may_have_delivered: Cell<bool>,
 }
@@ -109,6 +111,7 @@ impl Importer {
             given,
             beacons,
             justified_on_chain: Cell::new(None),
+            repairable: BTreeSet::new(),
             weakest_used: Cell::new(None),
             may_have_delivered: Cell::new(false),
         }
@@ -195,7 +198,7 @@ impl Importer {
 
     /// The terms of a call with this history.
     pub(in crate::keys) fn terms<'a>(
-        &self,
+        &'a self,
         history: Option<&'a str>,
         accept: &'a [PublicKey],
     ) -> ImportTerms<'a> {
@@ -205,6 +208,7 @@ impl Importer {
             justified_epoch: (self.given.justified_epoch).max(self.justified_on_chain.get()),
             allow_lower_source: self.given.allow_lower_source,
             is_signer_stopped: false,
+            repairable: Some(&self.repairable),
             doubts_listing: false,
         }
     }

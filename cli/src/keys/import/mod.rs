@@ -110,13 +110,14 @@ async fn import(
     history: Option<&History>,
 ) -> CommandResult<ImportReport> {
     let client = &args.old_holders.apply_to(args.access.admin_client()?);
-    let importer = connect(args, client).await?;
+    let mut importer = connect(args, client).await?;
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let offered = Vec::from_iter(gathered.candidates.iter().filter_map(|it| it.public_key));
 
     let mut report = ImportReport::default();
     report.warnings = describe_unread_files(additions, &gathered.leftovers);
     let view = View::take(client, &offered).await?;
+    importer.repairable = view.repairable();
     if view.has_holders() {
         let count = view.hosts().len();
         view.require_holders(count).context(NOTHING_SENT)?;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::threshold::agreement::Agreement;
 use crate::threshold::census::{doubts_listing, is_floor_stuck};
-use crate::threshold::command::has_enough_holders;
+use crate::threshold::command::{confirmed_marks, has_enough_holders};
 use crate::threshold::protection::{
     continued_floor, earlier_resume_floor, export, is_floor_enforced, is_history_enforced,
     is_plausible, resume_floor,
@@ -119,6 +119,10 @@ fn the_log_raises_the_holders_floor_only_as_far_as_the_operator_has_asked() {
     assert_eq!(continued_floor(asked, high, low), asked);
     assert_eq!(continued_floor(asked, None, None), None);
     assert_eq!(continued_floor(None, low, high), low);
+
+    let corrected = low.map(|it| Floor { source: 7, ..it });
+    assert_eq!(continued_floor(asked, corrected, low), corrected);
+    assert_eq!(continued_floor(asked, None, corrected).unwrap().source, 89);
 }
 
 #[test]
@@ -139,4 +143,22 @@ fn only_the_holders_or_the_operator_vouch_for_a_listing() {
     assert!(doubts_listing(&new, false));
     assert!(!doubts_listing(&new, true));
     assert!(!doubts_listing(&dealt(4), false));
+
+    let mut with_lie = new;
+    with_lie[0] = Some(after(holder(0), &deletion(1)));
+    assert!(doubts_listing(&with_lie, false));
+}
+
+#[test]
+fn a_holder_that_has_missed_a_deletion_does_not_explain_a_live_key() {
+    let mut reports = dealt(4);
+    for position in 0..2 {
+        edit(&mut reports, position)
+            .watermarks
+            .merge(&end_of(101).as_import(KEY));
+    }
+    assert_eq!(confirmed_marks(&reports).1, Some(101));
+
+    reports[3] = Some(after(holder(3), &deletion(1)));
+    assert_eq!(confirmed_marks(&reports).1, None);
 }
