@@ -17,8 +17,9 @@ use consigner_net::{ChannelError, ReloadableClientTls};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::FloorCause;
 use consigner_safety::succession::{Descent, Notice};
-use consigner_storage::backup::{Predecessors, Restored};
+use consigner_storage::backup::Restored;
 use http::{HeaderName, HeaderValue, StatusCode};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -101,20 +102,11 @@ impl Lookout {
 
     /// Calls every old address that no member has taken over.
     pub async fn look(&self, record: &Restored) {
-        let Predecessors {
-            clusters,
-            addresses,
-        } = record.predecessors();
-        let clusters = &clusters;
-        let calls = addresses.into_iter().map(|address| async move {
-            let address = &address;
-            let member = record
-                .old_members
-                .iter()
-                .find(|it| it.peer_addr == *address);
-            let cluster = member.map(|it| it.cluster).or(clusters.first().copied());
-            if self.member_at(address).await.is_none() {
-                self.call(address, cluster).await;
+        let members = record.all_members().into_iter();
+        let addresses = BTreeMap::from_iter(members.map(|it| (it.peer_addr, it.cluster)));
+        let calls = addresses.into_iter().map(|(address, cluster)| async move {
+            if self.member_at(&address).await.is_none() {
+                self.call(&address, cluster).await;
             }
         });
         futures::future::join_all(calls).await;
@@ -140,7 +132,7 @@ impl Lookout {
         None
     }
 
-    async fn call(&self, address: &str, old_cluster: Option<ClusterId>) {
+    async fn call(&self, address: &str, old_cluster: ClusterId) {
         let links = &self.peers.links;
         let cluster = links.me().cluster_id;
         let headers = Vec::from_iter(self.notice().into_iter().chain([links.me().node_header()]));
@@ -157,15 +149,17 @@ impl Lookout {
             }
         }
         // Until the resume, `cluster resume` itself refuses while anything listens.
-        let old_cluster = old_cluster.filter(|_| self.resumed_ms.get().is_some());
-        match (answer, old_cluster) {
-            (Ok(answer), _) => links.strangers.record_answer(address, &answer),
-            (Err(ChannelError::Connect { source, .. }), Some(cluster))
-                if source.kind() != io::ErrorKind::TimedOut && is_anybody_at(address).await =>
+        let is_resumed = self.resumed_ms.get().is_some();
+        match answer {
+            Ok(answer) => links.strangers.record_answer(address, &answer),
+            Err(ChannelError::Connect { source, .. })
+                if is_resumed
+                    && source.kind() != io::ErrorKind::TimedOut
+                    && is_anybody_at(address).await =>
             {
-                links.strangers.record_listener(cluster, address);
+                links.strangers.record_listener(old_cluster, address);
             }
-            (Err(_), _) => links.strangers.record_silence(address),
+            Err(_) => links.strangers.record_silence(address),
         }
     }
 

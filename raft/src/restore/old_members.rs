@@ -13,7 +13,7 @@ use consigner_net::ChannelError;
 use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::backup::OldMember;
+use consigner_storage::backup::{OldMember, UNKNOWN_NODE};
 use http::{HeaderName, HeaderValue, Response};
 use std::collections::BTreeSet;
 use std::io;
@@ -98,7 +98,11 @@ async fn probe_old_member(
         node,
         peer_addr,
     } = member;
-    let description = format!("node {node} of cluster {cluster} at {peer_addr}");
+    let description = if *node == UNKNOWN_NODE {
+        format!("a former member at {peer_addr}")
+    } else {
+        format!("node {node} of cluster {cluster} at {peer_addr}")
+    };
 
     if channel_to(peer_addr, tls).is_err() {
         return ProbeResult::Nobody;

@@ -28,7 +28,7 @@ impl ResumeCheck {
 
         // A new node's certificate has only its own name for the machine.
         let mut old_members = BTreeSet::new();
-        for mut member in restored.old_members.clone() {
+        for mut member in restored.all_members() {
             if let Some(address) = self.lookout.member_at(&member.peer_addr).await {
                 member.peer_addr = address;
             }

@@ -78,6 +78,23 @@ impl Restored {
         all
     }
 
+    /// The old members, and one for each further address, under the id of any former cluster.
+    pub fn all_members(&self) -> BTreeSet<OldMember> {
+        let Predecessors {
+            clusters,
+            mut addresses,
+        } = self.predecessors();
+        addresses.retain(|address| self.old_members.iter().all(|it| it.peer_addr != *address));
+        let unknown = addresses.into_iter().filter_map(|peer_addr| {
+            Some(OldMember {
+                cluster: *clusters.first()?,
+                node: UNKNOWN_NODE,
+                peer_addr,
+            })
+        });
+        unknown.chain(self.old_members.clone()).collect()
+    }
+
     /// Writes it into a data directory, durably.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         note(dir).write_json(self)
