@@ -86,10 +86,13 @@ impl Terminal<'_> {
         };
         let lines = match &end {
             End::Restored => section("Done. For you to do:", &reminders(self.job, directory)),
-            End::FinishedBefore => vec![format!(
-                "This restore has finished before, so nothing is changed. {}.",
-                self.job.how_to_start_again()
-            )],
+            End::FinishedBefore(warnings) => {
+                let verdict = format!(
+                    "This restore has finished before, so nothing is changed. {}.",
+                    self.job.how_to_start_again()
+                );
+                [vec![verdict], section("For you to do:", warnings)].concat()
+            }
             End::WentBack(commands) => with_commands(
                 "The hosts that answer have nothing of this restore in place. Go on with the old directory, and see its `consigner cluster status`.",
                 commands,
@@ -105,7 +108,7 @@ impl Terminal<'_> {
         };
         output::line(&join_escaped(&lines));
         Ok(match end {
-            End::Restored | End::FinishedBefore | End::WentBack(_) => Exit::Done,
+            End::Restored | End::FinishedBefore(_) | End::WentBack(_) => Exit::Done,
             End::ByHand(_) | End::InPart(_) => Exit::Partly,
         })
     }

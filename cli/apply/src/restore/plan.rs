@@ -10,6 +10,7 @@ use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_si
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
 use consigner_safety::restore::{Clearance, has_majority, may_restore};
+use consigner_storage::backup::Superseded;
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -46,6 +47,17 @@ pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
     }
     planner.complete_cluster();
     Ok(planner.plan)
+}
+
+/// What the hosts that have come back since a finished restore have to add. It has no steps.
+pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
+    let mut planner = Planner {
+        job,
+        facts,
+        plan: Plan::default(),
+    };
+    planner.compare_with_former_hosts();
+    planner.plan
 }
 
 struct Planner<'a> {
@@ -294,7 +306,12 @@ impl Planner<'_> {
             }
         }
 
-        let Some(newest) = facts.sources(job).max_by_key(|it| it.restored.newest_ms) else {
+        // The nodes of a cluster that was replaced before may have come back and run on.
+        let is_current = |source: &Source| job.unstopped().contains(&source.identity.cluster_id);
+        let Some(newest) = facts
+            .sources(job)
+            .max_by_key(|it| (is_current(it), it.restored.newest_ms))
+        else {
             bail!("no host has an old node's data: add --backup FILE --passphrase-file FILE");
         };
         let cluster = newest.identity.cluster_id;
@@ -321,7 +338,14 @@ impl Planner<'_> {
 
         let sources = disks.iter().filter_map(|it| it.source());
         let sources = sources.chain(self.plan.backup.map(|it| &it.source));
-        let content = combine(sources.map(Source::clone).collect(), Vec::new())?;
+        let mut content = combine(sources.map(Source::clone).collect(), Vec::new())?;
+        if let Some(by) = job.lost().filter(|_| !is_current(newest)) {
+            // These sources lack the deletions of that successor, even if no node has met it.
+            content.superseded.get_or_insert(Superseded {
+                by,
+                host: "its hosts".to_owned(),
+            });
+        }
         let mut absent = BTreeSet::new();
         // Another of the clusters may have run beside that one.
         for source in facts
@@ -346,6 +370,9 @@ impl Planner<'_> {
     }
 
     fn warn_of_quorum(&mut self, cluster: ClusterId, content: &Combined) {
+        if !self.job.unstopped().contains(&cluster) {
+            return;
+        }
         let running = self.facts.reached().filter(|(_, host)| host.is_running);
         let running = running.filter_map(|(_, host)| Some(host.installed.disk.as_ref()?.owner));
         let running = running
@@ -426,7 +453,13 @@ impl Planner<'_> {
             .reached()
             .filter(|(name, _)| job.node_on(name).is_none())
         {
-            let disks = host.disks().filter(|it| it.owner.cluster != job.cluster);
+            // Once the restore has finished, it has seen all that it has moved away.
+            let folders = host
+                .folders()
+                .filter(|it| job.goal.is_restore_unfinished || it.successor.is_none());
+            let disks = folders
+                .flat_map(|it| &it.disk)
+                .filter(|it| it.owner.cluster != job.cluster);
             for Source { state, .. } in disks.filter_map(Disk::source) {
                 let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
                 for key in &(&deleted & keys) - &self.plan.deleted {

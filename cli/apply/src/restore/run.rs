@@ -26,7 +26,8 @@ pub trait Operator {
 
 pub enum End {
     Restored,
-    FinishedBefore,
+    /// With the keys that only the disks of returned hosts have.
+    FinishedBefore(Vec<String>),
     /// With the commands that start the old nodes of a trial.
     WentBack(Vec<String>),
     /// The restore goes on once the operator has run these commands.
@@ -89,11 +90,18 @@ impl<'a, S: Site> Run<'a, S> {
                 .check_are_absent(&job.record.told.deleted)
                 .await
                 .map_err(|it| self.refusal(&it))?;
+            let facts = survey(&mut self.restorer.site, tools, job)
+                .await
+                .map_err(|it| self.refusal(&it))?;
+            let Plan { left, warnings, .. } = plan::review(job, &facts);
+            if !left.is_empty() {
+                return Ok(End::InPart([left, warnings].concat()));
+            }
             tools
                 .order(&job.goal, "cluster status", &[])
                 .await
                 .map_err(|it| self.refusal(&it))?;
-            return Ok(End::FinishedBefore);
+            return Ok(End::FinishedBefore(warnings));
         }
 
         self.converge(operator).await?;

@@ -109,7 +109,14 @@ async fn examine(site: &mut impl Site, job: &Job, name: &str) -> Result<Option<H
         job.attempts().into_iter().chain(job.lost()).collect()
     } else if job.reads_disk_of(name) {
         // A host that was off during an earlier restore still has that cluster's node.
-        let returned = host.installed.disk.as_ref().map(|it| it.owner.cluster);
+        let attempts = job.attempts();
+        let moved = host
+            .set_aside
+            .iter()
+            .filter(|it| it.successor.is_some_and(|it| attempts.contains(&it)));
+        let returned = moved
+            .chain([&host.installed])
+            .filter_map(|it| Some(it.disk.as_ref()?.owner.cluster));
         let returned = returned.filter(|it| job.replaced().contains(it));
         job.unstopped().into_iter().chain(returned).collect()
     } else {

@@ -381,5 +381,25 @@ fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_
         let job = job();
         let plan = plan::plan(&job, &facts).unwrap();
         assert_eq!((plan.left.len(), plan.deleted.len()), (count, 0));
+        assert_eq!(plan::review(&job, &facts).left, plan.left);
     }
+}
+
+#[test]
+fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_deletions() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut job = job();
+    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
+    let ancestor = |id| running(host_with(RIVAL, id, |it| it.restored.newest_ms = 1));
+
+    let mixed = facts(host(OLD, 1), Some(ancestor(2)));
+    assert_eq!(
+        plan::plan(&job, &mixed).unwrap().disks[0].owner.cluster,
+        OLD
+    );
+
+    let only_ancestors = facts(ancestor(1), Some(ancestor(2)));
+    let plan = plan::plan(&job, &only_ancestors).unwrap();
+    assert_eq!(plan.warnings, [""; 0]);
+    assert!(!plan.content.unwrap().knows_all_deletions(0));
 }
