@@ -1788,8 +1788,8 @@ components:
           anyOf: [{$ref: "#/components/schemas/FloorStatus"}, {type: "null"}]
           description: "The floor in force, whether or not it needs the operator."
         awaits_resume: {type: boolean, description: Whether the cluster signs nothing until it is resumed.}
-        resume_floor:
-          description: The cluster's floor, if a resume has set it.
+        last_floor:
+          description: The cluster's last floor, even if it has passed.
           type: object
           required: [slot, source, target]
           properties:

@@ -10,7 +10,7 @@ use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed};
 use consigner_base::error::{Context as _, one_line};
 use consigner_client::ClusterClient;
-use consigner_client::together::resume::{Outcome, is_awaited, resume};
+use consigner_client::together::resume::{NOT_STALLED, Outcome, is_awaited, resume};
 use consigner_client::together::{self, Checked, View};
 use consigner_raft::restore::ResumeAt;
 use consigner_rules::threshold::view::KeyView;
@@ -86,11 +86,9 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         request.justified_epoch = request.justified_epoch.max(justified);
     }
 
-    if request.at.is_none() && request.justified_epoch.is_none() {
+    if request.at.is_none() && request.justified_epoch.is_none() && !client.has_threshold_keys() {
         if !args.access.print_if_json(&json!({"raised": 0})) {
-            output::line(
-                "nothing was changed: the chain has not stalled, so no floor needs a lower source",
-            );
+            output::line(&format!("nothing was changed: {NOT_STALLED}"));
         }
         return Ok(Exit::Done);
     }

@@ -4,6 +4,7 @@
 use crate::status::floor::FloorStatus;
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
+use consigner_rules::slashing::Floor;
 use consigner_storage::backup::UNKNOWN_NODE;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -162,9 +163,9 @@ pub struct TimeStatus {
     /// Whether the cluster signs nothing until it is resumed; 0.2.0 does not report it.
     #[serde(default)]
     pub awaits_resume: bool,
-    /// The cluster's floor, if a resume has set it; 0.4.0 does not report it.
+    /// The cluster's last floor, even if it has passed; 0.4.0 does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resume_floor: Option<consigner_rules::slashing::Floor>,
+    pub last_floor: Option<Floor>,
 }
 
 /// A sealer, and whether it can unwrap its data keys.

@@ -5,7 +5,6 @@ use crate::local::LocalNode;
 use crate::status::description::TimeStatus;
 use crate::status::floor::FloorStatus;
 use consigner_base::time::now_ms;
-use consigner_rules::slashing::FloorCause;
 
 pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatus {
     consensus.read(|state| {
@@ -17,10 +16,6 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
             .and_then(|clock| state.floor_in_force(clock, now_ms));
         let floor = in_force.map(|it| FloorStatus::of(it.floor, it.end, it.waiting_keys, now_ms));
         let needs_operator = in_force.is_some_and(|it| it.end.needs_operator());
-        let resumed = state
-            .timeline()
-            .floor()
-            .filter(|it| it.cause == FloorCause::Resume);
 
         TimeStatus {
             is_enabled: local.time.is_enabled,
@@ -33,7 +28,7 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
                 .map(ToString::to_string),
             floor,
             awaits_resume: state.awaiting_floor(),
-            resume_floor: resumed.map(|it| it.marks),
+            last_floor: state.timeline().floor().map(|it| it.marks),
         }
     })
 }

@@ -224,7 +224,7 @@ pub fn merge_logged(
 
 /// Unlike a watermark, a floor can be capped, because it stands only for the past. Its source may
 /// reach its target if the operator has named the justified epoch.
-fn cap(floor: Floor, limit: Floor) -> Floor {
+pub(super) fn cap(floor: Floor, limit: Floor) -> Floor {
     Floor {
         slot: floor.slot.min(limit.slot),
         source: floor.source.min(limit.target),

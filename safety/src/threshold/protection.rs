@@ -3,7 +3,7 @@
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
 use super::agreement::{WITNESSES, confirmed, reached};
-use super::command::{Obstacle, Report, check_deletion, has_witnesses, is_timely};
+use super::command::{Obstacle, Report, cap, check_deletion, has_witnesses, is_timely};
 use super::holder::Holder;
 use super::threshold;
 use crate::primitives::Epoch;
@@ -65,30 +65,23 @@ pub fn earlier_resume_floor(reports: &[Option<Report>]) -> Option<Floor> {
     confirmed(&Vec::from_iter(resumed.map(|it| it.marks)))
 }
 
-/// The holders' floor after a `cluster resume` that has not ended a pause itself. They keep the `earlier`
-/// one and catch up with the log's, but never beyond what the operator has `requested`.
+/// The holders' floor after a `cluster resume` that has found no pause, which a member may have ended.
+/// They keep the `earlier` one, and catch up with the log's. That goes no further than the `present`
+/// floor, and neither goes beyond what the operator has `requested`.
 pub fn continued_floor(
     requested: Option<Floor>,
+    present: Floor,
     earlier: Option<Floor>,
     logged: Option<Floor>,
 ) -> Option<Floor> {
-    let Some(requested) = requested else {
-        return earlier;
-    };
+    let logged = logged.map(|it| cap(it, requested.unwrap_or(present)));
     // Any member can choose the log's source, and a low one allows a surround vote.
     let logged = logged.map(|it| Floor {
         source: it.target.saturating_sub(1),
         ..it
     });
-    let known = logged
-        .into_iter()
-        .chain(earlier)
-        .max_by_key(|it| it.target)?;
-    Some(Floor {
-        slot: known.slot.min(requested.slot),
-        source: known.source.min(requested.source),
-        target: known.target.min(requested.target),
-    })
+    let earlier = earlier.map(|it| cap(it, requested.unwrap_or(it)));
+    logged.into_iter().chain(earlier).max_by_key(|it| it.target)
 }
 
 /// Whether more than the log vouches for the end of a history, which could silence the next signer.

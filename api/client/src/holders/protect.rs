@@ -4,6 +4,7 @@ use super::{Answers, Holders, refusal};
 use crate::CallError;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::slashing::Floor;
+use consigner_rules::threshold::agreement::WITNESSES;
 use consigner_rules::threshold::protection::{is_floor_enforced, is_history_enforced};
 use consigner_rules::{HistoryImport, PublicKey};
 
@@ -26,7 +27,7 @@ impl Holders<'_> {
             })
         };
         let mut raised = raise(&[]).await;
-        if raised.enough().is_ok() {
+        if raised.at_least(WITNESSES).is_ok() {
             raised = raise(histories).await;
         }
 

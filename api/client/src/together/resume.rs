@@ -9,6 +9,8 @@ use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::protection::{continued_floor, earlier_resume_floor, resume_floor};
 use http::StatusCode;
 
+pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
+
 pub enum Outcome {
     Resumed(Resumed),
     /// The log had no floor to correct, for this reason. The holders have floors of their own.
@@ -24,6 +26,7 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
     fact(client, awaits).await
 }
 
+/// With threshold keys, an empty request only has the holders catch up with the log.
 pub async fn resume(
     client: &ClusterClient,
     request: &Resume,
@@ -49,6 +52,17 @@ pub async fn resume(
         let _judged_below = holders.raise_floors(floor).await;
     }
 
+    if request.at.is_none() && request.justified_epoch.is_none() {
+        let raised = match floor {
+            Some(floor) => holders.raise_floors(floor).await,
+            None => Ok(()),
+        };
+        return Ok(Checked::after(
+            Outcome::OnlyHolders(NOT_STALLED.to_owned()),
+            raised,
+        ));
+    }
+
     let outcome = resume_at(client, request).await?;
     if let Outcome::OnlyHolders(reason) = &outcome
         && is_awaited(client).await?.value
@@ -67,7 +81,23 @@ pub async fn resume(
             one_line(&error)
         )
     });
-    Ok(Checked::doubted(outcome, doubt))
+    Ok(Checked::doubted(
+        outcome,
+        doubt.or_else(|| missed_epoch(request, floor)),
+    ))
+}
+
+/// An epoch can only lower the floors of a cluster that runs.
+fn missed_epoch(request: &Resume, floor: Option<Floor>) -> Option<String> {
+    let Some(Number::Whole(epoch)) = request.at else {
+        return None;
+    };
+    (floor.map_or(0, |it| it.target.saturating_add(1)) < epoch).then(|| {
+        format!(
+            "the cluster was not paused, and signs before epoch {epoch}. If no operator has resumed it, one \
+             host may have. `consigner history watermark raise` holds keys back in a cluster that runs"
+        )
+    })
 }
 
 async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, CallError> {
@@ -106,10 +136,15 @@ async fn floor_for_holders(
         let read = |status: &ClusterStatus| {
             status
                 .reports()
-                .find_map(|it| it.description.time.as_ref()?.resume_floor)
+                .find_map(|it| it.description.time.as_ref()?.last_floor)
         };
         let logged = fact(client, read).await.ok().and_then(|it| it.value);
-        continued_floor(requested, earlier.max_by_key(|it| it.target), logged)?
+        continued_floor(
+            requested,
+            resume_floor(&clocks, 0)?,
+            earlier.max_by_key(|it| it.target),
+            logged,
+        )?
     };
     Some(Floor {
         source: request

@@ -114,15 +114,25 @@ fn a_deletion_with_one_witness_is_a_dispute_that_names_it() {
 #[test]
 fn the_log_raises_the_holders_floor_only_as_far_as_the_operator_has_asked() {
     let [low, asked, high] = [90, 101, 500].map(|it| Some(end_of(it)));
-    assert_eq!(continued_floor(asked, None, high), asked);
-    assert_eq!(continued_floor(asked, None, low), low);
-    assert_eq!(continued_floor(asked, high, low), asked);
-    assert_eq!(continued_floor(asked, None, None), None);
-    assert_eq!(continued_floor(None, low, high), low);
+    let present = end_of(100);
+    assert_eq!(continued_floor(asked, present, None, high), asked);
+    assert_eq!(continued_floor(asked, present, None, low), low);
+    assert_eq!(
+        continued_floor(asked, present, high, low).unwrap().target,
+        101
+    );
+    assert_eq!(continued_floor(asked, present, None, None), None);
+    assert_eq!(continued_floor(None, present, low, high), Some(present));
+    assert_eq!(continued_floor(None, present, high, low), high);
 
     let corrected = low.map(|it| Floor { source: 7, ..it });
-    assert_eq!(continued_floor(asked, corrected, low), corrected);
-    assert_eq!(continued_floor(asked, None, corrected).unwrap().source, 89);
+    assert_eq!(continued_floor(asked, present, corrected, low), corrected);
+    assert_eq!(
+        continued_floor(asked, present, None, corrected)
+            .unwrap()
+            .source,
+        89
+    );
 }
 
 #[test]
