@@ -82,6 +82,13 @@ impl Job {
         earlier.chain([self.cluster]).collect()
     }
 
+    /// Whether no later cluster is known to have signed in this one's place.
+    pub(super) fn is_current(&self, cluster: ClusterId) -> bool {
+        self.lost() == Some(cluster)
+            || self.attempts().contains(&cluster)
+            || self.record.told.former_clusters.contains(&cluster)
+    }
+
     fn former_clusters(&self) -> impl Iterator<Item = ClusterId> {
         self.goal.former_clusters.iter().flat_map(|it| it.parse())
     }

@@ -57,6 +57,7 @@ pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
         plan: Plan::default(),
     };
     planner.compare_with_former_hosts();
+    planner.name_unread_disks();
     planner.plan
 }
 
@@ -307,7 +308,7 @@ impl Planner<'_> {
         }
 
         // The nodes of a cluster that was replaced before may have come back and run on.
-        let is_current = |source: &Source| job.unstopped().contains(&source.identity.cluster_id);
+        let is_current = |source: &Source| job.is_current(source.identity.cluster_id);
         let Some(newest) = facts
             .sources(job)
             .max_by_key(|it| (is_current(it), it.restored.newest_ms))
@@ -357,7 +358,9 @@ impl Planner<'_> {
                 source.name
             ));
             let keys = source.state.keys().map(|it| it.public_key);
-            absent.extend(keys.filter(|key| !content.state.holds(key)));
+            let has_left =
+                |key: &PublicKey| content.state.deletions(key) > source.state.deletions(key);
+            absent.extend(keys.filter(|key| !content.state.holds(key) && !has_left(key)));
             self.plan
                 .deleted
                 .extend(deleted_since(&source.state, &content.state));
@@ -370,7 +373,7 @@ impl Planner<'_> {
     }
 
     fn warn_of_quorum(&mut self, cluster: ClusterId, content: &Combined) {
-        if !self.job.unstopped().contains(&cluster) {
+        if !self.job.is_current(cluster) {
             return;
         }
         let running = self.facts.reached().filter(|(_, host)| host.is_running);
@@ -477,6 +480,29 @@ impl Planner<'_> {
                          has no other signer, import it"
                     ));
                 }
+            }
+        }
+    }
+
+    /// Silence must not pass for a comparison that has found nothing.
+    fn name_unread_disks(&mut self) {
+        let Self { job, facts, .. } = *self;
+        for (name, host) in facts
+            .hosts
+            .iter()
+            .filter(|(name, _)| job.node_on(name).is_none())
+        {
+            let disk = host.as_ref().map(|it| it.installed.disk.as_ref());
+            let disk = disk.map(|it| it.filter(|it| job.replaced().contains(&it.owner.cluster)));
+            let is_off = job.switched_off.contains(name);
+            match disk.map(|it| it.map(|it| &it.content)) {
+                Ok(Some(None)) if is_off => self.plan.warnings.push(format!(
+                    "{name} answers. To compare its disk, leave out --switched-off {name}"
+                )),
+                Err(error) | Ok(Some(Some(Err(error)))) if !is_off => self.plan.left.push(format!(
+                    "The disk on {name} was not compared: {error}. If it is gone, add --switched-off {name}"
+                )),
+                Ok(_) | Err(_) => {}
             }
         }
     }

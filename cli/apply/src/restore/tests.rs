@@ -403,3 +403,30 @@ fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_dele
     assert_eq!(plan.warnings, [""; 0]);
     assert!(!plan.content.unwrap().knows_all_deletions(0));
 }
+
+#[test]
+fn a_finished_restore_says_which_disks_it_has_not_compared() {
+    let mut job = job();
+    let silent = facts(running(host(NEW, 1)), None);
+    assert_eq!(plan::review(&job, &silent).left.len(), 1);
+
+    job.switched_off.insert("b".to_owned());
+    assert_eq!(plan::review(&job, &silent).left.len(), 0);
+
+    let mut unread = host(OLD, 2);
+    unread.installed.disk.as_mut().unwrap().content = None;
+    let returned = facts(running(host(NEW, 1)), Some(unread));
+    assert!(plan::review(&job, &returned).warnings[0].contains("leave out --switched-off b"));
+}
+
+#[test]
+fn a_successor_counts_once_it_has_signed_although_its_restore_was_interrupted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut job = job();
+    job.goal.former_clusters.insert(0, hex::encode(RIVAL.0));
+    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
+    assert!(job.is_current(OLD) && job.is_current(RIVAL));
+
+    job.record.earlier[0].stage = Stage::Resumed;
+    assert!(!job.is_current(OLD) && job.is_current(RIVAL));
+}
