@@ -8,7 +8,7 @@ use super::holder::Holder;
 use super::threshold;
 use crate::primitives::Epoch;
 use crate::slashing::{Floor, FloorCause, History, HistoryImport};
-use crate::timeline::operator::earliest_resumption;
+use crate::timeline::operator::{earliest_resumption, is_long_ago};
 
 /// Whether these watermarks reach all of the history.
 pub fn covers(watermarks: &History, history: &HistoryImport) -> bool {
@@ -58,11 +58,29 @@ pub fn resume_floor(holders: &[Holder], epoch: Epoch) -> Option<Floor> {
     Floor::before(clock, epoch.max(earliest_resumption(clock, now_ms)))
 }
 
-/// The floor that two holders have from an earlier `cluster resume`.
+/// The highest floor that two holders reach with that of an earlier `cluster resume`.
 pub fn earlier_resume_floor(reports: &[Option<Report>]) -> Option<Floor> {
     let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
     let resumed = floors.filter(|it| it.cause == FloorCause::Resume);
-    confirmed(&Vec::from_iter(resumed.map(|it| it.marks)))
+    let reach =
+        |mark: fn(Floor) -> u64| reached(WITNESSES, resumed.clone().map(|it| mark(it.marks)));
+    Some(Floor {
+        slot: reach(|it| it.slot)?,
+        source: reach(|it| it.source)?,
+        target: reach(|it| it.target)?,
+    })
+}
+
+/// Whether the key's recent votes are those of a stalled chain, which this floor would refuse.
+pub fn would_stop_votes(reports: &[Option<Report>], floor: Floor) -> bool {
+    let is_refused = |report: &&Report| {
+        let Some((clock, vote)) = report.holder.clock.zip(report.watermarks.attestation) else {
+            return false;
+        };
+        vote.max_source < floor.source.min(vote.max_target.saturating_sub(1))
+            && !is_long_ago(clock, vote.max_target, report.holder.now_ms)
+    };
+    reports.iter().flatten().filter(is_refused).count() >= WITNESSES
 }
 
 /// The holders' floor after a `cluster resume` that has found no pause, which a member may have ended.

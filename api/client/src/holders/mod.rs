@@ -15,11 +15,11 @@ use consigner_api::wire::{HolderList, KeyStatus, ListedHolder, path};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
+use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::OrderId;
 use consigner_rules::threshold::command::{Obstacle, Report};
 use consigner_rules::threshold::{HOLDERS, HolderSet, Stop, threshold};
-use consigner_rules::{Epoch, PublicKey};
 use futures::future::join_all;
 use http::StatusCode;
 use serde::Serialize;
@@ -128,13 +128,6 @@ impl Holders<'_> {
             }
         }
         Ok(unable)
-    }
-
-    /// Corrects the holders' floors, as `cluster resume` corrects the cluster's.
-    pub(crate) async fn correct_floors(&self, justified: Option<Epoch>) -> Answers {
-        let at_ms = now_ms();
-        self.order_all(Order::CorrectFloors { at_ms, justified })
-            .await
     }
 
     async fn order_all(&self, order: Order) -> Answers {

@@ -2,11 +2,13 @@
 
 use super::{Answers, Holders, refusal};
 use crate::CallError;
+use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::agreement::WITNESSES;
 use consigner_rules::threshold::protection::{is_floor_enforced, is_history_enforced};
-use consigner_rules::{HistoryImport, PublicKey};
+use consigner_rules::{Epoch, HistoryImport, PublicKey};
+use futures::future::join_all;
 
 impl Holders<'_> {
     /// Raises the holders' watermarks. No key stops for this. A failure does not hold up other keys.
@@ -38,6 +40,27 @@ impl Holders<'_> {
             Some((_, history)) => Err(not_enforced("history", &history.public_key, &raised)),
             None => Ok(()),
         }
+    }
+
+    /// Corrects the holders' floors, as `cluster resume` corrects the cluster's. That lowers them to the
+    /// present, so each gets the `kept` floor back at once, however long another takes to answer.
+    pub(crate) async fn correct_floors(
+        &self,
+        justified: Option<Epoch>,
+        kept: Option<Floor>,
+    ) -> Answers {
+        let correction = Order::CorrectFloors {
+            at_ms: now_ms(),
+            justified,
+        };
+        let calls = self.listed.iter().map(async |holder| {
+            let answer = holder.order(&correction).await;
+            if let Some(floor) = kept {
+                let _checked_by_caller = holder.order(&Order::RaiseFloors { floor }).await;
+            }
+            (holder.name.clone(), answer)
+        });
+        Answers(join_all(calls).await)
     }
 
     pub(crate) async fn raise_floors(&self, floor: Floor) -> Result<(), CallError> {

@@ -240,12 +240,18 @@ pub async fn raise(
             return Ok(());
         }
 
+        let mut only_logged = None;
         let keys: BTreeSet<PublicKey> = match selection {
             KeySelection::These(keys) => keys.iter().copied().collect(),
             KeySelection::All => {
                 let mut census = holders.census([]).await;
                 census.holders.enough()?;
                 census.keys.retain(|_, reports| has_witnesses(reports));
+                let logged = holders.logged_keys().await?.entries.into_values();
+                only_logged = logged
+                    .filter(|it| it.shared)
+                    .map(|it| it.pubkey)
+                    .find(|key| !census.keys.contains_key(key));
                 census.keys.into_keys().collect()
             }
         };
@@ -253,7 +259,16 @@ pub async fn raise(
             .raise(&Vec::from_iter(
                 keys.into_iter().map(|key| as_history(key, marks)),
             ))
-            .await
+            .await?;
+        match only_logged {
+            Some(key) => Err(CallError::Holders {
+                reason: format!(
+                    "the holders do not know {key}, so --all has raised only the log's record: name such keys with --pubkey"
+                ),
+                is_transient: false,
+            }),
+            None => Ok(()),
+        }
     };
     let check = tell_holders.await;
     Ok(Checked::after(raised, check))

@@ -6,10 +6,15 @@ use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
 use consigner_rules::slashing::Floor;
-use consigner_rules::threshold::protection::{continued_floor, earlier_resume_floor, resume_floor};
+use consigner_rules::threshold::protection::{
+    continued_floor, earlier_resume_floor, resume_floor, would_stop_votes,
+};
 use http::StatusCode;
 
 pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
+
+const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because it would refuse the votes of a \
+     stalled chain. Repeat the command with --beacon-url or --justified-epoch instead of --at-epoch";
 
 pub enum Outcome {
     Resumed(Resumed),
@@ -46,7 +51,10 @@ pub async fn resume(
     };
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
-    let floor = floor_for_holders(client, &holders, request, is_paused).await;
+    let Checked {
+        value: floor,
+        doubts,
+    } = floor_for_holders(client, &holders, request, is_paused).await;
     if let Some(floor) = floor.filter(|_| is_paused) {
         // First, because a repeated command would no longer find the cluster paused.
         let _judged_below = holders.raise_floors(floor).await;
@@ -81,10 +89,11 @@ pub async fn resume(
             one_line(&error)
         )
     });
-    Ok(Checked::doubted(
-        outcome,
-        doubt.or_else(|| missed_epoch(request, floor)),
-    ))
+    let doubt = doubt.or_else(|| missed_epoch(request, floor));
+    Ok(Checked {
+        value: outcome,
+        doubts: doubts.into_iter().chain(doubt).collect(),
+    })
 }
 
 /// An epoch can only lower the floors of a cluster that runs.
@@ -117,7 +126,7 @@ async fn floor_for_holders(
     holders: &Holders<'_>,
     request: &Resume,
     is_paused: bool,
-) -> Option<Floor> {
+) -> Checked<Option<Floor>> {
     let census = holders.census([]).await;
     let clocks = Vec::from_iter(census.holders.received().map(|it| it.holder));
     let requested = match request.at {
@@ -126,33 +135,40 @@ async fn floor_for_holders(
         None => None,
     };
 
-    let floor = if is_paused {
-        requested?
-    } else {
-        let earlier = census
-            .keys
-            .values()
-            .filter_map(|it| earlier_resume_floor(it));
-        let read = |status: &ClusterStatus| {
-            status
-                .reports()
-                .find_map(|it| it.description.time.as_ref()?.last_floor)
-        };
-        let logged = fact(client, read).await.ok().and_then(|it| it.value);
-        continued_floor(
-            requested,
-            resume_floor(&clocks, 0)?,
-            earlier.max_by_key(|it| it.target),
-            logged,
-        )?
-    };
-    Some(Floor {
+    let with_source = |floor: Floor| Floor {
         source: request
             .justified_epoch
             .unwrap_or(floor.source)
             .min(floor.target),
         ..floor
-    })
+    };
+    if is_paused {
+        return Checked::sure(requested.map(with_source));
+    }
+
+    let earlier = census
+        .keys
+        .values()
+        .filter_map(|it| earlier_resume_floor(it));
+    let earlier = earlier.max_by_key(|it| it.target);
+    let read = |status: &ClusterStatus| {
+        status
+            .reports()
+            .find_map(|it| it.description.time.as_ref()?.last_floor)
+    };
+    let logged = fact(client, read).await.ok().and_then(|it| it.value);
+    let continued = |logged| {
+        continued_floor(requested, resume_floor(&clocks, 0)?, earlier, logged).map(with_source)
+    };
+
+    // Without an epoch, the command has either a justified one or a beacon node's word that none is needed.
+    let is_guess = request.at.is_some() && request.justified_epoch.is_none();
+    let stops_votes = |floor| census.keys.values().any(|it| would_stop_votes(it, floor));
+    let (kept, raised) = (continued(None), continued(logged));
+    if is_guess && raised != kept && raised.is_some_and(stops_votes) {
+        return Checked::doubted(kept, Some(SEEMS_STALLED.to_owned()));
+    }
+    Checked::sure(raised)
 }
 
 async fn tell_holders(
@@ -175,7 +191,7 @@ async fn tell_holders(
         });
     }
 
-    let corrected = holders.correct_floors(request.justified_epoch).await;
+    let corrected = holders.correct_floors(request.justified_epoch, floor).await;
     if let Some(floor) = floor {
         holders.raise_floors(floor).await?;
     }

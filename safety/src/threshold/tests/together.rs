@@ -6,7 +6,7 @@ use crate::threshold::census::{doubts_listing, is_floor_stuck};
 use crate::threshold::command::{confirmed_marks, has_enough_holders};
 use crate::threshold::protection::{
     continued_floor, earlier_resume_floor, export, is_floor_enforced, is_history_enforced,
-    is_plausible, resume_floor,
+    is_plausible, resume_floor, would_stop_votes,
 };
 use crate::threshold::view::{Dispute, KeyView, Listing, is_undisputed};
 use std::collections::BTreeMap;
@@ -171,4 +171,27 @@ fn a_holder_that_has_missed_a_deletion_does_not_explain_a_live_key() {
 
     reports[3] = Some(after(holder(3), &deletion(1)));
     assert_eq!(confirmed_marks(&reports).1, None);
+}
+
+#[test]
+fn a_holder_that_has_missed_a_resume_does_not_lower_its_floor() {
+    let mut reports = dealt(4);
+    for (report, epoch) in reports.iter_mut().flatten().zip([105, 105, 140, 140]) {
+        report.record.raise_floor(&report.holder, end_of(epoch));
+    }
+    assert_eq!(earlier_resume_floor(&reports), Some(end_of(140)));
+}
+
+#[test]
+fn only_the_votes_of_a_stalled_chain_hold_back_a_floor() {
+    for (source, is_stopped) in [(90, true), (98, false)] {
+        let mut reports = dealt(4);
+        for report in reports.iter_mut().flatten() {
+            report
+                .watermarks
+                .judge(&vote(source, 99), &Root([1; 32]), None)
+                .unwrap();
+        }
+        assert_eq!(would_stop_votes(&reports, end_of(101)), is_stopped);
+    }
 }
