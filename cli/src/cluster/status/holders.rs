@@ -17,10 +17,7 @@ pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
         && health
             .other_signer_finding()
             .is_none_or(|it| it.level < Level::Critical)
-        && health
-            .holders
-            .as_ref()
-            .is_none_or(|it| it.spare() > 0 && !it.has_strays)
+        && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
 }
 
 /// What a healthy report lacks, the worst first. Anything above a notice forbids a restart.
@@ -42,9 +39,15 @@ pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec
         }
     }
 
+    let has_strays = ClusterHealth::of(status)
+        .holders
+        .is_some_and(|it| it.has_strays);
     match View::take(client, &[]).await {
         Ok(view) => judge(&view, status),
-        Err(error) if error.is_forbidden() => vec![unchecked(Level::Notice, one_line(&error))],
+        // A member may have forged the policy, to hide the keys that the log lacks.
+        Err(error) if error.is_forbidden() && !has_strays => {
+            vec![unchecked(Level::Notice, one_line(&error))]
+        }
         Err(error) => vec![unchecked(Level::Warning, one_line(&error))],
     }
 }

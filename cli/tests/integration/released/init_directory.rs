@@ -7,7 +7,9 @@
 use super::directory::{
     Directory, GENESIS_ROOT, has_the_remaining_keys, signs_above_the_floors, succeeds,
 };
-use super::shares::{dishonest_member, holders_refuse_rivals, holders_remember_the_deletion};
+use super::shares::{
+    dishonest_member, holders_refuse_rivals, holders_remember_the_deletion, resume_the_log,
+};
 use super::{fixture, metrics_are_shown, signer_at, unpack};
 use crate::common::{STOP, deployment, patiently, start_dev};
 use consigner_api::wire::Marks;
@@ -185,7 +187,11 @@ async fn opens_pauses_and_resumes(kept: &Kept, directory: &Directory) -> Vec<Pro
     }
 
     let cluster = directory.text("cluster");
-    succeeds(&["cluster", "resume", "--dir", &cluster, "--at-epoch=now"]);
+    if kept.has_shares {
+        resume_the_log(directory).await;
+    } else {
+        succeeds(&["cluster", "resume", "--dir", &cluster, "--at-epoch=now"]);
+    }
     succeeds(&["cluster", "status", "--dir", &cluster, "--wait=2min"]);
 
     for host in directory.hosts {

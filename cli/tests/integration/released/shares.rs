@@ -10,9 +10,11 @@ use super::directory::{
     until_floors_pass,
 };
 use super::{archive_for_release, unpack};
-use crate::common::binary;
+use crate::common::{START, binary};
+use consigner_api::wire::path;
 use consigner_base::durable;
 use consigner_base::time::now_secs;
+use consigner_client::{CallError, retry};
 use consigner_dev::dishonest::{Attempt, DishonestMember};
 use consigner_dev::signing::{Duty, Signed, sign};
 use consigner_keys::SecretKey;
@@ -137,6 +139,15 @@ fn logs_have_histories(directory: &Directory, slot: Slot) {
     }
 }
 
+/// Ends a pause as the released commands do. Today's also gives the holders a floor, which would hide a
+/// lost watermark.
+pub async fn resume_the_log(directory: &Directory) {
+    let admin = directory.client("admin", directory.hosts[0]);
+    let request = serde_json::json!({"at": "now"});
+    let resume = || admin.post::<serde_json::Value>(path::RESUME, &request);
+    retry(START, CallError::is_transient, resume).await.unwrap();
+}
+
 /// A cluster pauses only if it was written over an hour ago. Asking for a rival moves no watermark.
 async fn resume_if_paused(directory: &Directory, slot: Slot) {
     let cluster = directory.text("cluster");
@@ -161,7 +172,7 @@ async fn resume_if_paused(directory: &Directory, slot: Slot) {
     }
 
     if is_paused {
-        succeeds(&["cluster", "resume", "--dir", &cluster, "--at-epoch=now"]);
+        resume_the_log(directory).await;
     }
     succeeds(&["cluster", "status", "--dir", &cluster, "--wait=2min"]);
 }

@@ -10,6 +10,7 @@ use consigner_api::wire::path;
 use consigner_base::error::one_line;
 use consigner_base::time::{now_ms, now_secs};
 use consigner_client::keys::{self, ImportTerms};
+use consigner_client::records::{self, KeySelection};
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_dev::dishonest::{Attempt, DishonestMember, Offence};
 use consigner_dev::signing::Duty;
@@ -448,6 +449,17 @@ impl Intrusion {
     async fn a_deletion_exports_what_it_hides(&self, liar: &Liar) {
         let Self { cluster, .. } = self;
         self.until_floors_pass().await;
+        // The export also has the log's floor, which is set a moment after the holders'.
+        let leaving = KeySelection::These(cluster.keys()[1..].to_vec());
+        let logged = records::watermarks(&self.admin_at(2), &leaving)
+            .await
+            .unwrap()
+            .data;
+        let targets = logged
+            .iter()
+            .map(|it| it.marks.target_epoch.as_ref().unwrap().parse().unwrap());
+        let highest: Epoch = targets.max().unwrap();
+        until("the log's floor passes", async || cluster.epoch() > highest).await;
 
         let lies = [Lie::NothingSigned, Lie::SignedUntil(self.far_future())];
         for (key, lie) in cluster.keys().into_iter().skip(1).zip(lies) {
