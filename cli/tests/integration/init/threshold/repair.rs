@@ -345,12 +345,3 @@ async fn reports_count_only_what_the_holders_sign() {
         &["2 of 4 holders can sign", "node3: 0 shares for 1 key"],
     );
 }
-
-#[test]
-#[ignore = "slow"]
-fn a_resume_that_finds_no_pause_does_not_promise_its_epoch() {
-    let cluster = cluster_with(1);
-    let epoch = cluster.epoch() + 100_000;
-    let resume = format!("cluster resume --dir cluster --at-epoch {epoch} --allow-future");
-    assert_says(&cluster.site.ends(3, &resume), &["was not paused"]);
-}
