@@ -39,7 +39,7 @@ impl Holders<'_> {
         call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
     ) -> NodeAnswers<T> {
         let round = || async { Err::<Infallible, _>(self.ask_nodes_once(&call).await) };
-        let Err(answers) = retry(ELECTION_PATIENCE, NodeAnswers::await_leader, round).await;
+        let Err(answers) = retry(ELECTION_PATIENCE, NodeAnswers::needs_leader, round).await;
         answers
     }
 
@@ -177,7 +177,7 @@ impl<T> NodeAnswers<T> {
         self.received.iter().map(|(_, answer)| answer)
     }
 
-    fn await_leader(&self) -> bool {
+    fn needs_leader(&self) -> bool {
         let waiting = self.failures.iter().filter(|(_, error)| {
             matches!(
                 error,

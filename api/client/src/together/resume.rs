@@ -164,7 +164,8 @@ async fn floor_for_holders(
     // Without an epoch, the command has either a justified one or a beacon node's word that none is needed.
     let is_guess = request.at.is_some() && request.justified_epoch.is_none();
     let stops_votes = |floor| census.keys.values().any(|it| would_stop_votes(it, floor));
-    let (kept, raised) = (continued(None), continued(logged));
+    let kept = continued(None);
+    let raised = continued(logged);
     if is_guess && raised != kept && raised.is_some_and(stops_votes) {
         return Checked::doubted(kept, Some(SEEMS_STALLED.to_owned()));
     }

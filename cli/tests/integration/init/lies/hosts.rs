@@ -72,7 +72,8 @@ impl Lab {
 
         self.kill_all();
         self.restores += 1;
-        let (site, lost) = (&self.cluster.site, format!("lost{}", self.restores));
+        let site = &self.cluster.site;
+        let lost = format!("lost{}", self.restores);
         site.shell(&format!("mv cluster {lost}"));
         site.ends(0, &format!("init restore --dir {lost} --to cluster"));
     }

@@ -54,7 +54,8 @@ impl Trial {
             .site
             .write("newer.json", &cast.history(lab, &newer, NEWER));
         if scene.setting == Setting::Web3Signer {
-            let (root, marks) = (lab.root(), cast.marks(lab, NEWER));
+            let root = lab.root();
+            let marks = cast.marks(lab, NEWER);
             lab.web3signer
                 .get_or_insert_with(|| Web3Signer::start(root))
                 .reset(&newer, marks);
