@@ -33,7 +33,7 @@ impl Signer {
             Order::Inspect { .. }
             | Order::Accept { .. }
             | Order::Raise { .. }
-            | Order::RaiseFloors { .. } => {}
+            | Order::BoundFloor(_) => {}
         }
         self.keys
             .loader

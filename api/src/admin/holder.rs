@@ -43,10 +43,15 @@ pub(crate) async fn order(
                 format!("this holder's floors{}", source.unwrap_or_default()),
             )
         }
-        Order::RaiseFloors { floor } => (
-            Operation::ClusterResume,
-            format!("this holder's floors, up to target epoch {}", floor.target),
-        ),
+        Order::BoundFloor(bounds) => {
+            let epochs = [("least", bounds.at_least), ("most", bounds.at_most)]
+                .into_iter()
+                .filter_map(|(end, it)| Some(format!(", to at {end} target epoch {}", it?.target)));
+            (
+                Operation::ClusterResume,
+                format!("this holder's floor{}", String::from_iter(epochs)),
+            )
+        }
         Order::Raise { histories } => (
             Operation::WatermarkRaise,
             format!("this holder's watermarks of {} validators", histories.len()),

@@ -9,6 +9,7 @@ use consigner_keys::keyholder::shares::OwnKey;
 use consigner_rules::primitives::{HolderId, OrderId};
 use consigner_rules::slashing::ActiveFloor;
 use consigner_rules::threshold::holder::Record;
+use consigner_rules::threshold::resume::ALL_KEYS;
 use consigner_rules::threshold::{HolderSet, ShareId, Stop};
 use consigner_rules::{PublicKey, SealedKey, codec};
 use serde::{Deserialize, Serialize};
@@ -125,12 +126,17 @@ impl ShareRecords {
         self.records.get(key).map(|(_, record)| record)
     }
 
+    pub(crate) fn resume_floor(&self) -> Option<ActiveFloor> {
+        self.stored(&ALL_KEYS)?.floor
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = (&PublicKey, &StoredRecord)> {
         self.records.iter().map(|(key, (_, record))| (key, record))
     }
 
     pub(crate) fn keys_after(&self, after: Option<PublicKey>) -> impl Iterator<Item = PublicKey> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        // That is the lowest key, and no validator's.
+        let start = Bound::Excluded(after.unwrap_or(ALL_KEYS));
         self.records
             .range((start, Bound::Unbounded))
             .map(|(key, _)| *key)

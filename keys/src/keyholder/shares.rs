@@ -6,9 +6,10 @@ use crate::sign_queue::SignPriority;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::{ClusterId, HolderId};
-use consigner_rules::slashing::{Floor, History};
+use consigner_rules::slashing::History;
 use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers};
 use consigner_rules::threshold::limits::Forbidden;
+use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::threshold::{ShareId, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Signable, Violation};
 use serde::{Deserialize, Serialize};
@@ -107,8 +108,8 @@ pub enum Order {
     },
     /// Merge these histories into the watermarks, with or without a share. Unknown to 0.4.0.
     Raise { histories: Vec<HistoryImport> },
-    /// See [`Record::raise_floor`]. Applies to all validators. Unknown to 0.4.0.
-    RaiseFloors { floor: Floor },
+    /// See [`Bounds::apply`]. Unknown to 0.4.0.
+    BoundFloor(Bounds),
 }
 
 impl Order {
@@ -120,7 +121,7 @@ impl Order {
             Self::Stop { keys, .. } => keys.iter().map(|(key, _)| *key).collect(),
             Self::Accept { shares, .. } => shares.iter().map(|(it, _)| it.public_key).collect(),
             Self::Raise { histories } => histories.iter().map(|it| it.public_key).collect(),
-            Self::CorrectFloors { .. } | Self::RaiseFloors { .. } => Vec::new(),
+            Self::CorrectFloors { .. } | Self::BoundFloor(_) => Vec::new(),
         }
     }
 }

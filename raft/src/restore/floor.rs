@@ -1,11 +1,11 @@
 //! Computes the first epoch for which a restored cluster may sign. The epoch is derived from the
 //! clock. A record in the future delays only the validator that it belongs to.
 
-use super::report::{AHEAD_MAX, Ahead, FarAhead, FloorError, Wait};
+use super::report::{Ahead, FarAhead, FloorError, Wait};
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, State};
-use consigner_safety::timeline::operator::earliest_resumption;
+use consigner_safety::timeline::operator::{AHEAD_MAX, earliest_resumption};
 
 /// The largest plausible clock error, in epochs (sixty years on mainnet). Even a clock or genesis
 /// time that was reset to 1970 is not further off.

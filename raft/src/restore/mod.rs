@@ -28,6 +28,6 @@ pub use floor::{ResumeAt, Resumption, ahead, check_ahead, newest_epoch, resume_f
 pub use merge::{
     Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys, deleted_since,
 };
-pub use report::{AHEAD_MAX, Ahead, FarAhead, FloorError, Wait};
+pub use report::{Ahead, FarAhead, FloorError, Wait};
 pub use source::{Source, SourceKind};
 pub use write::{NewNode, check_vacant, write};

@@ -2,12 +2,8 @@
 //! future.
 
 use consigner_rules::{Epoch, PublicKey};
-use consigner_safety::timeline::operator::RESUME_MARGIN;
+use consigner_safety::timeline::operator::{AHEAD_MAX, RESUME_MARGIN};
 use serde::{Deserialize, Serialize};
-
-/// How far a floor or history may be ahead of the clock, in epochs (a day on mainnet). Without this
-/// limit, a mistyped digit could stop keys from signing for years.
-pub const AHEAD_MAX: u64 = 225;
 
 /// Why there is no floor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

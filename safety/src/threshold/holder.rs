@@ -181,36 +181,19 @@ impl Record {
 
         merge_history(watermarks, recent, merged);
 
-        // Any other earlier floor belongs to an earlier moment, or came from a wrong clock.
-        let resumed = self.floor.filter(|it| it.cause == FloorCause::Resume);
+        // The earlier floor belongs to an earlier moment, unless it came from a wrong clock.
         self.floor = holder.import_floor(order.at_ms).map(|marks| {
             let floor = ActiveFloor {
                 marks,
                 cause: FloorCause::NewKey,
                 set_at_ms: holder.now_ms,
             };
-            let floor = resumed
-                .filter(|it| !marks.reaches(&it.marks))
-                .unwrap_or(floor);
-            floor.corrected(floor.marks, justified)
+            floor.corrected(marks, justified)
         });
         self.sets = order.next.iter().cloned().collect();
         self.share = Some(share);
         self.accepted_as = Some(holder.id);
         Ok(())
-    }
-
-    /// Takes the floor of `cluster resume`, unless its own lasts as long.
-    pub fn raise_floor(&mut self, holder: &Holder, marks: Floor) {
-        if !self.is_held_by(holder.id) || self.floor.is_some_and(|it| it.marks.reaches(&marks)) {
-            return;
-        }
-        let floor = ActiveFloor {
-            marks,
-            cause: FloorCause::Resume,
-            set_at_ms: holder.now_ms,
-        };
-        self.floor = Some(floor.max(self.floor));
     }
 
     /// Lowers a floor and the time of the last order if they came from a wrong clock, and makes

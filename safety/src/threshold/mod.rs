@@ -9,6 +9,7 @@ pub mod command;
 pub mod holder;
 pub mod limits;
 pub mod protection;
+pub mod resume;
 #[cfg(test)]
 mod tests;
 pub mod view;

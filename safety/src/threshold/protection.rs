@@ -2,13 +2,11 @@
 //!
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
-use super::agreement::{WITNESSES, confirmed, reached};
-use super::command::{Obstacle, Report, cap, check_deletion, has_witnesses, is_timely};
-use super::holder::Holder;
+use super::agreement::WITNESSES;
+use super::command::{Obstacle, Report, check_deletion, has_witnesses, is_timely};
+use super::resume::has_floor;
 use super::threshold;
-use crate::primitives::Epoch;
-use crate::slashing::{Floor, FloorCause, History, HistoryImport};
-use crate::timeline::operator::{earliest_resumption, is_long_ago};
+use crate::slashing::{Floor, History, HistoryImport};
 
 /// Whether these watermarks reach all of the history.
 pub fn covers(watermarks: &History, history: &HistoryImport) -> bool {
@@ -24,12 +22,7 @@ pub fn is_history_enforced(reports: &[Option<Report>], history: &HistoryImport) 
 
 /// Whether the holders sign nothing under this floor.
 pub fn is_floor_enforced(reports: &[Option<Report>], floor: Floor) -> bool {
-    is_enforced(reports, |report| {
-        report
-            .record
-            .floor
-            .is_some_and(|it| it.marks.reaches(&floor))
-    })
+    is_enforced(reports, |report| has_floor(report, floor))
 }
 
 /// (m) If a threshold of each set refuses, one of those may lie, and the rest still cannot sign. A
@@ -49,57 +42,6 @@ fn is_enforced(reports: &[Option<Report>], refuses: impl Fn(&Report) -> bool) ->
                 .filter(|it| set.ids().contains(&it.holder.id));
             members.count() >= threshold(set.ids().len())
         })
-}
-
-/// The floor of `cluster resume` at this epoch, or at the earliest one that the holders' clocks allow.
-pub fn resume_floor(holders: &[Holder], epoch: Epoch) -> Option<Floor> {
-    let clock = confirmed(&Vec::from_iter(holders.iter().filter_map(|it| it.clock)))?;
-    let now_ms = reached(WITNESSES, holders.iter().map(|it| it.now_ms))?;
-    Floor::before(clock, epoch.max(earliest_resumption(clock, now_ms)))
-}
-
-/// The highest floor that two holders reach with that of an earlier `cluster resume`.
-pub fn earlier_resume_floor(reports: &[Option<Report>]) -> Option<Floor> {
-    let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
-    let resumed = floors.filter(|it| it.cause == FloorCause::Resume);
-    let reach =
-        |mark: fn(Floor) -> u64| reached(WITNESSES, resumed.clone().map(|it| mark(it.marks)));
-    Some(Floor {
-        slot: reach(|it| it.slot)?,
-        source: reach(|it| it.source)?,
-        target: reach(|it| it.target)?,
-    })
-}
-
-/// Whether the key's recent votes are those of a stalled chain, which this floor would refuse.
-pub fn would_stop_votes(reports: &[Option<Report>], floor: Floor) -> bool {
-    let is_refused = |report: &&Report| {
-        let Some((clock, vote)) = report.holder.clock.zip(report.watermarks.attestation) else {
-            return false;
-        };
-        vote.max_source < floor.source.min(vote.max_target.saturating_sub(1))
-            && !is_long_ago(clock, vote.max_target, report.holder.now_ms)
-    };
-    reports.iter().flatten().filter(is_refused).count() >= WITNESSES
-}
-
-/// The holders' floor after a `cluster resume` that has found no pause, which a member may have ended.
-/// They keep the `earlier` one, and catch up with the log's. That goes no further than the `present`
-/// floor, and neither goes beyond what the operator has `requested`.
-pub fn continued_floor(
-    requested: Option<Floor>,
-    present: Floor,
-    earlier: Option<Floor>,
-    logged: Option<Floor>,
-) -> Option<Floor> {
-    let logged = logged.map(|it| cap(it, requested.unwrap_or(present)));
-    // Any member can choose the log's source, and a low one allows a surround vote.
-    let logged = logged.map(|it| Floor {
-        source: it.target.saturating_sub(1),
-        ..it
-    });
-    let earlier = earlier.map(|it| cap(it, requested.unwrap_or(it)));
-    logged.into_iter().chain(earlier).max_by_key(|it| it.target)
 }
 
 /// Whether more than the log vouches for the end of a history, which could silence the next signer.

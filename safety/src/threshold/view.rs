@@ -6,10 +6,10 @@ use super::census::{
 };
 use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
 use super::holder::Record;
-use super::protection::{earlier_resume_floor, is_history_enforced};
+use super::protection::is_history_enforced;
 use super::{HOLDERS, Stop};
 use crate::primitives::PublicKey;
-use crate::slashing::{Floor, HistoryImport};
+use crate::slashing::HistoryImport;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How the log lists a key.
@@ -124,11 +124,6 @@ impl KeyView {
     /// See [`is_history_enforced`].
     pub fn holders_enforce(&self, history: &HistoryImport) -> bool {
         is_history_enforced(&self.reports, history)
-    }
-
-    /// See [`earlier_resume_floor`].
-    pub fn resume_floor(&self) -> Option<Floor> {
-        earlier_resume_floor(&self.reports)
     }
 
     /// See [`missed_deletion`].

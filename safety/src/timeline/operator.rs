@@ -12,6 +12,10 @@ use crate::slashing::Floor;
 /// current epoch, and for the next one if a validator client ran ahead.
 pub const RESUME_MARGIN: u64 = 2;
 
+/// How far a floor or history may be ahead of the clock, in epochs (a day on mainnet). Without this
+/// limit, a mistyped digit could stop keys from signing for years.
+pub const AHEAD_MAX: u64 = 225;
+
 /// What is known about a key that is being imported.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NewKey {

@@ -12,6 +12,7 @@
 
 mod lying_log;
 mod redating;
+mod resuming;
 mod scenario;
 mod search;
 mod world;

@@ -18,6 +18,7 @@ use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::census::doubts_listing;
 use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
+use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,6 +70,10 @@ impl Holders<'_> {
         if secrets.is_empty() {
             self.inspect(&[], true).await.all()?;
             return keys::record_shared(self.cluster, &[], terms).await;
+        }
+
+        if let Some(bounds) = Bounds::before_dealing(&self.resume_floors().await) {
+            self.bound_floor(bounds).await?;
         }
 
         let mut statuses = Vec::with_capacity(secrets.len());

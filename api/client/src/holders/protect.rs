@@ -4,11 +4,11 @@ use super::{Answers, Holders, refusal};
 use crate::CallError;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
-use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::agreement::WITNESSES;
+use consigner_rules::threshold::command::Report;
 use consigner_rules::threshold::protection::{is_floor_enforced, is_history_enforced};
-use consigner_rules::{Epoch, HistoryImport, PublicKey};
-use futures::future::join_all;
+use consigner_rules::threshold::resume::{ALL_KEYS, Bounds};
+use consigner_rules::{Epoch, HistoryImport};
 
 impl Holders<'_> {
     /// Raises the holders' watermarks. No key stops for this. A failure does not hold up other keys.
@@ -37,51 +37,67 @@ impl Holders<'_> {
         let answers = self.inspect(&keys, false).await;
         let mut numbered = histories.iter().enumerate();
         match numbered.find(|(index, it)| !is_history_enforced(&answers.reports(*index), it)) {
-            Some((_, history)) => Err(not_enforced("history", &history.public_key, &raised)),
+            Some((_, history)) => Err(not_enforced(
+                &format!("the history of {}", history.public_key),
+                &raised,
+            )),
             None => Ok(()),
         }
     }
 
-    /// Corrects the holders' floors, as `cluster resume` corrects the cluster's. That lowers them to the
-    /// present, so each gets the `kept` floor back at once, however long another takes to answer.
-    pub(crate) async fn correct_floors(
-        &self,
-        justified: Option<Epoch>,
-        kept: Option<Floor>,
-    ) -> Answers {
-        let correction = Order::CorrectFloors {
-            at_ms: now_ms(),
-            justified,
-        };
-        let calls = self.listed.iter().map(async |holder| {
-            let answer = holder.order(&correction).await;
-            if let Some(floor) = kept {
-                let _checked_by_caller = holder.order(&Order::RaiseFloors { floor }).await;
-            }
-            (holder.name.clone(), answer)
-        });
-        Answers(join_all(calls).await)
+    /// Corrects the floors of the holders' keys, as `cluster resume` corrects the cluster's.
+    pub(crate) async fn correct_floors(&self, justified: Option<Epoch>) -> Answers {
+        let at_ms = now_ms();
+        self.order_all(Order::CorrectFloors { at_ms, justified })
+            .await
     }
 
-    pub(crate) async fn raise_floors(&self, floor: Floor) -> Result<(), CallError> {
-        let raised = self.order_all(Order::RaiseFloors { floor }).await;
+    /// Each holder's report on the floor of `cluster resume`.
+    pub(crate) async fn resume_floors(&self) -> Vec<Option<Report>> {
+        self.inspect(&[ALL_KEYS], false).await.reports(0)
+    }
+
+    /// Bounds that floor, and looks at what the holders have made of it.
+    pub(crate) async fn bound_floor(&self, bounds: Bounds) -> Result<(), CallError> {
+        // A holder of 0.4.0 refuses this order, but has no floor to shorten.
+        let answers = self.order_all(Order::BoundFloor(bounds)).await;
+        let reports = self.resume_floors().await;
+        if !bounds.are_reached(&reports) {
+            return Err(not_enforced("the floor of `cluster resume`", &answers));
+        }
+        match bounds.exceeded_by(&reports).as_slice() {
+            [] => Ok(()),
+            late => Err(refusal(format!(
+                "holder {} still waits for the epoch of an earlier `cluster resume`",
+                answers.names(late)
+            ))),
+        }
+    }
+
+    /// Like [`Self::bound_floor`], and also for keys whose shares are not yet with the listed holders.
+    pub(crate) async fn enforce_floor(&self, bounds: Bounds) -> Result<(), CallError> {
+        self.bound_floor(bounds).await?;
+        let Some(floor) = bounds.at_least else {
+            return Ok(());
+        };
+
         let census = self.census([]).await;
         census.holders.enough()?;
-        match census
-            .keys
-            .iter()
-            .find(|(_, reports)| !is_floor_enforced(reports, floor))
-        {
-            Some((key, _)) => Err(not_enforced("floor", key, &raised)),
+        let mut keys = census.keys.iter();
+        match keys.find(|(_, reports)| !is_floor_enforced(reports, floor)) {
+            Some((key, _)) => Err(not_enforced(
+                &format!("the floor of {key}"),
+                &census.holders,
+            )),
             None => Ok(()),
         }
     }
 }
 
-fn not_enforced(what: &str, key: &PublicKey, answers: &Answers) -> CallError {
+fn not_enforced(what: &str, answers: &Answers) -> CallError {
     let failures = String::from_iter(answers.failures(None).iter().map(|it| format!("; {it}")));
     refusal(format!(
-        "too few holders have taken the {what} of {key}, so an intruder could get a rival signed. \
+        "too few holders have taken {what}, so an intruder could get a rival signed. \
          Repeat the command as an operator while all hosts run this version{failures}"
     ))
 }

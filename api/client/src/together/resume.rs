@@ -5,10 +5,7 @@ use crate::holders::Holders;
 use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
-use consigner_rules::slashing::Floor;
-use consigner_rules::threshold::protection::{
-    continued_floor, earlier_resume_floor, resume_floor, would_stop_votes,
-};
+use consigner_rules::threshold::resume::{Bounds, would_stop_votes};
 use http::StatusCode;
 
 pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
@@ -52,23 +49,22 @@ pub async fn resume(
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
     let Checked {
-        value: floor,
+        value: bounds,
         doubts,
-    } = floor_for_holders(client, &holders, request, is_paused).await;
-    if let Some(floor) = floor.filter(|_| is_paused) {
-        // First, because a repeated command would no longer find the cluster paused.
-        let _judged_below = holders.raise_floors(floor).await;
+    } = bounds_for_holders(client, &holders, request, is_paused).await;
+    if request.at.is_none() && request.justified_epoch.is_none() {
+        let outcome = Outcome::OnlyHolders(NOT_STALLED.to_owned());
+        return Ok(Checked::after(outcome, holders.enforce_floor(bounds).await));
     }
 
-    if request.at.is_none() && request.justified_epoch.is_none() {
-        let raised = match floor {
-            Some(floor) => holders.raise_floors(floor).await,
-            None => Ok(()),
+    if is_paused {
+        // First, because a repeated command would no longer find the cluster paused. Nothing is lowered
+        // before a node has checked the request.
+        let raised = Bounds {
+            at_most: None,
+            ..bounds
         };
-        return Ok(Checked::after(
-            Outcome::OnlyHolders(NOT_STALLED.to_owned()),
-            raised,
-        ));
+        let _judged_below = holders.bound_floor(raised).await;
     }
 
     let outcome = resume_at(client, request).await?;
@@ -82,14 +78,14 @@ pub async fn resume(
         });
     }
 
-    let check = tell_holders(client, &holders, request, floor).await;
+    let check = tell_holders(client, &holders, request, bounds).await;
     let doubt = check.err().map(|error| {
         format!(
             "a holder keeps its floors until the command is repeated: {}",
             one_line(&error)
         )
     });
-    let doubt = doubt.or_else(|| missed_epoch(request, floor));
+    let doubt = doubt.or_else(|| missed_epoch(request, bounds));
     Ok(Checked {
         value: outcome,
         doubts: doubts.into_iter().chain(doubt).collect(),
@@ -97,11 +93,11 @@ pub async fn resume(
 }
 
 /// An epoch can only lower the floors of a cluster that runs.
-fn missed_epoch(request: &Resume, floor: Option<Floor>) -> Option<String> {
+fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
     let Some(Number::Whole(epoch)) = request.at else {
         return None;
     };
-    (floor.map_or(0, |it| it.target.saturating_add(1)) < epoch).then(|| {
+    bounds.allow_before(epoch).then(|| {
         format!(
             "the cluster was not paused, and signs before epoch {epoch}. If no operator has resumed it, one \
              host may have. `consigner history watermark raise` holds keys back in a cluster that runs"
@@ -120,54 +116,33 @@ async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, Ca
     }
 }
 
-/// Only the end of a pause brings a new floor.
-async fn floor_for_holders(
+async fn bounds_for_holders(
     client: &ClusterClient,
     holders: &Holders<'_>,
     request: &Resume,
     is_paused: bool,
-) -> Checked<Option<Floor>> {
-    let census = holders.census([]).await;
-    let clocks = Vec::from_iter(census.holders.received().map(|it| it.holder));
-    let requested = match request.at {
-        Some(Number::Whole(epoch)) => resume_floor(&clocks, epoch),
-        Some(Number::Text(_)) => resume_floor(&clocks, 0),
-        None => None,
-    };
-
-    let with_source = |floor: Floor| Floor {
-        source: request
-            .justified_epoch
-            .unwrap_or(floor.source)
-            .min(floor.target),
-        ..floor
-    };
-    if is_paused {
-        return Checked::sure(requested.map(with_source));
-    }
-
-    let earlier = census
-        .keys
-        .values()
-        .filter_map(|it| earlier_resume_floor(it));
-    let earlier = earlier.max_by_key(|it| it.target);
+) -> Checked<Bounds> {
+    let epoch = request.at.as_ref().map(|at| match at {
+        Number::Whole(epoch) => *epoch,
+        Number::Text(_) => 0,
+    });
     let read = |status: &ClusterStatus| {
         status
             .reports()
             .find_map(|it| it.description.time.as_ref()?.last_floor)
     };
     let logged = fact(client, read).await.ok().and_then(|it| it.value);
-    let continued = |logged| {
-        continued_floor(requested, resume_floor(&clocks, 0)?, earlier, logged).map(with_source)
-    };
+
+    let reports = holders.resume_floors().await;
+    let [kept, raised] = [None, logged].map(|it| Bounds::of_resume(&reports, epoch, is_paused, it));
 
     // Without an epoch, the command has either a justified one or a beacon node's word that none is needed.
-    let is_guess = request.at.is_some() && request.justified_epoch.is_none();
-    let stops_votes = |floor| census.keys.values().any(|it| would_stop_votes(it, floor));
-    let kept = continued(None);
-    let raised = continued(logged);
-    if is_guess && raised != kept && raised.is_some_and(stops_votes) {
-        return Checked::doubted(kept, Some(SEEMS_STALLED.to_owned()));
+    let is_guess = epoch.is_some() && request.justified_epoch.is_none();
+    if let Some(floor) = raised.at_least.filter(|_| is_guess && raised != kept) {
+        let census = holders.census([]).await;
+        if census.keys.values().any(|it| would_stop_votes(it, floor)) {
+            return Checked::doubted(kept, Some(SEEMS_STALLED.to_owned()));
+        }
     }
     Checked::sure(raised)
 }
@@ -176,7 +151,7 @@ async fn tell_holders(
     client: &ClusterClient,
     holders: &Holders<'_>,
     request: &Resume,
-    floor: Option<Floor>,
+    bounds: Bounds,
 ) -> Result<(), CallError> {
     // An honest node checks the justified epoch before any holder lowers a floor to it.
     holders
@@ -192,9 +167,8 @@ async fn tell_holders(
         });
     }
 
-    let corrected = holders.correct_floors(request.justified_epoch, floor).await;
-    if let Some(floor) = floor {
-        holders.raise_floors(floor).await?;
-    }
-    corrected.all().map(drop)
+    // In this order, no key is without the floor for a moment, and a new floor gets the justified epoch.
+    let enforced = holders.enforce_floor(bounds).await;
+    let corrected = holders.correct_floors(request.justified_epoch).await;
+    enforced.and_then(|()| corrected.all().map(drop))
 }

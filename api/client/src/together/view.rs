@@ -5,7 +5,6 @@ use crate::holders::{Census, LoggedKeys};
 use crate::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::protection::resume_floor;
 use consigner_rules::threshold::view::{Dispute, KeyView, Listing, is_undisputed, repairable};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -202,24 +201,6 @@ impl View {
     pub async fn pass_on_deletions(&self) -> Result<(), CallError> {
         match self.client.holders()? {
             Some(holders) => holders.pass_on_deletions(&self.keys).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Call this after dealing. New keys and new holders get the floor of a `cluster resume` that has not
-    /// passed yet.
-    pub async fn pass_on_floor(&self) -> Result<(), CallError> {
-        let clocks = Vec::from_iter(self.census.holders.received().map(|it| it.holder));
-        let floors = self.keys.values().filter_map(KeyView::resume_floor);
-        let floors = floors.filter(|it| {
-            resume_floor(&clocks, 0).is_some_and(|present| it.target >= present.target)
-        });
-        match self
-            .client
-            .holders()?
-            .zip(floors.max_by_key(|it| it.target))
-        {
-            Some((holders, floor)) => holders.raise_floors(floor).await,
             None => Ok(()),
         }
     }

@@ -189,9 +189,6 @@ async fn import(
 
     let abort_reason = OnceLock::new();
     let outcomes = send(&sender, opening, &selection, &offered, &abort_reason).await?;
-    if let Err(error) = view.pass_on_floor().await {
-        abort_reason.get_or_init(|| error.to_string());
-    }
     report.stopped = abort_reason.into_inner();
     conclude(&mut report, outcomes, &sender, &selection, args.access.json);
     Ok(report)

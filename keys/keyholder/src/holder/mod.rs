@@ -145,6 +145,7 @@ impl ShareHolder {
 
         let root = message.signing_root();
         if let Some(duty) = message.object.duty() {
+            let record = record.under(holder, records.resume_floor());
             record.check_bounds(holder, &duty)?;
             self.watermarks.judge(*key, duty, root)?;
         }

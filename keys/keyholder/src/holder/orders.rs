@@ -6,8 +6,10 @@ use consigner_keys::keyholder::shares::{Host, KeyReport, Order, OrderAnswer};
 use consigner_keys::keyholder::{Parcel, ParcelKey, Refusal};
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::Share;
+use consigner_rules::slashing::ActiveFloor;
 use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers, merge_history};
+use consigner_rules::threshold::resume::{self, ALL_KEYS};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 
 type Reports = Vec<Result<KeyReport, OrderRefusal>>;
@@ -23,7 +25,10 @@ impl ShareHolder {
         let holder = self.me(host);
 
         let keys = match order {
-            Order::Inspect { keys, .. } => keys.iter().map(|key| Ok(self.report(key))).collect(),
+            Order::Inspect { keys, .. } => keys
+                .iter()
+                .map(|key| Ok(self.report(&holder, key)))
+                .collect(),
             Order::Stop { stop, keys } => self.stop(&holder, &stop, keys).await,
             Order::Accept {
                 stop,
@@ -34,15 +39,15 @@ impl ShareHolder {
                 self.accept(&holder, &stop, justified, shares).await?
             }
             Order::CorrectFloors { at_ms, justified } => {
-                self.change_records(|record| record.correct_floor(&holder, at_ms, justified))?;
+                self.correct_floors(&holder, at_ms, justified)?;
+                self.change_resume_floor(|floor| resume::corrected(floor, justified));
                 Vec::new()
             }
-            Order::Raise { histories } => histories.iter().map(|it| self.raise(it)).collect(),
-            Order::RaiseFloors { floor } => {
-                self.change_records(|record| {
-                    record.raise_floor(&holder, floor);
-                    Ok(())
-                })?;
+            Order::Raise { histories } => {
+                histories.iter().map(|it| self.raise(&holder, it)).collect()
+            }
+            Order::BoundFloor(bounds) => {
+                self.change_resume_floor(|floor| bounds.apply(&holder, floor));
                 Vec::new()
             }
         };
@@ -58,20 +63,21 @@ impl ShareHolder {
         })
     }
 
-    fn report(&self, key: &PublicKey) -> KeyReport {
+    fn report(&self, holder: &Holder, key: &PublicKey) -> KeyReport {
         let open = self.open.lock();
         KeyReport {
             record: Record {
                 share: open.shares.get(key).map(|(id, _)| *id),
-                ..self.record(key)
+                ..self.record(holder, key)
             },
             watermarks: self.watermarks.of(key),
             share_key: None,
         }
     }
 
-    fn record(&self, key: &PublicKey) -> Record {
-        self.watermarks.shares.lock().record(key)
+    fn record(&self, holder: &Holder, key: &PublicKey) -> Record {
+        let records = self.watermarks.shares.lock();
+        records.record(key).under(holder, records.resume_floor())
     }
 
     /// Changes the record and the open share together.
@@ -93,10 +99,10 @@ impl ShareHolder {
         }
 
         let stop_key = |(key, waivers)| {
-            let mut record = self.record(&key);
+            let mut record = self.record(holder, &key);
             record.stop(holder, stop, waivers)?;
             self.commit(key, record, None);
-            Ok(self.report(&key))
+            Ok(self.report(holder, &key))
         };
         keys.into_iter().map(stop_key).collect()
     }
@@ -129,7 +135,7 @@ impl ShareHolder {
         let mut prepared = Vec::with_capacity(shares.len());
         for (merged, share) in shares {
             let key = merged.public_key;
-            let mut record = self.record(&key);
+            let mut record = self.record(holder, &key);
             let is_repeat = record.share.is_some();
             let result = self.watermarks.update(key, |watermarks, recent| {
                 record.accept(holder, stop, watermarks, recent, &merged, justified)
@@ -150,7 +156,7 @@ impl ShareHolder {
             let share = self.open.lock().shares.get(&key).cloned();
             Ok(KeyReport {
                 share_key: share.map(|(_, share)| scrubbed(|| share.public_key())),
-                ..self.report(&key)
+                ..self.report(holder, &key)
             })
         };
         Ok(prepared.into_iter().map(finish).collect())
@@ -166,25 +172,36 @@ impl ShareHolder {
         Ok(())
     }
 
-    fn raise(&self, history: &HistoryImport) -> Result<KeyReport, OrderRefusal> {
+    fn raise(&self, holder: &Holder, history: &HistoryImport) -> Result<KeyReport, OrderRefusal> {
         let merged = self
             .watermarks
             .update(history.public_key, |watermarks, recent| {
                 merge_history(watermarks, recent, history);
                 Ok(())
             });
-        merged.map(|()| self.report(&history.public_key))
+        merged.map(|()| self.report(holder, &history.public_key))
     }
 
-    fn change_records(
+    fn change_resume_floor(&self, change: impl Fn(Option<ActiveFloor>) -> Option<ActiveFloor>) {
+        let mut records = self.watermarks.shares.lock();
+        let before = records.record(&ALL_KEYS);
+        let floor = change(before.floor);
+        if floor != before.floor {
+            records.put_record(&self.watermarks.file, ALL_KEYS, Record { floor, ..before });
+        }
+    }
+
+    fn correct_floors(
         &self,
-        change: impl Fn(&mut Record) -> Result<(), OrderRefusal>,
+        holder: &Holder,
+        at_ms: u64,
+        justified: Option<Epoch>,
     ) -> Result<(), OrderRefusal> {
         let mut records = self.watermarks.shares.lock();
-        for key in Vec::from_iter(records.all().map(|(key, _)| *key)) {
+        for key in Vec::from_iter(records.keys_after(None)) {
             let mut record = records.record(&key);
             let before = record.clone();
-            change(&mut record)?;
+            record.correct_floor(holder, at_ms, justified)?;
             if record != before {
                 records.put_record(&self.watermarks.file, key, record);
             }

@@ -11,6 +11,7 @@ use consigner_rules::command::DataKey;
 use consigner_rules::primitives::{ClusterId, HolderId, OrderId};
 use consigner_rules::slashing::{ActiveFloor, Floor, FloorCause};
 use consigner_rules::threshold::holder::{OrderRefusal, Record, SETS_MAX, Waivers};
+use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::threshold::{HolderSet, Stop};
 use consigner_rules::{SignedObject, Violation};
 use std::cell::RefCell;
@@ -432,6 +433,42 @@ async fn only_a_current_order_corrects_a_floor_and_the_correction_outlives_a_res
             ..imported
         }
     );
+}
+
+#[tokio::test]
+async fn the_floor_of_a_resume_covers_later_shares_until_an_earlier_epoch_is_named() {
+    // An hour into epoch 100, which has a single slot and lasts a day. The ceiling allows slot 101.
+    let clock = SlotClock::new(now_ms() / 1000 - 100 * 86_400 - 3600, 86_400_000, 1);
+    let floor_before = |epoch| Floor::before(clock.unwrap(), epoch);
+    let site = Site::start(&[], Host { clock, ..HOST });
+    site.order(Order::BoundFloor(Bounds {
+        at_least: floor_before(110),
+        at_most: None,
+    }))
+    .await;
+    assert_eq!(site.holder.list(None), []);
+
+    let site = Site::start(&site.bytes(), site.host);
+    site.rewrap(1).await;
+    site.import(1, 0).await;
+    site.order(Order::CorrectFloors {
+        at_ms: now_ms(),
+        justified: Some(50),
+    })
+    .await;
+    let floor = site.inspect().await.floor.unwrap();
+    assert_eq!((floor.marks.source, floor.marks.target), (50, 109));
+    assert_eq!(
+        site.sign_block(101, 1).await,
+        Err(Violation::BelowFloor(floor).into())
+    );
+
+    site.order(Order::BoundFloor(Bounds {
+        at_least: None,
+        at_most: floor_before(105),
+    }))
+    .await;
+    assert_eq!(site.inspect().await.floor.unwrap().marks.target, 104);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod census;
 mod command;
 mod holder;
 mod limits;
+mod resume;
 mod sets;
 mod together;
 

@@ -12,8 +12,10 @@ use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_node::certs::{Authority, Key, Subject, Validity};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::OrderId;
+use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::holder::{Record, Waivers};
+use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::{Epoch, PublicKey};
 use consigner_testkit::wait::until;
 use http::Method;
@@ -267,10 +269,42 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
     };
     cluster.until_signs(stalled_vote).await;
 
+    // As if two hosts had been replaced since a resume at a later epoch.
+    let later = cluster.epoch() + 200;
+    let order = Order::BoundFloor(Bounds {
+        at_least: Some(Floor {
+            slot: cluster.chain.first_slot(later),
+            source: justified,
+            target: later,
+        }),
+        at_most: None,
+    });
+    for node in [1, 2] {
+        let host = cluster
+            .admin()
+            .only(&format!("https://{}", cluster.site.host(node)));
+        assert_eq!(status_of(&host, &order).await, 200);
+    }
+    let targets = async || {
+        let records = records(cluster, public_key).await;
+        Vec::from_iter(records.iter().map(|it| it.floor.unwrap().marks.target))
+    };
+    cluster.site.ends(0, &format!("{IMPORT} --fresh-shares"));
+    assert_eq!(targets().await, [later; 4]);
+    cluster.site.ends(0, &resume);
+    assert_eq!(targets().await, [later; 4]);
+
+    let too_late = format!("cluster resume --dir cluster --at-epoch {}", later + 1000);
+    cluster.site.ends(1, &too_late);
+    let further = format!("cluster resume --dir cluster --at-epoch {}", later + 10);
+    assert_says(&cluster.site.ends(3, &further), &["was not paused"]);
+    assert_eq!(targets().await, [later; 4]);
+
     let resumed = cluster
         .site
         .ends(0, "cluster resume --dir cluster --at-epoch now");
     assert_says(&resumed, &["all holders have corrected"]);
+    assert!(targets().await.iter().all(|target| *target < later));
 }
 
 pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {

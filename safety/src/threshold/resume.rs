@@ -1,0 +1,184 @@
+//! The floor of `cluster resume` at the holders. Each keeps one for all of its keys, so it also covers
+//! shares that come later. Only an epoch that the operator names can shorten it.
+//!
+//! Unless it is said otherwise, `reports` are those on [`ALL_KEYS`], one for each listed holder.
+
+use super::agreement::{WITNESSES, confirmed, reached};
+use super::command::{Report, cap};
+use super::holder::{Holder, Record};
+use super::threshold;
+use crate::primitives::{Epoch, PublicKey};
+use crate::slashing::{ActiveFloor, Floor, FloorCause};
+use crate::timeline::operator::{AHEAD_MAX, earliest_resumption, is_long_ago};
+use serde::{Deserialize, Serialize};
+
+/// No validator has this key. A holder keeps and reports the floor in its record.
+pub const ALL_KEYS: PublicKey = PublicKey([0; PublicKey::LENGTH]);
+
+/// What a command tells the holders about that floor.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bounds {
+    pub at_least: Option<Floor>,
+    pub at_most: Option<Floor>,
+}
+
+impl Bounds {
+    /// The bounds of `cluster resume`. An `epoch` of 0 stands for the earliest one.
+    ///
+    /// Only the end of a pause brings a new floor. But any member can end a pause first, so otherwise the
+    /// holders catch up with each other, and with the `logged` floor as far as the operator has asked.
+    pub fn of_resume(
+        reports: &[Option<Report>],
+        epoch: Option<Epoch>,
+        is_paused: bool,
+        logged: Option<Floor>,
+    ) -> Self {
+        let at_most = epoch.and_then(|epoch| floor_before(reports, epoch));
+        if is_paused && at_most.is_some() {
+            return Self {
+                at_least: at_most,
+                at_most,
+            };
+        }
+
+        let limit = at_most.or_else(|| floor_before(reports, 0));
+        let logged = logged.zip(limit).map(|(floor, limit)| cap(floor, limit));
+        // Any member can choose the log's source, and a low one allows a surround vote.
+        let logged = logged.map(|it| Floor {
+            source: it.target.saturating_sub(1),
+            ..it
+        });
+        let kept = confirmed_floor(reports).map(|it| shortened(it, at_most));
+        Self {
+            at_least: logged.into_iter().chain(kept).max_by_key(|it| it.target),
+            at_most,
+        }
+    }
+
+    /// What a holder has to be told before it gets a share, because it is new or has missed a resume.
+    pub fn before_dealing(reports: &[Option<Report>]) -> Option<Self> {
+        let floor = confirmed_floor(reports)?;
+        let lacks_it = |report: &Report| {
+            let import = report.holder.import_floor(0);
+            !has_floor(report, floor) && import.is_none_or(|it| !it.reaches(&floor))
+        };
+        reports.iter().flatten().any(lacks_it).then_some(Self {
+            at_least: Some(floor),
+            at_most: None,
+        })
+    }
+
+    /// A holder's floor after this order.
+    pub fn apply(self, holder: &Holder, floor: Option<ActiveFloor>) -> Option<ActiveFloor> {
+        let floor = floor.map(|it| ActiveFloor {
+            marks: shortened(it.marks, self.at_most),
+            ..it
+        });
+        let is_longer = |marks: &Floor| floor.is_none_or(|it| !it.marks.reaches(marks));
+        let Some(marks) = self.at_least.filter(is_longer) else {
+            return floor;
+        };
+        let raised = ActiveFloor {
+            marks,
+            cause: FloorCause::Resume,
+            set_at_ms: holder.now_ms,
+        };
+        Some(raised.max(floor))
+    }
+
+    /// (m) Whether the shares that the listed holders have or get sign nothing under the lower bound.
+    pub fn are_reached(self, reports: &[Option<Report>]) -> bool {
+        self.at_least.is_none_or(|floor| {
+            let keeping = reports.iter().flatten().filter(|it| has_floor(it, floor));
+            keeping.count() >= threshold(reports.len())
+        })
+    }
+
+    /// The positions of the holders whose floor outlasts the upper bound.
+    pub fn exceeded_by(self, reports: &[Option<Report>]) -> Vec<usize> {
+        let exceeds = |position: &usize| {
+            let floor = reports[*position].as_ref().and_then(|it| it.record.floor);
+            floor.is_some_and(|it| shortened(it.marks, self.at_most) != it.marks)
+        };
+        (0..reports.len()).filter(exceeds).collect()
+    }
+
+    /// Whether the holders may sign before this epoch all the same.
+    pub fn allow_before(self, epoch: Epoch) -> bool {
+        self.at_least.map_or(0, |it| it.target.saturating_add(1)) < epoch
+    }
+}
+
+/// A holder's floor after the order that corrects those of its keys.
+pub fn corrected(floor: Option<ActiveFloor>, justified: Option<Epoch>) -> Option<ActiveFloor> {
+    floor.map(|it| it.corrected(it.marks, justified))
+}
+
+impl Record {
+    /// The record by which a holder signs and reports, given its floor for [`ALL_KEYS`].
+    #[must_use]
+    pub fn under(self, holder: &Holder, resumed: Option<ActiveFloor>) -> Self {
+        // A deleted key has signed nothing since, and its export must not say otherwise.
+        let resumed = resumed.filter(|_| self.accepted_as == Some(holder.id));
+        match resumed.filter(|_| self.deleted_at_ms().is_none()) {
+            Some(resumed) => Self {
+                floor: Some(resumed.max(self.floor)),
+                ..self
+            },
+            None => self,
+        }
+    }
+}
+
+/// Whether the recent votes in these reports on a validator are those of a stalled chain, which this
+/// floor would refuse.
+pub fn would_stop_votes(reports: &[Option<Report>], floor: Floor) -> bool {
+    let is_refused = |report: &&Report| {
+        let Some((clock, vote)) = report.holder.clock.zip(report.watermarks.attestation) else {
+            return false;
+        };
+        vote.max_source < floor.source.min(vote.max_target.saturating_sub(1))
+            && !is_long_ago(clock, vote.max_target, report.holder.now_ms)
+    };
+    reports.iter().flatten().filter(is_refused).count() >= WITNESSES
+}
+
+/// The floor that ends at this epoch, or at the earliest one that the holders' clocks allow. There is
+/// none for an epoch that the nodes refuse as too late.
+fn floor_before(reports: &[Option<Report>], epoch: Epoch) -> Option<Floor> {
+    let holders = reports.iter().flatten().map(|it| it.holder);
+    let clock = confirmed(&Vec::from_iter(holders.clone().filter_map(|it| it.clock)))?;
+    let earliest = earliest_resumption(clock, reached(WITNESSES, holders.map(|it| it.now_ms))?);
+    Floor::before(clock, epoch.max(earliest))
+        .filter(|_| epoch.saturating_sub(earliest) <= AHEAD_MAX)
+}
+
+/// The highest floor that two holders reach.
+fn confirmed_floor(reports: &[Option<Report>]) -> Option<Floor> {
+    let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
+    let reach =
+        |mark: fn(Floor) -> u64| reached(WITNESSES, floors.clone().map(|it| mark(it.marks)));
+    Some(Floor {
+        slot: reach(|it| it.slot)?,
+        source: reach(|it| it.source)?,
+        target: reach(|it| it.target)?,
+    })
+}
+
+pub(super) fn has_floor(report: &Report, floor: Floor) -> bool {
+    report
+        .record
+        .floor
+        .is_some_and(|it| it.marks.reaches(&floor))
+}
+
+/// Keeps a source that the operator has corrected, unless that lies above the limit's too.
+fn shortened(floor: Floor, limit: Option<Floor>) -> Floor {
+    match limit.filter(|it| !it.reaches(&floor)) {
+        Some(limit) => Floor {
+            source: floor.source.min(limit.source),
+            ..cap(floor, limit)
+        },
+        None => floor,
+    }
+}

@@ -1,0 +1,168 @@
+//! The floor of `cluster resume` at the holders.
+
+use super::*;
+use crate::slashing::ActiveFloor;
+use crate::threshold::census::is_floor_stuck;
+use crate::threshold::protection::is_floor_enforced;
+use crate::threshold::resume::{Bounds, corrected, would_stop_votes};
+
+fn at_least(epoch: Epoch) -> Bounds {
+    Bounds {
+        at_least: Some(end_of(epoch)),
+        at_most: None,
+    }
+}
+
+fn at_most(epoch: Epoch) -> Bounds {
+    Bounds {
+        at_least: None,
+        at_most: Some(end_of(epoch)),
+    }
+}
+
+fn floor(epoch: Epoch) -> Option<ActiveFloor> {
+    at_least(epoch).apply(&holder(0), None)
+}
+
+/// The reports of holders whose floors end with these epochs.
+fn keeping(epochs: [Option<Epoch>; 4]) -> Vec<Option<Report>> {
+    let report = |(number, epoch): (u8, Option<Epoch>)| {
+        let mut report = new_report(holder(number));
+        report.record.floor = epoch.and_then(floor);
+        Some(report)
+    };
+    (0..).zip(epochs).map(report).collect()
+}
+
+#[test]
+fn a_pause_ends_with_the_operators_epoch_unless_the_nodes_refuse_that() {
+    let mut reports = keeping([None; 4]);
+    edit(&mut reports, 0).holder.now_ms *= 2;
+    let bounds = |epoch| Bounds::of_resume(&reports, Some(epoch), true, None);
+
+    for (epoch, last) in [(0, 101), (111, 110), (327, 326)] {
+        let floor = Some(end_of(last));
+        assert_eq!(
+            (bounds(epoch).at_least, bounds(epoch).at_most),
+            (floor, floor)
+        );
+        assert!(!bounds(epoch).allow_before(last + 1) && bounds(epoch).allow_before(last + 2));
+    }
+    assert_eq!(bounds(328), Bounds::default());
+    assert!(bounds(328).allow_before(328));
+}
+
+#[test]
+fn the_log_raises_the_floor_only_as_far_as_the_operator_has_asked() {
+    let last = |kept, epoch, logged: Option<Epoch>| {
+        let bounds = Bounds::of_resume(&keeping([kept; 4]), epoch, false, logged.map(end_of));
+        bounds.at_least.map(|it| it.target)
+    };
+    assert_eq!(last(None, Some(111), Some(300)), Some(110));
+    assert_eq!(last(None, Some(111), Some(90)), Some(90));
+    assert_eq!(last(Some(300), Some(111), Some(90)), Some(110));
+    assert_eq!(last(None, Some(111), None), None);
+    assert_eq!(last(Some(90), None, Some(300)), Some(101));
+    assert_eq!(last(Some(300), None, Some(90)), Some(300));
+}
+
+#[test]
+fn only_the_operator_lowers_the_source() {
+    let low = corrected(floor(90), Some(7));
+    assert_eq!(
+        low.unwrap().marks,
+        Floor {
+            source: 7,
+            ..end_of(90)
+        }
+    );
+    let source = |reports: &[_], logged| {
+        let bounds = Bounds::of_resume(reports, Some(0), false, logged);
+        bounds.at_least.unwrap().source
+    };
+
+    let mut reports = keeping([None; 4]);
+    assert_eq!(source(&reports, low.map(|it| it.marks)), 89);
+    reports
+        .iter_mut()
+        .flatten()
+        .for_each(|it| it.record.floor = low);
+    assert_eq!(source(&reports, Some(end_of(90))), 7);
+    assert_eq!(at_least(90).apply(&holder(0), low), low);
+}
+
+#[test]
+fn bounds_move_only_a_floor_that_lies_outside() {
+    let after = |bounds: Bounds, floor| bounds.apply(&holder(0), floor);
+    assert_eq!(after(at_least(120), floor(110)), floor(120));
+    assert_eq!(after(at_least(105), floor(110)), floor(110));
+    assert_eq!(after(at_most(105), floor(110)), floor(105));
+    assert_eq!(after(at_most(105), None), None);
+    let highest_source = corrected(floor(105), Some(105));
+    assert_eq!(after(at_most(105), highest_source), highest_source);
+
+    let mut reports = keeping([Some(105), Some(110), Some(110), Some(120)]);
+    assert!(at_least(110).are_reached(&reports) && !at_least(111).are_reached(&reports));
+    assert_eq!(at_most(110).exceeded_by(&reports), [3]);
+    reports[3] = None;
+    assert!(!at_least(110).are_reached(&reports) && at_most(110).are_reached(&reports));
+}
+
+#[test]
+fn a_dealing_waits_for_a_floor_that_two_holders_have_and_that_outlasts_its_own() {
+    let told = |epochs| Bounds::before_dealing(&keeping(epochs));
+    assert_eq!(
+        told([Some(105), None, Some(140), Some(140)]),
+        Some(at_least(140))
+    );
+    assert_eq!(
+        told([Some(101), Some(101), None, None]),
+        Some(at_least(101))
+    );
+    assert_eq!(told([Some(100), Some(100), None, None]), None);
+    assert_eq!(told([Some(140), None, None, None]), None);
+    assert_eq!(told([Some(140); 4]), None);
+}
+
+#[test]
+fn the_floor_covers_held_keys_and_is_stuck_only_where_a_correction_was_missed() {
+    let under = |epochs: [Epoch; 4]| {
+        let mut reports = dealt(4);
+        for (report, epoch) in reports.iter_mut().flatten().zip(epochs) {
+            report.record = report.record.clone().under(&report.holder, floor(epoch));
+        }
+        reports
+    };
+    for (epochs, is_kept) in [([101, 110, 110, 110], true), ([101, 101, 110, 110], false)] {
+        let reports = under(epochs);
+        assert_eq!(is_floor_enforced(&reports, end_of(110)), is_kept);
+        assert_eq!(
+            is_floor_stuck(reports[3].as_ref().unwrap(), &reports),
+            !is_kept
+        );
+    }
+    assert_eq!(
+        edit(&mut under([90; 4]), 0).record.floor.unwrap().marks,
+        FLOOR
+    );
+
+    let mut deleted = after(holder(0), &import(NOW_MS, 0..4));
+    follow(&mut deleted, &deletion(NOW_MS + 1), &nothing());
+    for record in [deleted.record, Record::default()] {
+        assert_eq!(record.clone().under(&holder(0), floor(110)), record);
+    }
+}
+
+#[test]
+fn only_the_votes_of_a_stalled_chain_hold_back_a_floor() {
+    for (source, is_stopped) in [(90, true), (98, false)] {
+        let mut reports = dealt(4);
+        for report in reports.iter_mut().flatten() {
+            report
+                .watermarks
+                .judge(&vote(source, 99), &Root([1; 32]), None)
+                .unwrap();
+        }
+        assert_eq!(would_stop_votes(&reports, end_of(101)), is_stopped);
+    }
+}
