@@ -25,7 +25,8 @@ pub struct Transcript {
 
 impl Transcript {
     /// Runs the series, and asserts each exit code. Each `round` has its own files and its own key.
-    pub async fn take(harness: &Harness, program: &Path, round: u64) -> Self {
+    /// `history_code` is that of the commands which raise a history.
+    pub async fn take(harness: &Harness, program: &Path, round: u64, history_code: i32) -> Self {
         let home = harness.fleet.home().join(format!("round{round}"));
         std::fs::create_dir(&home).unwrap();
         let mut transcript = Self {
@@ -39,7 +40,7 @@ impl Transcript {
 
         transcript.cluster();
         transcript.backup(&harness.write("backup.pass", "six words that nobody would guess"));
-        transcript.history(epoch, harness.chain.slots_per_epoch());
+        transcript.history(epoch, harness.chain.slots_per_epoch(), history_code);
         transcript.policy(round);
         transcript.keys(BAIT + 1 + round);
         transcript.run(0, "cluster transfer-leader");
@@ -80,7 +81,7 @@ impl Transcript {
         self.run_alone(0, &format!("cluster backup verify {file} {master_key}"));
     }
 
-    fn history(&mut self, epoch: u64, slots_per_epoch: u64) {
+    fn history(&mut self, epoch: u64, slots_per_epoch: u64, raise_code: i32) {
         let voter = key(ATTACKED - 1);
         let slot = epoch * slots_per_epoch;
         self.run(
@@ -92,11 +93,11 @@ impl Transcript {
             &format!("history export --pubkey {voter} --to history.json"),
         );
         self.run(0, "history export --complete --to complete.json");
-        self.run(0, "history import --from history.json");
+        self.run(raise_code, "history import --from history.json");
 
         let marks = format!("--slot {slot} --source {epoch} --target {epoch}");
         self.run(
-            0,
+            raise_code,
             &format!(
                 "history watermark raise --pubkey {} {marks} --yes",
                 key(BAIT)
