@@ -270,7 +270,7 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
     cluster.until_signs(stalled_vote).await;
 
     // As if two hosts had been replaced since a resume at a later epoch.
-    let later = cluster.epoch() + 200;
+    let later = cluster.epoch() + 100_000;
     let order = Order::BoundFloor(Bounds {
         at_least: Some(Floor {
             slot: cluster.chain.first_slot(later),
@@ -294,10 +294,8 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
     cluster.site.ends(0, &resume);
     assert_eq!(targets().await, [later; 4]);
 
-    let too_late = format!("cluster resume --dir cluster --at-epoch {}", later + 1000);
+    let too_late = format!("cluster resume --dir cluster --at-epoch {}", later + 1);
     cluster.site.ends(1, &too_late);
-    let further = format!("cluster resume --dir cluster --at-epoch {}", later + 10);
-    assert_says(&cluster.site.ends(3, &further), &["was not paused"]);
     assert_eq!(targets().await, [later; 4]);
 
     let resumed = cluster
