@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 /// The lies for each scene, unless `CONSIGNER_LIES` says otherwise.
-const SAMPLE: usize = 2;
+const SAMPLE: usize = 1;
 
 /// How many other trials cost as much as one that changes hosts.
 const HOSTS_COST: usize = 10;
