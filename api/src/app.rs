@@ -1,6 +1,7 @@
 //! The state and the settings that handlers share.
 
 use crate::admission::memory::{self, Item, Reservation};
+use crate::admission::own_refusal::OwnRefusal;
 use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
@@ -44,6 +45,8 @@ pub struct App {
     pub balancers: Option<Balancers>,
     /// Recent callers; starts empty.
     pub recent_callers: RecentCallers,
+    /// Shared with this node's description in the status.
+    pub own_refusal: Arc<OwnRefusal>,
     /// The duties of requests that got no signature.
     pub unsigned_duties: Arc<UnsignedDuties>,
     /// The client whose blocks and votes go first.

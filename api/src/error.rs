@@ -10,7 +10,7 @@ use consigner_base::error::one_line;
 use consigner_base::trace::{self, Record};
 use consigner_keys::SignError;
 use consigner_keys::keyholder::{KeyholderError, Refusal};
-use consigner_net::wire::{WAIT_MS_HEADER, error_body};
+use consigner_net::wire::{OWN_SETTING_HEADER, WAIT_MS_HEADER, error_body};
 use consigner_net::{BodyError, HostProblem};
 use consigner_raft::{
     AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable,
@@ -40,6 +40,9 @@ pub(crate) enum ApiError {
     /// The reason names the identity that was seen.
     #[error("{0}")]
     Forbidden(String),
+    /// Like [`Self::Forbidden`], but by this node's `api.clients` and not by the policy.
+    #[error("{0}")]
+    Unlisted(String),
     #[error("{exhausted}; retry in {seconds} s")]
     TooMany { seconds: u64, exhausted: Exhausted },
     #[error("no such path")]
@@ -109,6 +112,9 @@ pub(crate) enum ApiError {
 pub(crate) enum Exhausted {
     #[error("too many calls from this identity")]
     Identity,
+    /// The rate that the policy gives the identity.
+    #[error("too many calls from this identity")]
+    Granted,
     #[error("too many calls on this listener")]
     Listener,
     #[error(
@@ -137,9 +143,11 @@ impl ApiError {
             Self::BadRequest(_) | Self::Body(_) | Self::NoMemory(_) | Self::NotAcceptable => {
                 "malformed"
             }
-            Self::Host(_) | Self::Unauthorized(_) | Self::Forbidden(_) | Self::OtherCluster(_) => {
-                "forbidden"
-            }
+            Self::Host(_)
+            | Self::Unauthorized(_)
+            | Self::Forbidden(_)
+            | Self::Unlisted(_)
+            | Self::OtherCluster(_) => "forbidden",
             Self::TooMany { .. } => "too_many",
             Self::NoSuchPath | Self::NotOffered(_) | Self::MethodNotAllowed => "no_such_endpoint",
             Self::UnknownKey(_) => "unknown_key",
@@ -155,6 +163,45 @@ impl ApiError {
         matches!(self, Self::NotLeader { .. } | Self::TooEarly { .. })
     }
 
+    /// What has refused the request, if other nodes may decide otherwise.
+    const fn own_setting(&self) -> Option<&'static str> {
+        match self {
+            Self::Unlisted(_) => Some("api.clients"),
+            Self::Host(HostProblem::NotAllowed(_)) => Some("api.host-allowlist"),
+            Self::TooMany {
+                exhausted: Exhausted::Identity,
+                ..
+            } => Some("limits.identity"),
+            Self::TooMany {
+                exhausted: Exhausted::Listener,
+                ..
+            } => Some("limits.api"),
+            Self::Body(BodyError::TooLarge { .. }) | Self::NoMemory(_) => Some("memory limit"),
+            Self::Body(BodyError::Slow(_)) => Some("time limit for a body"),
+            Self::BadRequest(_)
+            | Self::Host(_)
+            | Self::Unauthorized(_)
+            | Self::Forbidden(_)
+            | Self::TooMany { .. }
+            | Self::NoSuchPath
+            | Self::NotOffered(_)
+            | Self::UnknownKey(_)
+            | Self::MethodNotAllowed
+            | Self::NotAcceptable
+            | Self::Body(_)
+            | Self::Refused { .. }
+            | Self::OtherChain { .. }
+            | Self::OtherCluster(_)
+            | Self::OtherKeyholder(_)
+            | Self::NotLeader { .. }
+            | Self::TooEarly { .. }
+            | Self::Conflict(_)
+            | Self::Unavailable(_)
+            | Self::NotServing(_)
+            | Self::Internal => None,
+        }
+    }
+
     /// Whether the node is at fault, rather than the request.
     pub(crate) fn is_server_error(&self) -> bool {
         self.status().is_server_error()
@@ -165,7 +212,9 @@ impl ApiError {
             Self::BadRequest(_) | Self::Host(HostProblem::Missing | HostProblem::Several) => {
                 StatusCode::BAD_REQUEST
             }
-            Self::Host(HostProblem::NotAllowed(_)) | Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::Host(HostProblem::NotAllowed(_)) | Self::Forbidden(_) | Self::Unlisted(_) => {
+                StatusCode::FORBIDDEN
+            }
             Self::Unauthorized(_) => StatusCode::UNAUTHORIZED,
             Self::TooMany { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::NoSuchPath | Self::NotOffered(_) | Self::UnknownKey(_) => StatusCode::NOT_FOUND,
@@ -252,6 +301,9 @@ impl IntoResponse for ApiError {
         }
         if let Self::TooEarly { wait_ms } = self {
             headers.insert(WAIT_MS_HEADER, wait_ms.into());
+        }
+        if let Some(setting) = self.own_setting() {
+            headers.insert(OWN_SETTING_HEADER, HeaderValue::from_static(setting));
         }
         if has_unread_body {
             // The rest of the body is drained only for a while, so no request can follow on this

@@ -52,6 +52,7 @@ pub mod wire;
 
 pub use admin::policy::tokens::TOKEN_LIFE_MAX;
 pub use admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER, STALE_HEADER};
+pub use admission::own_refusal::OwnRefusal;
 pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};

@@ -193,7 +193,7 @@ pub(crate) fn count_audit_write_failure() {
 /// A caller exceeded a rate limit.
 pub(crate) fn count_rate_limited(exhausted: Exhausted) {
     let name = match exhausted {
-        Exhausted::Identity => "identity",
+        Exhausted::Identity | Exhausted::Granted => "identity",
         Exhausted::Listener => "door",
         Exhausted::FailedCredentials => "failed_credentials",
         Exhausted::KeyManager => "keymanager",

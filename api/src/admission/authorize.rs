@@ -141,7 +141,9 @@ pub(super) async fn authorize(
             shared.app.barrier().await?;
             authorize_locally(shared, caller, requirement).map(drop)
         }
-        Err(error @ (ApiError::Forbidden(_) | ApiError::Unauthorized(_))) => {
+        Err(
+            error @ (ApiError::Forbidden(_) | ApiError::Unlisted(_) | ApiError::Unauthorized(_)),
+        ) => {
             cluster.ready()?;
             Err(error)
         }
@@ -183,10 +185,18 @@ pub(super) fn authorize_locally(
     });
 
     decision.map_err(|reason| {
-        if caller.is_authenticated() {
-            ApiError::Forbidden(reason)
-        } else {
+        let is_for_clients = requirement.operation() == Some(Operation::ListKeys);
+        if !caller.is_authenticated() {
             ApiError::Unauthorized(NO_CREDENTIALS.to_owned())
+        } else if is_for_clients
+            && shared
+                .app
+                .cluster
+                .read(|state| authorizer.is_unlisted(state))
+        {
+            ApiError::Unlisted(reason)
+        } else {
+            ApiError::Forbidden(reason)
         }
     })
 }
@@ -201,7 +211,9 @@ pub(super) fn record_refusal(
 ) {
     let limit = match (error, audit_operation) {
         (ApiError::Unauthorized(_) | ApiError::BadRequest(_), _) => AuditRateLimit::Credentials,
-        (ApiError::Forbidden(_), audit::Operation::Access) => AuditRateLimit::Denied,
+        (ApiError::Forbidden(_), audit::Operation::Access) | (ApiError::Unlisted(_), _) => {
+            AuditRateLimit::Denied
+        }
         (ApiError::Forbidden(_), _) => AuditRateLimit::Administration,
         (ApiError::TooMany { .. }, _) => AuditRateLimit::TooMany,
         _ => return,

@@ -22,6 +22,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, Route};
 use consigner_net::HealthOnly;
+use consigner_net::wire::CAN_WAIT_HEADER;
 use consigner_net::{HostAllowlist, HostProblem, Peer};
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::header::CONNECTION;
@@ -136,6 +137,12 @@ pub(crate) async fn admit(
     request: Request,
 ) -> Response {
     let is_admin = request.uri().path().starts_with("/admin/");
+    let is_from_sidecar = request.headers().contains_key(CAN_WAIT_HEADER);
+    let sidecar = request
+        .extensions()
+        .get::<Peer>()
+        .filter(|_| is_from_sidecar)
+        .cloned();
     let mut response = trace::start_span(&request)
         .around(
             check_and_route(&admission, request, routes),
@@ -145,6 +152,9 @@ pub(crate) async fn admit(
 
     if let Some(shared) = &admission.shared {
         instance::add_cluster_headers(&shared.app, response.headers_mut());
+        if let Some(sidecar) = &sidecar {
+            shared.app.own_refusal.record(sidecar, response.headers());
+        }
         if is_admin {
             instance::mark_stale(&shared.app, response.headers_mut());
         }

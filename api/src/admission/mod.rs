@@ -19,6 +19,7 @@ mod manager;
 pub(crate) mod memory;
 pub(crate) mod middleware;
 mod order;
+pub(crate) mod own_refusal;
 pub(crate) mod path;
 pub(crate) mod permission;
 pub(crate) mod recent;

@@ -75,6 +75,13 @@ impl Authorizer<'_> {
             || is_allowed(Operation::Admin(policy::AdminVerb::PolicyWrite))
     }
 
+    /// Whether this node's `api.clients` keeps the caller's certificate from signing.
+    pub(super) fn is_unlisted(&self, state: &State) -> bool {
+        let clients = &self.shared.app.clients;
+        let lacks_policy = *clients == ClientPolicy::ByPolicy && state.policy().is_none();
+        self.caller.certificate().is_some() && (lacks_policy || !clients.allows(self.common_name()))
+    }
+
     /// Checks that the caller is known at all, which decides whether its sign request is worth
     /// reading.
     pub(super) fn check_known(&self, state: &State) -> Decision {

@@ -198,7 +198,7 @@ impl<'a> SignAttempt<'a> {
             Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
                 (Outcome::Refused, Some(AuditRateLimit::Slashable))
             }
-            Some(ApiError::Forbidden(_) | ApiError::Unauthorized(_)) => {
+            Some(ApiError::Forbidden(_) | ApiError::Unlisted(_) | ApiError::Unauthorized(_)) => {
                 (Outcome::Refused, Some(AuditRateLimit::Denied))
             }
             Some(ApiError::TooMany { .. }) => (Outcome::Refused, Some(AuditRateLimit::TooMany)),

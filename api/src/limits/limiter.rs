@@ -152,7 +152,8 @@ impl Limiter {
         let now = Instant::now();
         if let Some(limit) = policy_rate.or(self.per_identity) {
             let result = self.identities.take_within(identity, limit, now);
-            result.map_err(|seconds| too_many_requests(Exhausted::Identity, seconds))?;
+            let exhausted = policy_rate.map_or(Exhausted::Identity, |_| Exhausted::Granted);
+            result.map_err(|seconds| too_many_requests(exhausted, seconds))?;
         }
 
         let Some(total) = &self.total else {

@@ -28,6 +28,10 @@ pub const HAS_WAITED_HEADER: HeaderName = HeaderName::from_static("x-consigner-h
 /// sidecar adds it for a tool that cannot list them in `accept`.
 pub const ACCEPT_DELETED_HEADER: HeaderName = HeaderName::from_static("x-consigner-accept-deleted");
 
+/// Names the setting by which a node has refused a request, if other nodes may have another value. A
+/// verdict of the log or its policy never has this header.
+pub const OWN_SETTING_HEADER: HeaderName = HeaderName::from_static("x-consigner-own-setting");
+
 /// The milliseconds after which a request that got 425 is to be sent again.
 pub const WAIT_MS_HEADER: HeaderName = HeaderName::from_static("x-consigner-wait-ms");
 

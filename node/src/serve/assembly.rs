@@ -64,6 +64,7 @@ impl Parts {
             .context("traces")?;
 
         Ok(Self {
+            own_refusal: Arc::default(),
             keys,
             keyholder,
             decrypt,
@@ -178,6 +179,7 @@ pub(super) fn cluster_options(
             parts.peer_tls.clone(),
             parts.listener_tls.clone(),
             readiness.clone(),
+            parts.own_refusal.clone(),
             config.preferred_leader,
         ),
         join_token: join_token::reader(config.node.join_token_file.clone()),
@@ -254,6 +256,7 @@ pub(super) fn app(
         hosts: listener.host_allowlist,
         balancers: listener.balancers,
         recent_callers: consigner_api::RecentCallers::default(),
+        own_refusal: parts.own_refusal.clone(),
         preferred_client,
         has_clock_protection: time.is_enabled,
         follower_requests,

@@ -3,6 +3,7 @@
 
 use super::readiness::Readiness;
 use crate::config::ListenerName;
+use consigner_api::OwnRefusal;
 use consigner_net::tls::ExpiryKind;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::{CertificateEnd, Describe, Description};
@@ -15,6 +16,7 @@ pub(super) fn describer(
     peer_tls: Arc<ReloadableClientTls>,
     listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
     readiness: Readiness,
+    own_refusal: Arc<OwnRefusal>,
     prefers_to_lead: bool,
 ) -> Describe {
     Arc::new(move || {
@@ -26,6 +28,7 @@ pub(super) fn describer(
                 .or(keys.not_ready),
             certificate: earliest_expiry(&peer_tls, &listener_tls),
             prefers_to_lead,
+            warnings: Vec::from_iter(own_refusal.warning()),
             ..keys
         }
     })

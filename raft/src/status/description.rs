@@ -53,7 +53,8 @@ pub struct Description {
     /// id.
     #[serde(default)]
     pub timeouts_us: BTreeMap<u64, u64>,
-    /// Warnings about slow or lossy links and a slow disk, with the measured values.
+    /// Warnings about slow or lossy links and a slow disk, with the measured values, and about
+    /// requests that the node's own settings have refused.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// The network that it signs for.

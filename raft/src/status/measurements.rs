@@ -24,6 +24,7 @@ impl StatusReporter {
         let links = self.peers.link_qualities(&self.consensus);
         let reliable_links = links.iter().filter(|(_, link)| !link.is_lossy());
         let timeout = |node| micros(latencies.time_limit(node, Work::Write, CALL_TIMEOUT_MIN));
+        let described = (self.local.describe)();
         Description {
             disk,
             disk_used_percent,
@@ -37,8 +38,9 @@ impl StatusReporter {
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
             warnings: current_warnings(&self.consensus, &self.peers, &self.network)
                 .into_values()
+                .chain(described.warnings)
                 .collect(),
-            ..(self.local.describe)()
+            ..described
         }
     }
 }
