@@ -8,6 +8,7 @@ use consigner_connect::{
     self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen,
 };
 use consigner_dev::deployment::Deployment;
+use consigner_keys::keystore::MemoryLimit;
 use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::config::{LogConfig, LogFormat, values};
 use consigner_node::serve::logging;
@@ -131,6 +132,9 @@ Certificates and the token are read again when they change, and on SIGHUP, which
 SIGTERM lets requests finish.
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
 
+/// Round trips within one site differ by less, and those to the next site by more.
+const TIE_MARGIN: Duration = Duration::from_millis(5);
+
 /// The loopback host names, which are always on the host allowlist.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
@@ -173,6 +177,8 @@ impl ConnectArgs {
             may_be_admin: self.cert.is_some() || self.profile.is_some() || self.dir.is_some(),
             deadline: self.deadline,
             try_timeout: self.try_timeout,
+            tie_margin: TIE_MARGIN,
+            memory_limit: MemoryLimit::now().map(|it| it.limit),
             follow_any: self.follow_any,
         })
     }

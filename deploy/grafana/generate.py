@@ -194,6 +194,8 @@ DUTIES = [
           {"{{type}}": "max by (type) " + ours('consigner_sign_duration_seconds{quantile="0.99"} > 0')}, 1, "No requests"),
     graph("Requests by node", "All sign requests: shows how clients and balancers spread them.", "reqps",
           {NODE: f"sum by (instance) {rate('consigner_sign_requests_total')}"}),
+    graph("Duties that a sidecar failed", "By sidecar, of any cluster. The nodes may never have seen these requests.", "reqps",
+          {NODE: "rate(consigner_connect_duties_failed_total[$__rate_interval]) > 0"}, empty="None"),
     graph("Overload", "Requests shed with 503 or limited with 429, by the limit that was reached.", "reqps",
           {"shed: {{limit}}": f"sum by (limit) {rate('consigner_requests_shed_total')}",
            "limited: {{used_up}}": f"sum by (used_up) {rate('consigner_requests_limited_total')}"}, empty="None"),

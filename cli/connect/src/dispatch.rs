@@ -1,31 +1,32 @@
 //! Sends a client's request to the nodes and returns the first good response.
 //!
-//! [`Plan`] decides whom to ask and when; this file asks, classifies the answers and updates
-//! [`Nodes`]. Attempts that lose are dropped, which closes their connections.
+//! [`Ranking`] orders the nodes, and [`Plan`] decides when to ask the next one. This file asks, and tells
+//! both what came of it. Attempts that lose are dropped.
 
+use super::answer::{AttemptResult, classify};
+use super::connections::{self, Connections, Lane};
 use super::nodes::{Nodes, Server};
 use super::options::ConnectOptions;
 use super::pin::SeenInstance;
-use super::plan::{Attempt, NextStep, Plan};
-use super::queue::{Class, Place};
+use super::plan::{Attempt, NextStep, Plan, Route};
+use super::queue::Place;
+use super::ranking::{Ranking, Work};
 use super::retry_budget::RetryBudget;
 use super::surface::AllowedRequest;
 use super::telemetry;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error, one_line};
-use consigner_net::tls::{ALPN_API, Expiry, LoadedClient, TlsHandle};
+use consigner_net::Response;
+use consigner_net::tls::TlsHandle;
 use consigner_net::wire::NOT_AS_ADMIN_HEADER;
-use consigner_net::{ClientError, ClientTls, HttpsClient, Response};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use http::header::LOCATION;
-use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-
-const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
 /// The dispatcher of the present endpoints. A request keeps the one with which it began.
 pub(super) type CurrentDispatcher = watch::Receiver<Arc<Dispatcher>>;
@@ -33,18 +34,11 @@ pub(super) type CurrentDispatcher = watch::Receiver<Arc<Dispatcher>>;
 /// Sends requests to the nodes.
 pub(super) struct Dispatcher {
     pub(super) nodes: Nodes,
-    /// Replaced as a whole when the certificates are read again.
-    http: watch::Receiver<Pools>,
+    ranking: Mutex<Ranking>,
+    connections: Arc<Connections>,
     try_timeout: Duration,
     follow_any: bool,
     may_be_admin: bool,
-}
-
-/// The connections to the nodes. A storm has its own, or it would take all that are open, and leave a
-/// block to wait behind its handshakes.
-struct Pools {
-    urgent: HttpsClient,
-    bulk: HttpsClient,
 }
 
 /// A client's request, ready to be forwarded.
@@ -54,86 +48,102 @@ pub(super) struct Request {
     pub(super) body: Bytes,
 }
 
-/// The result of one attempt.
-enum AttemptResult {
-    /// A response for the client.
-    Answered(Response),
-    /// A redirect to the leader.
-    Redirected(Server),
-    /// 5xx: this node cannot serve the request now.
-    Unavailable(Response),
-    Failed(String),
-    /// The node belongs to another cluster: it was not asked, or its response is dropped.
-    Foreign,
-}
-
 impl Dispatcher {
-    /// The returned handle watches the certificate files. After a reload, requests use new
-    /// connections.
+    /// The returned handle watches the certificate files.
     pub(super) fn new(
         nodes: Nodes,
         options: &ConnectOptions,
     ) -> Result<(Arc<Self>, TlsHandle), Error> {
-        let ConnectOptions {
-            try_timeout,
-            follow_any,
-            may_be_admin,
-            ..
-        } = *options;
-
-        let tls = options.tls.clone();
-        let files = vec![tls.cert.clone(), tls.key.clone(), tls.ca.clone()];
-        let (handle, http) = TlsHandle::follow(files, move || make_pools(&tls))?;
-
-        Ok((
-            Arc::new(Self {
-                nodes,
-                http,
-                try_timeout,
-                follow_any,
-                may_be_admin,
-            }),
-            handle,
-        ))
+        let (connections, handle) = Connections::new(options.tls.clone())?;
+        let ranking = Ranking::new(
+            nodes.len(),
+            options.try_timeout,
+            options.tie_margin,
+            Instant::now(),
+        );
+        let dispatcher = Self {
+            nodes,
+            ranking: Mutex::new(ranking),
+            connections: Arc::new(connections),
+            try_timeout: options.try_timeout,
+            follow_any: options.follow_any,
+            may_be_admin: options.may_be_admin,
+        };
+        Ok((Arc::new(dispatcher), handle))
     }
 
     /// A dispatcher for other nodes of the same cluster, which shares this one's connections.
     pub(super) fn with_nodes(&self, nodes: Nodes) -> Arc<Self> {
         nodes.pin().inherit(self.nodes.pin());
+        let ranking = self.ranking.lock().for_nodes(nodes.len(), Instant::now());
         Arc::new(Self {
             nodes,
-            http: self.http.clone(),
+            ranking: Mutex::new(ranking),
+            connections: self.connections.clone(),
             ..*self
         })
     }
 
-    /// Probes one node, which also keeps its connection warm.
+    /// The order in which to ask the nodes.
+    pub(super) fn order(&self, work: Work) -> Vec<usize> {
+        let is_usable = |node| self.nodes.is_usable(node);
+        self.ranking.lock().order(work, is_usable, Instant::now())
+    }
+
+    pub(super) fn record_role(&self, node: usize, is_ready: bool, is_leader: bool) {
+        self.ranking.lock().record_role(node, is_ready, is_leader);
+    }
+
+    pub(super) fn is_connected(&self, node: usize, lane: Lane) -> bool {
+        let channel = self.connections.get(self.nodes.server(node), lane, 0);
+        channel.is_ok_and(|it| it.is_connected())
+    }
+
+    /// Returns the response to a `GET` on this lane, and how long it took.
+    pub(super) async fn get(
+        &self,
+        node: usize,
+        lane: Lane,
+        path: &str,
+        deadline: Duration,
+    ) -> Result<(Response, Duration), Error> {
+        // The first lookup of a name does not count against the deadline.
+        let server = self.nodes.server(node);
+        let lookup = consigner_base::dial::prepare(&server.to_string()).await;
+        lookup.with_context(|| format!("{server}: cannot connect"))?;
+
+        let began = Instant::now();
+        let channel = self.connections.get(server, lane, 0);
+        let response = connections::send(channel, (Method::GET, path), &[], Bytes::new(), deadline);
+        Ok((response.await?, began.elapsed()))
+    }
+
+    /// Probes one node, and records its round trip and its cluster.
     pub(super) async fn probe(
         &self,
         node: usize,
         path: &str,
         deadline: Duration,
-    ) -> Result<StatusCode, ClientError> {
-        let url = format!("{}{path}", self.nodes.url(node));
-        let response = self
-            .http(None)
-            .request(Method::GET, &url, &[], Bytes::new(), deadline)
-            .await;
-
-        let seen = match &response {
-            Ok(response) => SeenInstance::of(&response.headers),
+    ) -> Result<StatusCode, Error> {
+        let answer = self.get(node, Lane::Express, path, deadline).await;
+        let seen = match &answer {
+            Ok((response, took)) => {
+                self.ranking.lock().record_round_trip(node, *took);
+                SeenInstance::of(&response.headers)
+            }
             Err(_) => SeenInstance::Silent,
         };
         self.nodes.record_instance(node, seen);
 
-        Ok(response?.status)
+        Ok(answer?.0.status)
     }
 
     /// Tries the nodes until one returns a usable response or `deadline` passes. If none does,
-    /// returns the last 5xx response, or failing that an error that says why each node failed.
+    /// returns the last refusal or 5xx, or failing that an error that says why each node failed.
     pub(super) async fn ask(
         &self,
         request: &Request,
+        work: Work,
         place: Option<&Place<'_>>,
         deadline: Instant,
     ) -> Result<Response, String> {
@@ -143,18 +153,20 @@ impl Dispatcher {
             );
         }
 
+        let lane = place.map_or(Lane::Express, |place| place.class.lane());
         let mut dispatch = Dispatch {
             dispatcher: self,
             request,
-            preferred: self.nodes.preferred(),
+            work,
+            lane,
             extra_servers: Vec::new(),
             last_error_response: None,
             reasons: BTreeMap::new(),
         };
-        let order = self.nodes.order();
+        let retry = request.allowed.retry;
         let mut plan = Plan::new(
-            order,
-            request.allowed.retry,
+            dispatch.routes(),
+            retry,
             self.try_timeout,
             Instant::now(),
             deadline,
@@ -162,7 +174,7 @@ impl Dispatcher {
 
         let budget = place.map(|place| place.retries);
         let mut retries = budget.map(RetryBudget::for_request);
-        let (mut first_node, mut first_began) = (0, Instant::now());
+        let mut first_node = 0;
         let mut attempts = FuturesUnordered::new();
         loop {
             let step = plan.next(Instant::now());
@@ -182,23 +194,24 @@ impl Dispatcher {
                 Some(ended) = attempts.next() => ended,
                 () = sleep_until(until) => continue,
                 () = may_try, if matches!(step, NextStep::Try { .. }) => {
-                    let attempt = plan.begin(self.nodes.order(), Instant::now());
+                    let attempt = plan.begin(dispatch.routes(), Instant::now());
                     if !attempt.is_retry {
-                        (first_node, first_began) = (attempt.node, Instant::now());
+                        first_node = attempt.route.node;
                     }
-                    let base = dispatch.base_url(attempt.node);
-                    attempts.push(self.attempt(self.http(place), attempt, base, request));
+                    let server = dispatch.server(attempt.route.node).clone();
+                    attempts.push(self.attempt(attempt, server, lane, request));
                     continue;
                 }
             };
 
             if let Some(answer) = dispatch.record_attempt(&mut plan, attempt, result) {
-                let late = Some(first_began.elapsed()).filter(|took| *took >= self.try_timeout);
+                let node = attempt.route.node;
+                let late = Some(attempt.began.elapsed()).filter(|took| *took >= self.try_timeout);
                 match budget {
                     Some(budget) if attempt.is_retry => {
-                        budget.record_successful_retry(attempt.node, first_node)
+                        budget.record_successful_retry(node, first_node)
                     }
-                    Some(budget) => budget.record_answer(attempt.node, late),
+                    Some(budget) => budget.record_answer(node, late),
                     None => {}
                 }
                 return Ok(answer);
@@ -208,12 +221,12 @@ impl Dispatcher {
 
     async fn attempt(
         &self,
-        http: HttpsClient,
         attempt: Attempt,
-        base: String,
+        server: Server,
+        lane: Lane,
         request: &Request,
     ) -> (Attempt, AttemptResult) {
-        let Attempt { node, deadline, .. } = attempt;
+        let Route { node, connection } = attempt.route;
         if self.nodes.pin().is_foreign(node) {
             return (attempt, AttemptResult::Foreign);
         }
@@ -223,27 +236,28 @@ impl Dispatcher {
             telemetry::count_hedge("begun");
         }
 
-        let url = format!("{base}{}", request.allowed.path);
-        let remaining = deadline.saturating_duration_since(Instant::now());
+        let remaining = attempt.deadline.saturating_duration_since(Instant::now());
         let mut headers = request.headers.clone();
         headers.extend(self.nodes.pin().header());
         if !self.may_be_admin {
             headers.push((NOT_AS_ADMIN_HEADER, HeaderValue::from_static("1")));
         }
 
-        let method = request.allowed.method.clone();
-        let result = match http
-            .reuse_connections(!attempt.needs_new_connection)
-            .request(method, &url, &headers, request.body.clone(), remaining)
-            .await
-        {
-            Ok(response) => self.check_cluster_and_classify(node, response, &request.allowed.path),
-            Err(error) => AttemptResult::Failed(one_line(&error)),
-        };
+        let AllowedRequest { method, path, .. } = &request.allowed;
+        let channel = self.connections.get(&server, lane, connection);
+        let body = request.body.clone();
+        let result =
+            match connections::send(channel, (method.clone(), path), &headers, body, remaining)
+                .await
+            {
+                Ok(response) => self.check_cluster_and_classify(node, response, path),
+                Err(error) => AttemptResult::Failed(one_line(&error)),
+            };
 
         attempt_counter.0 = match &result {
             AttemptResult::Answered(_) => "answered",
             AttemptResult::Redirected(_) => "redirected",
+            AttemptResult::Refused(_) => "refused",
             AttemptResult::Unavailable(_) => "unavailable",
             AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
         };
@@ -268,15 +282,6 @@ impl Dispatcher {
             AttemptResult::Foreign
         }
     }
-
-    fn http(&self, place: Option<&Place<'_>>) -> HttpsClient {
-        let pools = self.http.borrow();
-        if place.is_none_or(|place| place.class.is_urgent()) {
-            pools.urgent.clone()
-        } else {
-            pools.bulk.clone()
-        }
-    }
 }
 
 /// Counts an attempt when it ends or is dropped.
@@ -292,18 +297,31 @@ impl Drop for AttemptCounter {
 struct Dispatch<'r> {
     dispatcher: &'r Dispatcher,
     request: &'r Request,
-    /// The preferred node when the request began.
-    preferred: usize,
+    work: Work,
+    lane: Lane,
     /// Redirect targets that are not configured endpoints. Their indices continue after those of
     /// the configured nodes.
     extra_servers: Vec<Server>,
-    /// The last 5xx, which is passed on if nothing better comes.
+    /// The last refusal or 5xx, which is passed on if nothing better comes.
     last_error_response: Option<Response>,
     /// The last failure of each node, by index.
     reasons: BTreeMap<usize, String>,
 }
 
 impl Dispatch<'_> {
+    fn routes(&self) -> Vec<Route> {
+        let order = self.dispatcher.order(self.work);
+        order.into_iter().map(|node| self.route(node)).collect()
+    }
+
+    fn route(&self, node: usize) -> Route {
+        let connection = self
+            .dispatcher
+            .connections
+            .number(self.server(node), self.lane);
+        Route { node, connection }
+    }
+
     /// Records the result of an attempt, and returns the response if it is final.
     fn record_attempt(
         &mut self,
@@ -311,96 +329,89 @@ impl Dispatch<'_> {
         attempt: Attempt,
         result: AttemptResult,
     ) -> Option<Response> {
-        let (node, now) = (attempt.node, Instant::now());
-        let nodes = &self.dispatcher.nodes;
+        let (route, now) = (attempt.route, Instant::now());
+        let server = self.server(route.node).clone();
 
-        match result {
+        let reason = match result {
             AttemptResult::Answered(response) => {
-                for silent_node in plan
-                    .overdue_nodes(now)
-                    .filter(|silent_node| *silent_node != node)
-                {
-                    self.mark_down(silent_node);
-                }
-
-                nodes.set_down(node, false);
-                // A late answer must not undo what other requests have found out meanwhile.
-                if node != self.preferred && nodes.prefer(node) {
-                    tracing::info!(
-                        node = nodes.url(node),
-                        "preferring this node: it served the last request"
-                    );
-                }
-
-                if attempt.is_hedge {
-                    telemetry::count_hedge("won");
-                }
+                self.record_answer(plan, attempt);
                 return Some(response);
             }
-            AttemptResult::Redirected(server) => {
-                let target = self.register_redirect_target(&server);
-                let followed = target.is_some_and(|target| plan.record_redirect(node, target, now));
-                if target.is_none() {
-                    plan.record_miss(node, now);
+            AttemptResult::Redirected(target) => match self.register_redirect_target(&target) {
+                Some(node) if plan.record_redirect(route, self.route(node), now) => {
+                    format!("https://{server} redirects to {target}")
                 }
-
-                if !followed {
-                    let problem = if target.is_some() {
-                        "which does not answer"
-                    } else {
-                        "which is not an --endpoint"
-                    };
-                    self.reasons.insert(
-                        node,
-                        format!("{} redirects to {server}, {problem}", self.base_url(node)),
-                    );
+                Some(_) => format!("https://{server} redirects to {target}, which does not answer"),
+                None => {
+                    plan.record_miss(route, now);
+                    format!("https://{server} redirects to {target}, which is not an --endpoint")
                 }
+            },
+            AttemptResult::Refused(response) => {
+                plan.record_refusal(route, now);
+                self.keep_error(&server, response)
             }
             AttemptResult::Unavailable(response) => {
-                self.reasons.insert(
-                    node,
-                    format!("{} answered {}", self.base_url(node), response.status),
-                );
-                self.last_error_response = Some(response);
-                plan.record_failure(node, now);
+                plan.record_failure(route, now);
+                self.keep_error(&server, response)
             }
             AttemptResult::Foreign => {
-                let reason = format!(
-                    "the responses of {} do not identify it as part of the expected cluster",
-                    self.base_url(node)
-                );
-                self.reasons.insert(node, reason);
-                plan.record_miss(node, now);
+                plan.record_miss(route, now);
+                format!(
+                    "the responses of https://{server} do not identify it as part of the expected cluster"
+                )
+            }
+            AttemptResult::Failed(reason) if now < attempt.deadline => {
+                plan.record_miss(route, now);
+                format!("https://{reason}")
             }
             AttemptResult::Failed(reason) => {
-                self.reasons.insert(node, reason);
-                if now < attempt.deadline {
-                    self.mark_down(node);
-                    plan.record_miss(node, now);
-                } else {
-                    self.mark_overdue_down(plan);
-                    plan.record_failure(node, now);
-                }
+                plan.record_failure(route, now);
+                format!("https://{reason}")
             }
-        }
+        };
 
+        self.reasons.insert(route.node, reason);
+        if now < attempt.deadline || self.is_overdue(attempt) {
+            self.record_failure(attempt);
+        }
         None
     }
 
-    /// A request that leaves its queue just before its deadline says nothing about its node.
-    fn mark_overdue_down(&self, plan: &Plan) {
-        for node in plan.overdue_nodes(Instant::now()) {
-            self.mark_down(node);
+    fn keep_error(&mut self, server: &Server, response: Response) -> String {
+        let reason = format!("https://{server} answered {}", response.status);
+        self.last_error_response = Some(response);
+        reason
+    }
+
+    /// The nodes that were asked earlier have lost to this one.
+    fn record_answer(&self, plan: &Plan, attempt: Attempt) {
+        let node = attempt.route.node;
+        for other in plan.running() {
+            if other.route.node != node && other.began < attempt.began && self.is_overdue(*other) {
+                self.record_failure(*other);
+            }
+        }
+
+        let (took, now) = (attempt.began.elapsed(), Instant::now());
+        self.dispatcher
+            .ranking
+            .lock()
+            .record_answer(node, self.work, took, now);
+        if attempt.is_hedge {
+            telemetry::count_hedge("won");
         }
     }
 
-    fn mark_down(&self, node: usize) {
-        if self.dispatcher.nodes.set_down(node, true) {
-            tracing::warn!(
-                node = self.dispatcher.nodes.url(node),
-                "this node did not answer; other nodes are tried first for now"
-            );
-        }
+    fn record_failure(&self, attempt: Attempt) {
+        let (took, now) = (attempt.began.elapsed(), Instant::now());
+        let mut ranking = self.dispatcher.ranking.lock();
+        ranking.record_failure(attempt.route.node, self.work, took, now);
+    }
+
+    /// A request that leaves its queue just before its deadline says nothing about its node.
+    fn is_overdue(&self, attempt: Attempt) -> bool {
+        attempt.began.elapsed() >= self.dispatcher.try_timeout
     }
 
     /// The node index of a redirect's target, or `None` if the redirect may not be followed. With
@@ -421,23 +432,22 @@ impl Dispatch<'_> {
         Some(nodes.len() + self.extra_servers.len() - 1)
     }
 
-    /// The `https://HOST:PORT` of the node with this index.
-    fn base_url(&self, node: usize) -> String {
-        let extra_index = node.checked_sub(self.dispatcher.nodes.len());
-        match extra_index.and_then(|index| self.extra_servers.get(index)) {
-            Some(server) => format!("https://{server}"),
-            None => self.dispatcher.nodes.url(node).to_owned(),
+    fn server(&self, node: usize) -> &Server {
+        let nodes = &self.dispatcher.nodes;
+        match node.checked_sub(nodes.len()) {
+            Some(extra) => &self.extra_servers[extra],
+            None => nodes.server(node),
         }
     }
 
     fn give_up(mut self, plan: &Plan) -> Result<Response, String> {
-        self.mark_overdue_down(plan);
-
-        for node in plan.running_nodes() {
-            self.reasons.insert(
-                node,
-                format!("{} did not answer in time", self.base_url(node)),
-            );
+        for attempt in plan.running() {
+            if self.is_overdue(*attempt) {
+                self.record_failure(*attempt);
+            }
+            let node = attempt.route.node;
+            let reason = format!("https://{} did not answer in time", self.server(node));
+            self.reasons.insert(node, reason);
         }
 
         let reasons: Vec<String> = self.reasons.into_values().collect();
@@ -454,64 +464,4 @@ impl Dispatch<'_> {
             None => Err(reasons),
         }
     }
-}
-
-/// A 4xx, above all 412, is the cluster's verdict on the request and must not be retried on another
-/// node.
-fn classify(response: Response, path: &str) -> AttemptResult {
-    let status = response.status;
-    // A 404 on the batch route is the exception: it only means that the node runs an earlier
-    // release without that route. Newer nodes report an unknown key inside the batch.
-    if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
-        return AttemptResult::Unavailable(response);
-    }
-
-    if status.is_success() || status.is_client_error() {
-        return AttemptResult::Answered(response);
-    }
-
-    if matches!(
-        status,
-        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
-    ) {
-        return match redirect_target(&response, path) {
-            Some(leader) => AttemptResult::Redirected(leader),
-            None => AttemptResult::Failed(
-                "unexpected redirect: its target is not the same path on another node".to_owned(),
-            ),
-        };
-    }
-
-    if status.is_server_error() {
-        AttemptResult::Unavailable(response)
-    } else {
-        AttemptResult::Failed(format!("unexpected status {status}"))
-    }
-}
-
-/// The target of a redirect to the leader. Nodes always redirect to the same path, so any other
-/// redirect is ignored rather than followed with our client certificate.
-fn redirect_target(response: &Response, path: &str) -> Option<Server> {
-    let location = response.headers.get(LOCATION)?.to_str().ok()?;
-    let location: Uri = location.parse().ok()?;
-
-    let is_same_path = location
-        .path_and_query()
-        .is_some_and(|target| target.as_str() == path);
-    Server::of(&location).filter(|_| is_same_path)
-}
-
-fn make_pools(files: &ClientTls) -> Result<(Pools, Vec<Expiry>), Error> {
-    let tls = LoadedClient::with_certificate(files, ALPN_API)
-        .context("cannot use the client certificate")?;
-    // `Plan` handles redirects, so the client follows none. It keeps a connection for every place,
-    // so that a burst needs no new handshakes.
-    let pool = |classes: [Class; 2]| {
-        HttpsClient::new(tls.config.clone(), classes.map(Class::places).iter().sum())
-    };
-    let pools = Pools {
-        urgent: pool([Class::Proposals, Class::Votes]),
-        bulk: pool([Class::OtherDuties, Class::Rest]),
-    };
-    Ok((pools, tls.expiries))
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! validator client --plain HTTP, loopback--> listen | unix -> service -> dispatch --mutual TLS--> nodes
 //!                                                                |          |  ^
-//!                                                             surface     plan nodes <- ping
+//!                                                             surface     plan ranking <- ping
 //! ```
 //!
 //! | module | what it owns |
@@ -13,18 +13,23 @@
 //! | `service` | HTTP towards the client, limits |
 //! | `queue` | the order of priority, and how many requests may wait or be at the nodes |
 //! | `retry_budget` | how many requests may be repeated |
-//! | `plan` | which node to ask next and when: retries, hedges, redirects; pure |
-//! | `dispatch` | sends the attempts and classifies the answers |
+//! | `ranking` | which node serves best; pure |
+//! | `plan` | when to ask the next one: retries, hedges, redirects; pure |
+//! | `dispatch`, `connections`, `answer` | send the attempts and classify the answers |
 //! | `keymanager`, `credential` | calls of the key manager API, which are never repeated |
-//! | `nodes`, `ping` | which nodes answer, and which one leads |
+//! | `nodes`, `ping` | which nodes answer, and how soon |
+//! | `supervisor`, `handover` | the port that systemd holds, and a stop that loses nothing |
 //! | `pin` | keeps to one cluster |
 //!
 //! Retrying a signing request is safe: the cluster returns the same signature for a root that it
 //! has signed, and refuses a conflicting one. The sidecar holds no validator key and checks no
 //! message; only the cluster does slashing protection.
 
+mod answer;
+mod connections;
 mod credential;
 mod dispatch;
+mod handover;
 mod keymanager;
 mod limits;
 mod listen;
@@ -34,8 +39,10 @@ mod pin;
 mod ping;
 mod plan;
 mod queue;
+mod ranking;
 mod retry_budget;
 mod service;
+mod supervisor;
 mod surface;
 mod telemetry;
 #[cfg(test)]
@@ -50,10 +57,11 @@ use consigner_base::error::{Context as _, Error};
 use consigner_net::tls::TlsHandle;
 use consigner_net::{ListenerLimits, TlsWatcher, prometheus};
 use dispatch::{CurrentDispatcher, Dispatcher};
+use handover::Handover;
 use keymanager::KeyManager;
+use limits::Limits;
 use listen::{Bound, bind_tcp};
 use nodes::Nodes;
-use queue::Queues;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
@@ -80,6 +88,8 @@ pub struct Sidecar {
     probes: JoinSet<()>,
     key_manager: Option<Arc<KeyManager>>,
     tls_watcher: Arc<TlsWatcher>,
+    /// That of the signing listener, if its port outlasts this process.
+    handover: Option<Handover>,
     stop: CancellationToken,
     /// The listener tasks, which finish once `stop` is cancelled.
     listeners: JoinSet<usize>,
@@ -132,11 +142,12 @@ impl Sidecar {
         } else {
             deadline
         };
-        let limits = limits::for_client();
-        let signing_listener = Bound::new("connect", listen, &limits, signing_deadline).await?;
+        let limits = Limits::within(options.memory_limit);
+        let (signing_listener, is_port_held) =
+            Bound::supervised("connect", listen, &limits.listener, signing_deadline).await?;
         let key_manager_listener = match key_manager_addr {
             Some(address) if !shares_listener => {
-                Some(Bound::new("keymanager", address, &limits, longest_deadline).await?)
+                Some(Bound::new("keymanager", address, &limits.listener, longest_deadline).await?)
             }
             _ => None,
         };
@@ -160,19 +171,21 @@ impl Sidecar {
         let mut listeners = JoinSet::new();
         let mut spawn_listener = |listener: Bound, signing, key_manager| {
             let hosts = matches!(listener, Bound::Tcp(_)).then(|| hosts.clone());
-            let queues = Queues::new(limits.connections_max, stop.clone());
+            let handover = Handover::default();
             let service = service::new(
                 dispatcher.subscribe(),
-                queues,
+                &limits,
+                (handover.clone(), stop.clone()),
                 signing,
                 key_manager,
                 hosts,
                 deadline,
             );
-            listeners.spawn(listener.serve(service, stop.clone()));
+            listeners.spawn(listener.serve(service, handover.closing.clone(), stop.clone()));
+            handover
         };
 
-        spawn_listener(
+        let handover = spawn_listener(
             signing_listener,
             true,
             key_manager.clone().filter(|_| shares_listener),
@@ -183,6 +196,7 @@ impl Sidecar {
 
         let mut loops = JoinSet::new();
         loops.spawn(tls_watcher.clone().run(stop.clone()));
+        loops.spawn(supervisor::report_to_watchdog());
 
         if let Some(listener) = metrics_listener {
             telemetry::describe();
@@ -194,7 +208,7 @@ impl Sidecar {
                 options.log_lines_dropped,
                 move || health_dispatcher.borrow().nodes.check_any_up(),
                 move || {
-                    telemetry::update_gauges(&dispatcher.borrow().nodes);
+                    telemetry::update_gauges(&dispatcher.borrow());
                     String::new()
                 },
             );
@@ -209,6 +223,7 @@ impl Sidecar {
             probes: ping::keep_warm(&first),
             key_manager,
             tls_watcher,
+            handover: is_port_held.then_some(handover),
             stop,
             listeners,
             _loops: loops,
@@ -263,6 +278,9 @@ impl Sidecar {
 
     /// Stops listening and lets requests in flight finish within their deadline.
     pub async fn stop(mut self) {
+        if let Some(handover) = &self.handover {
+            handover.prepare().await;
+        }
         self.stop.cancel();
         while let Some(result) = self.listeners.join_next().await {
             match result {

@@ -8,20 +8,72 @@ use std::ops::RangeInclusive;
 /// backlog. A limit on open files that is too low for the first number causes a warning.
 const CONNECTIONS: RangeInclusive<usize> = 8_192..=16_384;
 
+/// A slot's votes for 10,000 validators fit, whatever the memory.
+const CONNECTIONS_MIN: usize = 512;
+
 /// Open files for the connections to the nodes.
 const RESERVED_FILES: usize = 1_024;
 
-/// The limits of a listener for the client, within the process's limit on open files.
-pub(crate) fn for_client() -> ListenerLimits {
-    let open_files = getrlimit(Resource::Nofile).current;
-    let open_files = open_files
-        .and_then(|limit| limit.try_into().ok())
-        .unwrap_or(usize::MAX);
+/// The memory of an idle sidecar.
+const RESERVED_BYTES: u64 = 48 << 20;
 
-    // As many connections again may be waiting for their first byte.
-    let connections = open_files.saturating_sub(RESERVED_FILES) / 2;
-    let mut limits =
-        ListenerLimits::one_caller(connections.clamp(*CONNECTIONS.start(), *CONNECTIONS.end()));
-    ListenerLimits::fit_open_files(&mut [&mut limits]);
-    limits
+/// A waiting request takes half of this. The rest is for its socket, and for the budget of bodies.
+const BYTES_PER_CONNECTION: u64 = 64 << 10;
+
+/// The budget of all request bodies: enough for many small ones and a few blocks. A caller gets half of
+/// it, so the least has room for the largest body.
+const BODY_BYTES: RangeInclusive<usize> = (64 << 20)..=(256 << 20);
+
+/// The limits of a listener for the client.
+pub(crate) struct Limits {
+    pub(crate) listener: ListenerLimits,
+    pub(crate) body_bytes: usize,
+}
+
+impl Limits {
+    /// Within this many bytes of memory, and the process's limit on open files.
+    pub(crate) fn within(memory: Option<u64>) -> Self {
+        let open_files = getrlimit(Resource::Nofile).current;
+        let mut limits = Self::new(memory.unwrap_or(u64::MAX), open_files.unwrap_or(u64::MAX));
+        ListenerLimits::fit_open_files(&mut [&mut limits.listener]);
+        limits
+    }
+
+    fn new(memory: u64, open_files: u64) -> Self {
+        let narrow = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+        // As many connections again may be waiting for their first byte.
+        let by_files = narrow(open_files).saturating_sub(RESERVED_FILES) / 2;
+        let by_memory = narrow(memory.saturating_sub(RESERVED_BYTES) / BYTES_PER_CONNECTION);
+
+        let connections = by_files.clamp(*CONNECTIONS.start(), *CONNECTIONS.end());
+        Self {
+            listener: ListenerLimits {
+                connections_max: connections.min(by_memory.max(CONNECTIONS_MIN)),
+                ..ListenerLimits::one_caller(connections)
+            },
+            body_bytes: narrow(memory / 4).clamp(*BODY_BYTES.start(), *BODY_BYTES.end()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backlog_follows_the_tighter_of_memory_and_open_files() {
+        for (mebibytes, open_files, connections, bodies) in [
+            (64, 65_536, 512, 64),
+            (256, 65_536, 3_328, 64),
+            (512, 65_536, 7_424, 128),
+            (8_192, 65_536, 16_384, 256),
+            (8_192, 20_000, 9_488, 256),
+        ] {
+            let limits = Limits::new(mebibytes << 20, open_files);
+            assert_eq!(
+                (limits.listener.connections_max, limits.body_bytes >> 20),
+                (connections, bodies)
+            );
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Where the sidecar listens: a loopback address or a Unix socket.
 
-use crate::unix;
+use crate::{supervisor, unix};
 use consigner_base::error::{Context as _, Result};
 use consigner_net::{HttpListener, HttpService, ListenerLimits, ListenerOptions};
 use std::fmt;
@@ -80,6 +80,30 @@ impl Bound {
         }
     }
 
+    /// Like [`Self::new`], but takes a TCP socket from systemd or leaves it there. Also returns whether
+    /// the port will outlast this process.
+    pub(crate) async fn supervised(
+        name: &str,
+        listen: Listen,
+        limits: &ListenerLimits,
+        deadline: Duration,
+    ) -> Result<(Self, bool)> {
+        let Listen::Tcp(addr) = listen else {
+            return Ok((Self::new(name, listen, limits, deadline).await?, false));
+        };
+
+        let options = tcp_options(name, addr, limits, deadline);
+        if let Some(socket) = supervisor::inherited_socket(addr) {
+            return Ok((
+                Self::Tcp(Box::new(HttpListener::on_socket(socket, options)?)),
+                true,
+            ));
+        }
+        let listener = HttpListener::bind(options).await?;
+        let is_held = addr.port() != 0 && supervisor::store_socket(&listener);
+        Ok((Self::Tcp(Box::new(listener)), is_held))
+    }
+
     pub(crate) fn listen(&self) -> Listen {
         match self {
             Self::Tcp(listener) => Listen::Tcp(listener.local_addr()),
@@ -87,9 +111,14 @@ impl Bound {
         }
     }
 
-    pub(crate) async fn serve(self, service: impl HttpService, stop: CancellationToken) -> usize {
+    pub(crate) async fn serve(
+        self,
+        service: impl HttpService,
+        closing: CancellationToken,
+        stop: CancellationToken,
+    ) -> usize {
         match self {
-            Self::Tcp(listener) => listener.serve(service, stop).await,
+            Self::Tcp(listener) => listener.accept_until(closing).serve(service, stop).await,
             Self::Unix {
                 socket,
                 connections_max,
@@ -99,13 +128,22 @@ impl Bound {
     }
 }
 
-/// Binds a listener that lets a request run until its `deadline`, even at shutdown.
 pub(crate) async fn bind_tcp(
     name: &str,
     addr: SocketAddr,
     limits: &ListenerLimits,
     deadline: Duration,
 ) -> Result<HttpListener> {
+    Ok(HttpListener::bind(tcp_options(name, addr, limits, deadline)).await?)
+}
+
+/// Lets a request run until its `deadline`, even at shutdown.
+fn tcp_options(
+    name: &str,
+    addr: SocketAddr,
+    limits: &ListenerLimits,
+    deadline: Duration,
+) -> ListenerOptions {
     let drain_timeout = deadline + DRAIN_MARGIN;
     let stall_timeout = limits.stall_timeout.max(drain_timeout);
     let limits = ListenerLimits {
@@ -114,11 +152,10 @@ pub(crate) async fn bind_tcp(
         ..*limits
     };
 
-    Ok(HttpListener::bind(ListenerOptions {
+    ListenerOptions {
         name: name.to_owned(),
         addr,
         tls: None,
         limits,
-    })
-    .await?)
+    }
 }

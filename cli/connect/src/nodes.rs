@@ -1,11 +1,11 @@
-//! The configured nodes: which one to ask first, and which ones seem to be down.
+//! The configured nodes: which cluster they belong to, and which ones seem to be down.
 //!
 //! A node that is marked down is tried last but never skipped, so a wrong mark costs an extra
 //! attempt but never a missed duty. Only [`InstancePin`] excludes nodes.
 
 use super::pin::{ForeignEndpoint, InstancePin, SeenInstance};
 use http::Uri;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The default port of HTTPS (RFC 9110, 4.2.2).
 const HTTPS_PORT: u16 = 443;
@@ -14,7 +14,6 @@ const HTTPS_PORT: u16 = 443;
 #[derive(Debug)]
 pub(crate) struct Nodes {
     all: Vec<Node>,
-    preferred: AtomicUsize,
     pin: InstancePin,
 }
 
@@ -26,7 +25,7 @@ struct Node {
 }
 
 /// Host in lower case, and port: two spellings of one server compare equal.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Server(String, u16);
 
 impl Server {
@@ -82,11 +81,7 @@ impl Nodes {
         }
 
         let pin = InstancePin::new(all.len());
-        Ok(Self {
-            all,
-            preferred: AtomicUsize::new(0),
-            pin,
-        })
+        Ok(Self { all, pin })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -154,25 +149,15 @@ impl Nodes {
         self.all.iter().position(|node| node.server == *server)
     }
 
-    /// The node to ask first.
-    pub(crate) fn preferred(&self) -> usize {
-        self.preferred.load(Ordering::Relaxed)
+    pub(crate) fn server(&self, node: usize) -> &Server {
+        &self.all[node].server
     }
 
-    /// The order in which to ask: the preferred node, then those after it, with nodes that are down
-    /// last.
+    /// The order of the list, with nodes that are down last.
     pub(crate) fn order(&self) -> Vec<usize> {
-        let count = self.all.len();
-        let first = self.preferred();
-        let mut order: Vec<usize> = (0..count).map(|step| (first + step) % count).collect();
+        let mut order = Vec::from_iter(0..self.len());
         order.sort_by_key(|node| self.is_down(*node));
         order
-    }
-
-    /// Makes this node the first one to try, because it served a request or reported that it leads.
-    /// Returns whether the preference changed.
-    pub(crate) fn prefer(&self, node: usize) -> bool {
-        node < self.all.len() && self.preferred.swap(node, Ordering::Relaxed) != node
     }
 
     pub(crate) fn is_down(&self, node: usize) -> bool {
@@ -181,10 +166,13 @@ impl Nodes {
             .is_some_and(|node| node.down.load(Ordering::Relaxed))
     }
 
+    pub(crate) fn is_usable(&self, node: usize) -> bool {
+        !self.is_down(node) && !self.pin().is_foreign(node)
+    }
+
     /// The sidecar's readiness.
     pub(crate) fn check_any_up(&self) -> Result<(), String> {
-        let is_usable = |node| !self.is_down(node) && !self.pin().is_foreign(node);
-        if (0..self.len()).any(is_usable) {
+        if (0..self.len()).any(|node| self.is_usable(node)) {
             Ok(())
         } else {
             Err("no node of the cluster answers".to_owned())
@@ -208,25 +196,13 @@ mod tests {
     }
 
     #[test]
-    fn the_preferred_is_first_and_the_absent_last() {
+    fn the_absent_are_last_but_never_left_out() {
         let nodes = nodes(&["https://a:1", "https://b:1", "https://c:1"]).unwrap();
-        assert_eq!(nodes.order(), [0, 1, 2]);
-
-        assert!(nodes.prefer(1) && !nodes.prefer(1));
-        assert_eq!(nodes.order(), [1, 2, 0]);
-
         assert!(nodes.set_down(1, true) && !nodes.set_down(1, true));
-        assert_eq!(nodes.order(), [2, 0, 1]);
+        assert_eq!(nodes.order(), [0, 2, 1]);
 
         assert!(nodes.set_down(2, true) && nodes.set_down(0, true));
-        assert_eq!(
-            nodes.order(),
-            [1, 2, 0],
-            "with nobody left everybody is asked"
-        );
-        assert!(nodes.set_down(1, false));
-        assert!(!nodes.prefer(7), "who is not one of us is not preferred");
-        assert_eq!(nodes.order(), [1, 2, 0]);
+        assert_eq!(nodes.order(), [0, 1, 2]);
     }
 
     #[test]

@@ -34,6 +34,10 @@ pub struct ConnectOptions {
     /// After this much silence another node is asked too. A signature takes milliseconds, so a
     /// silent node is frozen, cut off, or waiting for an election.
     pub try_timeout: Duration,
+    /// Nodes whose answers are expected within this of each other count as equally good.
+    pub tie_margin: Duration,
+    /// The bytes of memory that the process may have, if that is known.
+    pub memory_limit: Option<u64>,
     /// Follow redirects to nodes that are not among the endpoints.
     pub follow_any: bool,
 }

@@ -1,23 +1,26 @@
-//! Keeps a warm connection to every node, and learns which ones answer, for which cluster, and
-//! which one leads.
+//! Keeps the connections to every node warm, and learns how far each node is, whether it is ready, and
+//! for which cluster.
 //!
 //! Without it, a duty would be the first to notice a frozen node.
 
+use super::connections::Lane;
 use super::dispatch::Dispatcher;
 use super::pin::InstancePin;
-use consigner_base::error::one_line;
 use futures::future::join_all;
 use http::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
-/// The time between two probes of one node; a change of leader goes unnoticed for at most this
-/// long.
+/// The time between two probes of one node.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// A node that takes longer to answer a probe is asked last.
 const DEADLINE: Duration = Duration::from_secs(1);
+
+/// A node closes a connection that has carried no request for 100 s.
+const KEEP_OPEN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Probes every node until the returned tasks are dropped.
 pub(super) fn keep_warm(dispatcher: &Arc<Dispatcher>) -> JoinSet<()> {
@@ -25,7 +28,11 @@ pub(super) fn keep_warm(dispatcher: &Arc<Dispatcher>) -> JoinSet<()> {
     for node in 0..dispatcher.nodes.len() {
         let dispatcher = dispatcher.clone();
         loops.spawn(async move {
-            probe_loop(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
+            tokio::join!(
+                probe_loop(dispatcher.nodes.pin(), || probe(&dispatcher, node)),
+                keep_open(&dispatcher, node, Lane::Votes),
+                keep_open(&dispatcher, node, Lane::Bulk),
+            );
         });
     }
     loops
@@ -38,57 +45,58 @@ pub(super) async fn probe_all(dispatcher: &Dispatcher) {
 /// Probes at every interval, and also as soon as the sidecar pins the cluster's instance id.
 ///
 /// Pinning the id excludes every node whose last response had none, although such a node has most
-/// likely learned the id by now. If that node is the leader, requests would have to wait for the
-/// next regular probe.
+/// likely learned the id by now. If that node is the best, requests would have to do without it
+/// until the next regular probe.
 async fn probe_loop<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
         let newly_pinned = pin.newly_pinned();
         probe().await;
 
         tokio::select! {
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = sleep(INTERVAL) => {}
             () = newly_pinned => {}
         }
     }
 }
 
-async fn probe(dispatcher: &Dispatcher, node: usize) {
-    let nodes = &dispatcher.nodes;
-    let failure = match dispatcher.probe(node, "/upcheck", DEADLINE).await {
-        Ok(StatusCode::OK) => None,
-        Ok(status) => Some(format!("/upcheck answered {status}")),
-        Err(error) => Some(one_line(&error)),
-    };
-
-    let status_changed = nodes.set_down(node, failure.is_some());
-    match failure {
-        Some(reason) if status_changed => {
-            tracing::warn!(node = nodes.url(node), reason, "a node does not answer")
+/// These connections may be full of requests, so their silence says nothing about the node.
+async fn keep_open(dispatcher: &Dispatcher, node: usize, lane: Lane) {
+    let mut used_at = Instant::now();
+    loop {
+        if !dispatcher.is_connected(node, lane) || used_at.elapsed() >= KEEP_OPEN_INTERVAL {
+            let _judged_by_probes = dispatcher
+                .get(node, lane, "/upcheck", KEEP_OPEN_INTERVAL)
+                .await;
+            used_at = Instant::now();
         }
-        Some(_) => {}
-        None => {
-            if status_changed {
-                tracing::info!(node = nodes.url(node), "a node answers again");
-            }
-            learn_leader(dispatcher, node).await;
-        }
+        sleep(INTERVAL).await;
     }
 }
 
-/// `/leader` returns 200 only on the serving leader.
-async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
+async fn probe(dispatcher: &Dispatcher, node: usize) {
     let nodes = &dispatcher.nodes;
-    let is_leader = matches!(
-        dispatcher.probe(node, "/leader", DEADLINE).await,
-        Ok(StatusCode::OK)
-    );
+    let readiness = match dispatcher.probe(node, "/ready", DEADLINE).await {
+        Ok(StatusCode::OK) => Ok(true),
+        Ok(StatusCode::SERVICE_UNAVAILABLE) => Ok(false),
+        Ok(status) => Err(format!("/ready answered {status}")),
+        Err(error) => Err(error.to_string()),
+    };
 
-    if is_leader && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
-        tracing::info!(
-            node = nodes.url(node),
-            "preferring this node: it is the leader"
-        );
+    if nodes.set_down(node, readiness.is_err()) {
+        match &readiness {
+            Ok(_) => tracing::info!(node = nodes.url(node), "a node answers again"),
+            Err(reason) => tracing::warn!(node = nodes.url(node), reason, "a node does not answer"),
+        }
     }
+
+    // `/leader` returns 200 only on the serving leader.
+    let is_ready = readiness == Ok(true);
+    let is_leader = is_ready
+        && matches!(
+            dispatcher.probe(node, "/leader", DEADLINE).await,
+            Ok(StatusCode::OK)
+        );
+    dispatcher.record_role(node, is_ready, is_leader);
 }
 
 #[cfg(test)]
@@ -97,7 +105,7 @@ mod tests {
     use crate::pin::SeenInstance;
     use consigner_rules::primitives::InstanceId;
     use std::cell::Cell;
-    use tokio::time::{sleep, timeout};
+    use tokio::time::timeout;
 
     #[tokio::test(start_paused = true)]
     async fn pinning_an_instance_does_not_exclude_the_other_nodes_for_an_interval() {

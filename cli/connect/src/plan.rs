@@ -17,14 +17,16 @@ use consigner_base::backoff::Backoff;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The most concurrent attempts of a request that has several endpoints. This is one more than is
-/// needed to get past a frozen leader; more would only multiply an overload.
-const TRIES_AT_ONCE_MAX: usize = 3;
+/// This many silent attempts get past a frozen leader, and the follower that waits for it. A further one
+/// goes only to the first node, over a new connection: a firewall may have forgotten all others.
+const SILENT_MAX: usize = 3;
 
-/// A single endpoint may be a balancer, where each new connection is another chance. Its further
-/// attempts last for this many timeouts, which bounds their number. The first ones stay, because the
-/// cluster may only be slow.
+/// Those further attempts last for this many timeouts, which bounds their number. The first ones stay,
+/// because the cluster may only be slow.
 const FURTHER_TRY_TIMEOUTS: u32 = 4;
+
+/// A single endpoint may be a balancer, so it gets this many chances to lead past a node that refuses.
+const BALANCER_REFUSALS_MAX: usize = 3;
 
 /// How many attempts of a request are free of the retry budget, beyond one for each endpoint. A
 /// connection that fails again and again may be one that an overloaded node closes.
@@ -52,34 +54,42 @@ pub(crate) enum NextStep {
     GiveUp,
 }
 
+/// A node, and one of the connections that follow each other to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Route {
+    /// The index of the node.
+    pub(crate) node: usize,
+    pub(crate) connection: u64,
+}
+
 /// An attempt that has begun.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Attempt {
-    /// The index of the node.
-    pub(crate) node: usize,
+    pub(crate) route: Route,
+    pub(crate) began: Instant,
     /// Whether other attempts are still running.
     pub(crate) is_hedge: bool,
     /// Whether this attempt, or one before it, needed the retry budget.
     pub(crate) is_retry: bool,
-    /// A firewall may have forgotten the idle connections, or a balancer may have led them all to a
-    /// frozen machine.
-    pub(crate) needs_new_connection: bool,
     pub(crate) deadline: Instant,
 }
 
 /// The plan of one request.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    order: Vec<usize>,
+    /// The routes that are left, the best first.
+    order: Vec<Route>,
+    has_one_endpoint: bool,
     retry: RetryPolicy,
     try_timeout: Duration,
     deadline: Instant,
     /// Asked in this round.
-    tried: Vec<usize>,
-    /// The nodes being asked, and since when.
-    running: Vec<(usize, Instant)>,
+    tried: Vec<Route>,
+    running: Vec<Attempt>,
+    /// The node of each refusal.
+    refusals: Vec<usize>,
     /// The target of the last redirect, which is asked next.
-    redirect_target: Option<usize>,
+    redirect_target: Option<Route>,
     hops: usize,
     /// The earliest time for the next attempt.
     next_attempt_at: Instant,
@@ -96,19 +106,21 @@ pub(crate) struct Plan {
 impl Plan {
     /// `order` is not empty.
     pub(crate) fn new(
-        order: Vec<usize>,
+        order: Vec<Route>,
         retry: RetryPolicy,
         try_timeout: Duration,
         now: Instant,
         deadline: Instant,
     ) -> Self {
         Self {
+            has_one_endpoint: order.len() == 1,
             order,
             retry,
             try_timeout,
             deadline,
             tried: Vec::new(),
             running: Vec::new(),
+            refusals: Vec::new(),
             redirect_target: None,
             hops: 0,
             next_attempt_at: now,
@@ -122,16 +134,13 @@ impl Plan {
 
     /// What to do at `now`.
     pub(crate) fn next(&mut self, now: Instant) -> NextStep {
-        if now >= self.deadline {
+        if now >= self.deadline || self.order.is_empty() {
             return NextStep::GiveUp;
         }
         if now < self.next_attempt_at {
             return NextStep::Wait(self.next_attempt_at.min(self.deadline));
         }
-        if self.running.len() >= TRIES_AT_ONCE_MAX && self.order.len() > 1 {
-            return NextStep::Wait(self.deadline);
-        }
-        if self.redirect_target.is_some() || self.first_untried_node().is_some() {
+        if self.redirect_target.is_some() || self.first_untried().is_some() {
             return self.another_try();
         }
 
@@ -144,78 +153,77 @@ impl Plan {
 
     /// Begins the attempt that [`NextStep::Try`] has called for. `order` is the current one: other
     /// requests may have found out meanwhile which node answers.
-    pub(crate) fn begin(&mut self, order: Vec<usize>, now: Instant) -> Attempt {
-        self.order = order;
-        let node = self
-            .redirect_target
-            .take()
-            .or_else(|| self.first_untried_node())
-            .unwrap_or(self.order[0]);
+    pub(crate) fn begin(&mut self, order: Vec<Route>, now: Instant) -> Attempt {
+        self.set_order(order);
+        let route = self.redirect_target.take().or_else(|| self.first_untried());
+        let route = route.unwrap_or_else(|| Route {
+            connection: self.order[0].connection + 1,
+            ..self.order[0]
+        });
 
-        let silent = self.running.len();
-        self.tried.push(node);
-        self.running.push((node, now));
         self.next_attempt_at = now + self.try_timeout;
         self.has_failure = false;
         self.free_attempts += usize::from(self.is_next_free);
         self.has_retried |= !std::mem::take(&mut self.is_next_free);
 
-        Attempt {
-            node,
+        let silent = self.running.len();
+        let attempt = Attempt {
+            route,
+            began: now,
             is_hedge: silent > 0,
             is_retry: self.has_retried,
-            needs_new_connection: silent >= self.order.len().min(TRIES_AT_ONCE_MAX - 1),
-            deadline: if silent < TRIES_AT_ONCE_MAX {
+            deadline: if silent < SILENT_MAX {
                 self.deadline
             } else {
                 self.deadline
                     .min(now + self.try_timeout * FURTHER_TRY_TIMEOUTS)
             },
-        }
+        };
+        self.tried.push(route);
+        self.running.push(attempt);
+        attempt
+    }
+
+    /// The attempt on this route failed, so the next one may start at once.
+    pub(crate) fn record_failure(&mut self, route: Route, now: Instant) {
+        self.running.retain(|it| it.route != route);
+        self.next_attempt_at = now;
+        self.has_failure = true;
     }
 
     /// Like [`Self::record_failure`], for an attempt that leaves no work at any node: its connection
     /// failed, or it was sent on.
-    pub(crate) fn record_miss(&mut self, node: usize, now: Instant) {
-        self.record_failure(node, now);
-        self.is_next_free = self.free_attempts < self.order.len() + FREE_REPEATS_MAX;
+    pub(crate) fn record_miss(&mut self, route: Route, now: Instant) {
+        self.record_failure(route, now);
+        self.is_next_free =
+            self.free_attempts < self.order.len() + self.refusals.len() + FREE_REPEATS_MAX;
     }
 
-    /// The attempt at this node failed, so the next one may start at once.
-    pub(crate) fn record_failure(&mut self, node: usize, now: Instant) {
-        self.end_attempt(node);
-        self.next_attempt_at = now;
-        self.has_failure = true;
+    /// The node has refused by its own settings, so it is not asked again.
+    pub(crate) fn record_refusal(&mut self, route: Route, now: Instant) {
+        self.record_miss(route, now);
+        self.refusals.push(route.node);
+        let order = std::mem::take(&mut self.order);
+        self.set_order(order);
     }
 
     /// The node redirected to another one. Returns `false`, and counts as a failure, if the
     /// redirect is not followed: the target was already asked in this round or is being asked, or
     /// there were too many hops.
-    pub(crate) fn record_redirect(&mut self, node: usize, target: usize, now: Instant) -> bool {
-        self.record_miss(node, now);
+    pub(crate) fn record_redirect(&mut self, route: Route, target: Route, now: Instant) -> bool {
+        self.record_miss(route, now);
         self.hops += 1;
 
-        let is_followed =
-            self.hops <= HOPS_MAX && !self.tried.contains(&target) && !self.is_running(target);
+        let is_followed = self.hops <= HOPS_MAX && self.is_untried(target);
         if is_followed {
             self.redirect_target = Some(target);
         }
         is_followed
     }
 
-    /// The nodes that have not responded within the timeout of an attempt.
-    pub(crate) fn overdue_nodes(&self, now: Instant) -> impl Iterator<Item = usize> {
-        let is_overdue =
-            move |(_, since): &&(usize, Instant)| now.duration_since(*since) >= self.try_timeout;
-        self.running
-            .iter()
-            .filter(is_overdue)
-            .map(|(node, _)| *node)
-    }
-
-    /// The nodes that are being asked.
-    pub(crate) fn running_nodes(&self) -> impl Iterator<Item = usize> {
-        self.running.iter().map(|(node, _)| *node)
+    /// The attempts that have not ended.
+    pub(crate) fn running(&self) -> &[Attempt] {
+        &self.running
     }
 
     const fn another_try(&self) -> NextStep {
@@ -224,35 +232,51 @@ impl Plan {
         }
     }
 
-    fn end_attempt(&mut self, node: usize) {
-        if let Some(position) = self
-            .running
-            .iter()
-            .position(|(running, _)| *running == node)
-        {
-            self.running.swap_remove(position);
-        }
+    fn set_order(&mut self, mut order: Vec<Route>) {
+        let chances = if self.has_one_endpoint {
+            BALANCER_REFUSALS_MAX
+        } else {
+            1
+        };
+        order
+            .retain(|route| self.refusals.iter().filter(|it| **it == route.node).count() < chances);
+        self.order = order;
     }
 
-    fn is_running(&self, node: usize) -> bool {
-        self.running.iter().any(|(running, _)| *running == node)
+    fn is_running(&self, route: Route) -> bool {
+        self.running.iter().any(|it| it.route == route)
     }
 
-    fn first_untried_node(&self) -> Option<usize> {
-        self.order
-            .iter()
-            .copied()
-            .find(|node| !self.tried.contains(node) && !self.is_running(*node))
+    fn is_untried(&self, route: Route) -> bool {
+        !self.tried.contains(&route) && !self.is_running(route)
     }
 
-    /// All nodes have been asked; those that failed are asked again after a pause.
+    /// The routes among which the next attempt chooses.
+    fn choices(&self) -> impl Iterator<Item = Route> {
+        let count = if self.running.len() < SILENT_MAX {
+            self.order.len()
+        } else {
+            1
+        };
+        self.order.iter().copied().take(count)
+    }
+
+    fn first_untried(&self) -> Option<Route> {
+        self.choices().find(|route| self.is_untried(*route))
+    }
+
+    /// All routes have been tried. Those that failed are tried again after a pause. If none is left, or
+    /// the only endpoint may lead to another node, the next attempt makes a new connection.
     fn next_round(&mut self, now: Instant) -> NextStep {
-        // If all endpoints are silent, ask the first one again.
-        if !self.has_failure && self.order.iter().all(|node| self.is_running(*node)) {
+        let may_repeat = !self.has_one_endpoint && self.choices().any(|it| !self.is_running(it));
+        if !self.has_failure && !may_repeat {
             return self.another_try();
         }
 
-        self.tried.clear();
+        let first = self.order[0];
+        self.tried.retain(|it| {
+            self.has_one_endpoint && it.node == first.node && it.connection >= first.connection
+        });
         self.has_failure = false;
         self.next_attempt_at = now + self.backoff.next_pause();
         NextStep::Wait(self.next_attempt_at.min(self.deadline))

@@ -3,16 +3,15 @@
 //! Each class of request has its own places at the nodes, and its own queue for them. The classes
 //! that come in bulk have few places, so their backlog stays here, where it delays nothing else.
 
-use crate::retry_budget::RetryBudget;
+use crate::connections::Lane;
+use crate::ranking::Work;
+use crate::retry_budget::{RETRIES_HELD, RetryBudget};
 use consigner_rules::SigningType;
 use consigner_rules::message::Priority;
 use serde::Deserialize;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
-
-/// A class can repeat one of this many places' requests at once.
-const PLACES_PER_RETRY: usize = 8;
 
 /// The classes of request, the most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,30 +32,58 @@ struct Typed {
     signing_request: Option<Box<Self>>,
 }
 
-impl Class {
-    const ALL: [Self; 4] = [Self::Proposals, Self::Votes, Self::OtherDuties, Self::Rest];
+/// What the type of a request says about it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Kind {
+    pub(crate) class: Class,
+    pub(crate) work: Work,
+    pub(crate) is_duty: bool,
+}
 
+impl Kind {
     /// A request without a known type counts as a vote: it may ask for the list of keys, or for a
     /// duty that only newer nodes know.
     pub(crate) fn of(body: &[u8]) -> Self {
         let typed = serde_json::from_slice::<Typed>(body).ok();
         let name = typed.and_then(|typed| typed.name.or_else(|| typed.signing_request?.name));
-        let Some(kind) = name.as_deref().and_then(SigningType::by_name) else {
-            return Self::Votes;
-        };
+        let known = name.as_deref().and_then(SigningType::by_name);
+        let is_duty = known.is_some_and(SigningType::is_duty);
 
-        match kind.priority() {
-            Priority::Blocks | Priority::Proposals => Self::Proposals,
-            Priority::Attestations => Self::Votes,
-            Priority::Others if kind.is_duty() => Self::OtherDuties,
-            Priority::Others => Self::Rest,
+        let class = match known.map(SigningType::priority) {
+            Some(Priority::Blocks | Priority::Proposals) => Class::Proposals,
+            Some(Priority::Attestations) | None => Class::Votes,
+            Some(Priority::Others) if is_duty => Class::OtherDuties,
+            Some(Priority::Others) => Class::Rest,
+        };
+        let work = match known {
+            Some(it) if it != SigningType::Attestation && it.priority() != Priority::Blocks => {
+                Work::Unrecorded
+            }
+            _ => Work::Recorded,
+        };
+        Self {
+            class,
+            work,
+            is_duty,
         }
     }
+}
+
+impl Class {
+    const ALL: [Self; 4] = [Self::Proposals, Self::Votes, Self::OtherDuties, Self::Rest];
 
     /// Whether a request is due within its slot, so that its deadline includes the time in the queue.
     /// The other classes come in bulk, and are still of use after a long wait.
     pub(crate) const fn is_urgent(self) -> bool {
         matches!(self, Self::Proposals | Self::Votes)
+    }
+
+    pub(crate) const fn lane(self) -> Lane {
+        match self {
+            Self::Proposals => Lane::Express,
+            Self::Votes => Lane::Votes,
+            Self::OtherDuties | Self::Rest => Lane::Bulk,
+        }
     }
 
     /// How many requests may be at the nodes.
@@ -104,12 +131,7 @@ pub(crate) struct Place<'q> {
 impl Queues {
     /// `capacity` is the number of requests of all classes, at the nodes or waiting.
     pub(crate) fn new(capacity: usize, stop: CancellationToken) -> Self {
-        let queue = |places| {
-            (
-                Semaphore::new(places),
-                RetryBudget::new(places / PLACES_PER_RETRY),
-            )
-        };
+        let queue = |places| (Semaphore::new(places), RetryBudget::new(RETRIES_HELD));
         Self {
             by_class: Class::ALL.map(Class::places).map(queue),
             admitted: AtomicUsize::new(0),
@@ -179,8 +201,20 @@ mod tests {
             (r#"{"type": "OF_A_LATER_FORK"}"#, Class::Votes),
             ("", Class::Votes),
         ] {
-            assert_eq!(Class::of(body.as_bytes()), class, "{body}");
+            assert_eq!(Kind::of(body.as_bytes()).class, class, "{body}");
         }
+    }
+
+    #[test]
+    fn only_blocks_and_attestations_are_judged_as_needing_the_log() {
+        let is_recorded = |it: &&SigningType| {
+            let body = format!(r#"{{"type": "{}"}}"#, it.name());
+            Kind::of(body.as_bytes()).work == Work::Recorded
+        };
+        let recorded = SigningType::ALL.iter().filter(is_recorded);
+        let mut names = Vec::from_iter(recorded.map(|it| it.name()));
+        names.sort_unstable();
+        assert_eq!(names, ["ATTESTATION", "BLOCK", "BLOCK_V2"]);
     }
 
     #[test]

@@ -10,6 +10,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
+/// How many retries a budget holds. More would be all that some clients have in flight, and none are
+/// needed: one that succeeds releases the rest.
+pub(crate) const RETRIES_HELD: usize = 2;
+
 /// What a retry costs. An answer earns 1.
 const RETRY_COST: u32 = 10;
 
@@ -88,8 +92,16 @@ impl RetryBudget {
 
     async fn exemption(&self) {
         let mut next_at = self.next_exemption_at.lock().await;
-        if *next_at > Instant::now() {
-            sleep_until(*next_at).await;
+        // While late answers come, they earn the retries.
+        let due = || {
+            self.slow_until
+                .lock()
+                .values()
+                .copied()
+                .fold(*next_at, Instant::max)
+        };
+        while due() > Instant::now() {
+            sleep_until(due()).await;
         }
         *next_at = Instant::now() + EXEMPTION_INTERVAL;
     }
@@ -139,7 +151,7 @@ mod tests {
         let budget = RetryBudget::new(8);
         let answers = |count| (0..count).for_each(|_| budget.record_answer(0, Some(SECOND)));
         answers(1_000);
-        assert_eq!(retries_after(&budget, || ()), 8 + 1, "one is exempt");
+        assert_eq!(retries_after(&budget, || ()), 8, "none is exempt");
         assert_eq!(retries_after(&budget, || answers(30)), 3);
 
         let elsewhere = || (0..20).for_each(|_| budget.record_successful_retry(1, 0));

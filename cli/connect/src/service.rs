@@ -9,13 +9,17 @@
 //! Only method, path, body and a few headers pass in either direction.
 
 use super::dispatch::{CurrentDispatcher, Request};
+use super::handover::Handover;
 use super::keymanager::{self, KeyManager, KeyManagerError};
-use super::queue::{Admitted, Class, Queues};
+use super::limits::Limits;
+use super::queue::{Admitted, Kind, Queues};
+use super::ranking::Work;
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{
-    CAN_WAIT_HEADER, HAS_WAITED_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body, error_response,
+    CAN_WAIT_HEADER, HAS_WAITED_HEADER, OWN_SETTING_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body,
+    error_response,
 };
 use consigner_net::{
     BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response,
@@ -31,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 /// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 24 << 20;
@@ -44,9 +49,6 @@ const KEY_BODY_TIME: Duration = Duration::from_secs(60);
 /// Concurrent calls of the key manager API. Their bodies take at most half of the memory budget,
 /// leaving the rest to duties.
 const KEY_CALLS_MAX: usize = 4;
-
-/// Memory budget shared by all request bodies: enough for many small ones and a few blocks.
-const BODIES_BYTES_MAX: usize = 256 << 20;
 
 /// The request headers that are forwarded. `Authorization` is left out because the sidecar has its
 /// own credential. `User-Agent` is left out because a follower uses it to decide whether to
@@ -72,6 +74,7 @@ struct Shared {
     hosts: Option<HostAllowlist>,
     deadline: Duration,
     queues: Queues,
+    handover: Handover,
     body_bytes: Budget,
     log_throttle: LogThrottle,
 }
@@ -97,7 +100,8 @@ enum Denied {
 /// request.
 pub(super) fn new(
     dispatcher: CurrentDispatcher,
-    queues: Queues,
+    limits: &Limits,
+    (handover, stop): (Handover, CancellationToken),
     signing: bool,
     key_manager: Option<Arc<KeyManager>>,
     hosts: Option<HostAllowlist>,
@@ -113,8 +117,9 @@ pub(super) fn new(
         key_calls: Semaphore::new(KEY_CALLS_MAX),
         hosts,
         deadline,
-        queues,
-        body_bytes: Budget::new(BODIES_BYTES_MAX),
+        queues: Queues::new(limits.listener.connections_max, stop),
+        handover,
+        body_bytes: Budget::new(limits.body_bytes),
         log_throttle: LogThrottle::default(),
     });
 
@@ -126,7 +131,8 @@ pub(super) fn new(
 
 impl Shared {
     async fn answer(&self, request: http::Request<Incoming>) -> http::Response<Full<Bytes>> {
-        match self.forward(request).await {
+        let _in_flight = self.handover.begin_request();
+        let mut response = match self.forward(request).await {
             Ok(response) => {
                 telemetry::count_response(response.status);
                 client_response(response)
@@ -136,7 +142,14 @@ impl Shared {
                 self.log_denied(&denied);
                 denied.response()
             }
+        };
+
+        if self.handover.closing.is_cancelled() {
+            response
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        response
     }
 
     async fn forward(&self, request: http::Request<Incoming>) -> Result<Response, Denied> {
@@ -153,19 +166,31 @@ impl Shared {
             .body_reader(BODY_BYTES_MAX, deadline, false)
             .read(body)
             .await?;
-        let admitted = self
-            .queues
-            .admit(Class::of(&body))
-            .ok_or(Denied::Overloaded)?;
-        let mut request = Request {
+        let kind = Kind::of(&body);
+        let request = Request {
             headers: forwarded_headers(&head.headers),
             allowed,
             body: body.bytes(),
         };
 
+        let mut duty = telemetry::OpenDuty(kind.is_duty);
+        let response = self.ask_in_turn(request, kind, started).await?;
+        duty.0 &=
+            response.status.is_server_error() || response.headers.contains_key(OWN_SETTING_HEADER);
+        Ok(response)
+    }
+
+    /// Asks the nodes, and once more if the request has to wait for the preferred client.
+    async fn ask_in_turn(
+        &self,
+        mut request: Request,
+        kind: Kind,
+        started: Instant,
+    ) -> Result<Response, Denied> {
+        let admitted = self.queues.admit(kind.class).ok_or(Denied::Overloaded)?;
         let can_wait = (CAN_WAIT_HEADER, HeaderValue::from_static("1"));
         request.headers.push(can_wait);
-        let response = self.ask(&request, &admitted, started).await?;
+        let response = self.ask(&request, kind.work, &admitted, started).await?;
         let Some(wait) = wait_for_preferred_client(&response) else {
             return Ok(response);
         };
@@ -176,13 +201,15 @@ impl Shared {
             .headers
             .push((HAS_WAITED_HEADER, HeaderValue::from_static("1")));
         tokio::time::sleep(wait).await;
-        self.ask(&request, &admitted, Instant::now()).await
+        self.ask(&request, kind.work, &admitted, Instant::now())
+            .await
     }
 
     /// Waits for a place, and asks the nodes.
     async fn ask(
         &self,
         request: &Request,
+        work: Work,
         admitted: &Admitted<'_>,
         started: Instant,
     ) -> Result<Response, Denied> {
@@ -206,7 +233,9 @@ impl Shared {
         };
 
         let dispatcher = self.dispatcher.borrow().clone();
-        let result = dispatcher.ask(request, place.as_ref(), deadline).await;
+        let result = dispatcher
+            .ask(request, work, place.as_ref(), deadline)
+            .await;
         telemetry::record_duration(started.elapsed());
         result.map_err(|reasons| Denied::NoAnswer {
             deadline: self.deadline,

@@ -1,12 +1,15 @@
 //! The sidecar's metrics. Label values are bounded: fixed words and the configured nodes.
 
+use super::dispatch::Dispatcher;
 use super::nodes::Nodes;
+use super::ranking::Work;
 use http::StatusCode;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
 const REQUESTS: &str = "consigner_connect_requests_total";
 const DURATION: &str = "consigner_connect_request_duration_seconds";
+const DUTIES_FAILED: &str = "consigner_connect_duties_failed_total";
 const TRIES: &str = "consigner_connect_tries_total";
 const HEDGES: &str = "consigner_connect_hedges_total";
 const NODE_UP: &str = "consigner_connect_node_up";
@@ -17,6 +20,12 @@ const RELOADS: &str = "consigner_connect_reloads_total";
 /// Registers the help texts; call once, after the recorder is installed.
 pub(super) fn describe() {
     describe_counter!(REQUESTS, "Client requests by outcome");
+    describe_counter!(
+        DUTIES_FAILED,
+        "Duties that got neither a signature nor the cluster's verdict"
+    );
+    // Otherwise the first failures would be no increase.
+    counter!(DUTIES_FAILED).increment(0);
     describe_histogram!(
         DURATION,
         "Time from receiving the request headers to the response, for forwarded requests"
@@ -30,7 +39,10 @@ pub(super) fn describe() {
         "Extra attempts started while an earlier one was still unanswered, by outcome (begun, won)"
     );
     describe_gauge!(NODE_UP, "1 while the node answers, by node");
-    describe_gauge!(NODE_CURRENT, "1 for the node that is asked first, by node");
+    describe_gauge!(
+        NODE_CURRENT,
+        "1 for the node that is asked first for blocks and attestations, by node"
+    );
     describe_gauge!(
         NODE_FOREIGN,
         "1 for a node that receives no requests because it reports belonging to another cluster, \
@@ -54,12 +66,23 @@ pub(super) fn count_request(outcome: &'static str) {
     counter!(REQUESTS, "outcome" => outcome).increment(1);
 }
 
+/// Counts a duty as failed when it is dropped, also because the client has given up, unless it is settled.
+pub(super) struct OpenDuty(pub(super) bool);
+
+impl Drop for OpenDuty {
+    fn drop(&mut self) {
+        if self.0 {
+            counter!(DUTIES_FAILED).increment(1);
+        }
+    }
+}
+
 /// The duration of a forwarded request.
 pub(super) fn record_duration(elapsed: Duration) {
     histogram!(DURATION).record(elapsed.as_secs_f64());
 }
 
-/// An attempt ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because
+/// An attempt ended: `answered`, `redirected`, `refused`, `unavailable`, `failed`, or `dropped` because
 /// another one won.
 pub(super) fn count_attempt(outcome: &'static str) {
     counter!(TRIES, "outcome" => outcome).increment(1);
@@ -76,12 +99,12 @@ pub(super) fn count_reload(ok: bool) {
 }
 
 /// Sets the gauges; call before each scrape.
-pub(super) fn update_gauges(nodes: &Nodes) {
+pub(super) fn update_gauges(dispatcher: &Dispatcher) {
+    let (nodes, first) = (&dispatcher.nodes, dispatcher.order(Work::Recorded)[0]);
     for node in 0..nodes.len() {
         let flag = |on: bool| f64::from(u8::from(on));
         gauge!(NODE_UP, "node" => nodes.host_and_port(node)).set(flag(!nodes.is_down(node)));
-        gauge!(NODE_CURRENT, "node" => nodes.host_and_port(node))
-            .set(flag(nodes.preferred() == node));
+        gauge!(NODE_CURRENT, "node" => nodes.host_and_port(node)).set(flag(first == node));
         gauge!(NODE_FOREIGN, "node" => nodes.host_and_port(node))
             .set(flag(nodes.pin().is_foreign(node)));
     }

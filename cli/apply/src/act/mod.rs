@@ -203,7 +203,7 @@ impl Actor<'_> {
     async fn start_sidecar(&self, sidecar: &Service, is_running: bool) -> Result<()> {
         self.task(sidecar, &["enable"]).await?;
         if let Some(clock) = self.tools.clock.filter(|_| is_running) {
-            // The restart closes its port, so it must not meet a duty.
+            // A sidecar of 0.4.0 closes its port, so the restart must not meet a duty.
             sleep(until_lull(clock, time::now_ms())).await;
         }
         self.task(sidecar, &["restart"]).await?;

@@ -9,6 +9,15 @@ const DEADLINE: u64 = 2_800;
 struct Case {
     plan: Plan,
     start: Instant,
+    /// The present connection of each node.
+    routes: Vec<Route>,
+}
+
+const fn route(node: usize) -> Route {
+    Route {
+        node,
+        connection: 0,
+    }
 }
 
 impl Case {
@@ -18,9 +27,11 @@ impl Case {
             Duration::from_millis(TRY),
             start + Duration::from_millis(DEADLINE),
         );
+        let routes = Vec::from_iter((0..nodes).map(route));
         Self {
-            plan: Plan::new((0..nodes).collect(), retry, try_timeout, start, deadline),
+            plan: Plan::new(routes.clone(), retry, try_timeout, start, deadline),
             start,
+            routes,
         }
     }
 
@@ -33,9 +44,12 @@ impl Case {
         let step = self.plan.next(now);
         assert!(matches!(step, NextStep::Try { .. }), "{step:?} at {ms} ms");
 
-        let attempt = self.plan.begin(self.plan.order.clone(), now);
+        let attempt = self.plan.begin(self.routes.clone(), now);
+        if let Some(present) = self.routes.get_mut(attempt.route.node) {
+            *present = attempt.route;
+        }
         assert_eq!(
-            (attempt.node, attempt.is_hedge),
+            (attempt.route.node, attempt.is_hedge),
             (node, hedge),
             "at {ms} ms"
         );
@@ -47,14 +61,27 @@ impl Case {
         assert_eq!(self.plan.next(now), NextStep::Wait(until), "at {ms} ms");
     }
 
+    /// The route of the last attempt at this node.
+    fn route(&self, node: usize) -> Route {
+        self.routes
+            .get(node)
+            .copied()
+            .unwrap_or_else(|| route(node))
+    }
+
+    fn refuses(&mut self, ms: u64, node: usize) {
+        self.plan.record_refusal(self.route(node), self.at(ms));
+    }
+
     fn fails(&mut self, ms: u64, node: usize) {
         let now = self.at(ms);
-        self.plan.record_failure(node, now);
+        self.plan.record_failure(self.route(node), now);
     }
 
     fn redirects(&mut self, ms: u64, node: usize, to: usize) -> bool {
         let now = self.at(ms);
-        self.plan.record_redirect(node, to, now)
+        self.plan
+            .record_redirect(self.route(node), self.route(to), now)
     }
 }
 
@@ -75,10 +102,6 @@ fn silence_hedges_to_another_node_and_never_to_the_silent_one() {
     let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
-    assert_eq!(
-        case.plan.overdue_nodes(case.at(TRY)).collect::<Vec<_>>(),
-        [0]
-    );
     case.fails(TRY + 10, 1);
     case.tries(TRY + 10, 2, true);
     case.fails(TRY + 20, 2);
@@ -93,19 +116,20 @@ fn silence_hedges_to_another_node_and_never_to_the_silent_one() {
 }
 
 #[test]
-fn when_everybody_is_silent_the_deadline_decides() {
-    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
-    case.tries(0, 0, false);
-    case.tries(TRY, 1, true);
-    case.tries(2 * TRY, 2, true);
-    case.waits(3 * TRY, DEADLINE);
-    assert_eq!(case.plan.next(case.at(DEADLINE)), NextStep::GiveUp);
-    assert_eq!(case.plan.running_nodes().collect::<Vec<_>>(), [0, 1, 2]);
+fn after_three_silent_nodes_the_first_gets_a_new_connection() {
+    for nodes in [3, 7] {
+        let mut case = Case::new(nodes, RetryPolicy::UntilDeadline);
+        for (number, node, connection) in [(0, 0, 0), (1, 1, 0), (2, 2, 0), (3, 0, 1), (4, 0, 2)] {
+            let attempt = case.tries(number * TRY, node, number > 0);
+            assert_eq!(attempt.route.connection, connection);
+        }
+        assert_eq!(case.plan.next(case.at(DEADLINE)), NextStep::GiveUp);
+    }
 }
 
 #[test]
 fn many_nodes_are_not_all_asked_at_one_time() {
-    let mut case = Case::new(7, RetryPolicy::UntilDeadline);
+    let mut case = Case::new(7, RetryPolicy::OneRound);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
     case.tries(2 * TRY, 2, true);
@@ -113,6 +137,34 @@ fn many_nodes_are_not_all_asked_at_one_time() {
 
     case.fails(3 * TRY + 1, 1);
     case.tries(3 * TRY + 1, 3, true);
+}
+
+#[test]
+fn a_node_that_refuses_by_its_own_settings_is_asked_once_and_costs_no_budget() {
+    let mut case = Case::new(3, RetryPolicy::UntilDeadline);
+    for node in [0, 1] {
+        assert!(!case.tries(0, node, false).is_retry);
+        case.refuses(0, node);
+    }
+    assert!(!case.tries(0, 2, false).is_retry);
+    case.fails(0, 2);
+    case.waits(0, 50);
+    assert_eq!(case.tries(50, 2, false).route, route(2), "no handshake");
+    case.refuses(50, 2);
+    assert_eq!(case.plan.next(case.at(50)), NextStep::GiveUp);
+}
+
+#[test]
+fn a_balancer_gets_three_connections_to_find_a_node_that_does_not_refuse() {
+    let mut case = Case::new(1, RetryPolicy::UntilDeadline);
+    for (connection, at, next_at) in [(0, 0, 50), (1, 50, 150)] {
+        assert_eq!(case.tries(at, 0, false).route.connection, connection);
+        case.refuses(at, 0);
+        case.waits(at, next_at);
+    }
+    case.tries(150, 0, false);
+    case.refuses(150, 0);
+    assert_eq!(case.plan.next(case.at(150)), NextStep::GiveUp);
 }
 
 #[test]
@@ -185,8 +237,14 @@ fn rounds_go_on_with_growing_pauses_until_the_deadline() {
     loop {
         match case.plan.next(now) {
             NextStep::Try { .. } => {
-                let node = case.plan.begin(vec![0], now).node;
-                case.plan.record_failure(node, now);
+                let attempt = case.plan.begin(case.routes.clone(), now);
+                assert_eq!(
+                    attempt.route.connection,
+                    pauses.len() as u64,
+                    "it may be a balancer"
+                );
+                case.routes = vec![attempt.route];
+                case.plan.record_failure(attempt.route, now);
             }
             NextStep::Wait(until) => {
                 pauses.push((until - now).as_millis());
@@ -216,11 +274,11 @@ fn the_only_node_gets_a_second_connection_when_silent() {
 fn the_only_node_is_tried_on_new_connections_until_the_deadline() {
     let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     case.plan.deadline = case.at(20 * TRY);
-    assert!(!case.tries(0, 0, false).needs_new_connection);
+    assert_eq!(case.tries(0, 0, false).route.connection, 0);
 
     for (number, ends) in (1..).zip([20, 20, 7, 8, 9, 10]) {
         let attempt = case.tries(number * TRY, 0, true);
-        assert!(attempt.needs_new_connection);
+        assert_eq!(attempt.route.connection, number);
         assert_eq!(attempt.deadline, case.at(ends * TRY));
     }
 }
@@ -229,7 +287,7 @@ fn the_only_node_is_tried_on_new_connections_until_the_deadline() {
 fn only_an_attempt_that_adds_load_needs_the_budget() {
     let mut case = Case::new(5, RetryPolicy::UntilDeadline);
     assert!(!case.tries(0, 0, false).is_retry);
-    case.plan.record_miss(0, case.at(0));
+    case.plan.record_miss(case.route(0), case.at(0));
     assert!(!case.tries(0, 1, false).is_retry);
     assert!(case.redirects(0, 1, 2));
     assert!(!case.tries(0, 2, false).is_retry);
@@ -247,7 +305,16 @@ fn only_an_attempt_that_adds_load_needs_the_budget() {
 fn a_retry_goes_where_others_have_succeeded_meanwhile() {
     let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
-    assert_eq!(case.plan.begin(vec![2, 0, 1], case.at(2 * TRY)).node, 2);
+    case.routes.rotate_right(1);
+    assert_eq!(
+        case.plan.begin(case.routes.clone(), case.at(2 * TRY)).route,
+        route(2)
+    );
+
+    // Also if another request has replaced the connection on which this one waits.
+    case.routes.rotate_left(1);
+    case.routes[0].connection = 1;
+    assert_eq!(case.tries(3 * TRY, 0, true).route.connection, 1);
 }
 
 #[test]
@@ -260,7 +327,7 @@ fn connections_that_keep_failing_need_the_budget_too() {
         (350, 750, true),
     ] {
         assert_eq!(case.tries(at, 0, false).is_retry, is_retry);
-        case.plan.record_miss(0, case.at(at));
+        case.plan.record_miss(case.route(0), case.at(at));
         case.waits(at, next_at);
     }
 }

@@ -4,11 +4,11 @@ use super::pki::Pki;
 use crate::{ConnectOptions, Listen, Sidecar};
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_net::wire::{CAN_WAIT_HEADER, INSTANCE_HEADER, WAIT_MS_HEADER};
+use consigner_net::wire::{CAN_WAIT_HEADER, INSTANCE_HEADER, OWN_SETTING_HEADER, WAIT_MS_HEADER};
 use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, Response};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
 use consigner_testkit::process::raise_open_file_limit;
-use consigner_testkit::wait::ignore_stalls;
+use consigner_testkit::wait::{ignore_stalls, until};
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -31,6 +31,10 @@ pub const SIGN: &str = "/api/v1/eth2/sign/0xab";
 #[derive(Debug, Clone)]
 pub enum Manner {
     Answer(u16, &'static str, &'static str),
+    /// Answers with this status, and says that its own settings are the reason.
+    RefusesAlone(u16),
+    /// Signs after this time.
+    Late(Duration),
     /// Redirects to the same path below this base URL.
     Redirect(String),
     /// Redirects to exactly this URL.
@@ -58,6 +62,9 @@ pub const NOT_NOW: Manner = Manner::Answer(503, "application/json", r#"{"error":
 pub struct Seen {
     pub method: Method,
     pub path: String,
+    pub authority: Option<String>,
+    /// The sidecar's end of the connection.
+    pub from: SocketAddr,
     pub headers: HeaderMap,
     pub body: Bytes,
     /// The common name of the caller's certificate.
@@ -73,6 +80,8 @@ pub struct FakeNode {
     /// The instance that its responses name.
     instance: Arc<Mutex<Option<&'static str>>>,
     leads: Arc<AtomicBool>,
+    /// How long it takes any request to arrive.
+    distance: Arc<Mutex<Duration>>,
     /// Connections that were used.
     known: Arc<Mutex<BTreeSet<SocketAddr>>>,
     stop: CancellationToken,
@@ -98,6 +107,7 @@ impl FakeNode {
             arrived: Arc::default(),
             instance: Arc::default(),
             leads: Arc::default(),
+            distance: Arc::default(),
             known: Arc::default(),
             stop: CancellationToken::new(),
         };
@@ -122,6 +132,18 @@ impl FakeNode {
     async fn answer(&self, request: Request<Incoming>) -> http::Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
         let path = head.uri.path_and_query().unwrap().to_string();
+        let peer = head.extensions.get::<Peer>().unwrap();
+        let from = peer.addr;
+        let manner = self.manner.lock().unwrap().clone();
+        let is_known = self.known.lock().unwrap().contains(&from);
+        if !matches!(manner, Manner::FrozenBehind) {
+            self.known.lock().unwrap().insert(from);
+        }
+
+        let distance = *self.distance.lock().unwrap();
+        if !distance.is_zero() {
+            tokio::time::sleep(distance).await;
+        }
         match path.as_str() {
             "/upcheck" | "/ready" => return response(200, "text/plain", "OK"),
             "/leader" => {
@@ -135,8 +157,6 @@ impl FakeNode {
             _ => {}
         }
 
-        let peer = head.extensions.get::<Peer>().unwrap();
-        let from = peer.addr;
         let caller = peer
             .certificate
             .as_ref()
@@ -146,17 +166,13 @@ impl FakeNode {
         self.seen.lock().unwrap().push(Seen {
             method: head.method,
             path: path.clone(),
+            authority: head.uri.authority().map(ToString::to_string),
+            from,
             headers: head.headers,
             body,
             caller,
         });
         self.arrived.notify_one();
-
-        let manner = self.manner.lock().unwrap().clone();
-        let is_known = self.known.lock().unwrap().contains(&from);
-        if !matches!(manner, Manner::FrozenBehind) {
-            self.known.lock().unwrap().insert(from);
-        }
 
         let location = match manner {
             Manner::FrozenBehind if is_known => std::future::pending().await,
@@ -172,6 +188,16 @@ impl FakeNode {
                 return response(200, "application/json", r#"{"signature":"0x01"}"#);
             }
             Manner::Answer(status, kind, body) => return response(status, kind, body),
+            Manner::RefusesAlone(status) => {
+                let mut response = response(status, "text/plain", "not here");
+                let setting = HeaderValue::from_static("api.clients");
+                response.headers_mut().insert(OWN_SETTING_HEADER, setting);
+                return response;
+            }
+            Manner::Late(delay) => {
+                tokio::time::sleep(delay).await;
+                return response(200, "application/json", r#"{"signature":"0x01"}"#);
+            }
             Manner::Frozen => std::future::pending().await,
             Manner::Dies => {
                 self.stop.cancel();
@@ -205,6 +231,11 @@ impl FakeNode {
         *self.instance.lock().unwrap() = Some(instance);
     }
 
+    /// Cuts all connections, and listens no more.
+    pub fn die(&self) {
+        self.stop.cancel();
+    }
+
     pub fn lead(&self) {
         self.leads.store(true, Ordering::Relaxed);
     }
@@ -217,9 +248,15 @@ impl FakeNode {
         self.seen.lock().unwrap().len()
     }
 
-    /// The connections on which requests below `/api` have come.
-    pub fn connections(&self) -> usize {
-        self.known.lock().unwrap().len()
+    pub fn move_away(&self, distance: Duration) {
+        *self.distance.lock().unwrap() = distance;
+    }
+
+    /// Waits for a sidecar's connection of each lane, and returns them.
+    pub async fn until_connected(&self) -> BTreeSet<SocketAddr> {
+        let known = || self.known.lock().unwrap().clone();
+        until("three connections", async || known().len() >= 3).await;
+        known()
     }
 
     /// Waits for a request below `/api`.
@@ -279,6 +316,9 @@ impl World {
             tls: self.tls(),
             deadline: Duration::from_secs(50),
             try_timeout: Duration::from_secs(30),
+            // Only the order of the list decides, until a node has failed.
+            tie_margin: Duration::from_secs(10),
+            memory_limit: None,
             follow_any: false,
         }
     }
@@ -297,6 +337,7 @@ impl World {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
         let options = ConnectOptions {
             try_timeout: Duration::from_secs(1),
+            tie_margin: Duration::from_secs(1),
             ..self.options(&urls)
         };
         Sidecar::start(options).await.unwrap()

@@ -192,8 +192,7 @@ async fn a_burst_gets_past_a_frozen_node() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let healthy = FakeNode::start(&world, SIGNED).await;
-    // A node that needs longer than a try is rightly asked again, and a busy machine needs over a
-    // second for this many handshakes.
+    // A node that needs longer than a try is rightly asked again.
     let options = ConnectOptions {
         try_timeout: Duration::from_secs(6),
         ..world.options(&[&frozen.url, &healthy.url])
@@ -209,7 +208,7 @@ async fn a_burst_gets_past_a_frozen_node() {
     assert!(frozen.count() > 0);
 }
 
-/// After a burst, every idle connection leads to the frozen machine; only a new one works.
+/// Every open connection leads to the frozen machine; only a new one works.
 #[tokio::test]
 async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
     let world = World::new();

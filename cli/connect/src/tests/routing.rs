@@ -3,7 +3,7 @@
 use super::harness::{
     FakeNode, Manner, NOT_NOW, PATIENCE, SIGN, SIGNED, World, error_of, is_signed,
 };
-use crate::Sidecar;
+use crate::{ConnectOptions, Sidecar};
 use consigner_net::wire::HAS_WAITED_HEADER;
 use consigner_testkit::ports::reserve_port;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
@@ -63,7 +63,7 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
     };
     assert_eq!(text("accept").as_deref(), Some("application/json"));
     assert_eq!(text("content-type").as_deref(), Some("application/json"));
-    assert_eq!(text("host").as_deref(), node.url.strip_prefix("https://"));
+    assert_eq!(seen.authority.as_deref(), node.url.strip_prefix("https://"));
     assert!(
         text("user-agent")
             .unwrap()
@@ -104,6 +104,57 @@ async fn verdicts_pass_unchanged_and_are_asked_for_once() {
         );
         assert_eq!(answer.headers[CONTENT_TYPE], "text/weird");
         assert_eq!((first.count(), second.count()), (round + 1, 0), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_by_one_nodes_own_settings_is_tried_at_the_others_but_no_412() {
+    let world = World::new();
+    for (status, second, expected, asked) in [
+        (403, SIGNED, 200, 1),
+        (429, SIGNED, 200, 1),
+        (403, Manner::RefusesAlone(403), 403, 1),
+        (412, SIGNED, 412, 0),
+    ] {
+        let first = FakeNode::start(&world, Manner::RefusesAlone(status)).await;
+        let second = FakeNode::start(&world, second).await;
+        let sidecar = world.sidecar(&[&first, &second]).await;
+
+        assert_eq!(world.sign(&sidecar).await.status, expected);
+        assert_eq!((first.count(), second.count()), (1, asked), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn the_near_node_is_asked_before_the_far_leader() {
+    let world = World::new();
+    let far = FakeNode::start(&world, SIGNED).await;
+    let near = FakeNode::start(&world, SIGNED).await;
+    far.lead();
+    far.move_away(Duration::from_millis(800));
+    let options = ConnectOptions {
+        tie_margin: Duration::from_millis(5),
+        ..world.options(&[&far.url, &near.url])
+    };
+    let sidecar = Sidecar::start(options).await.unwrap();
+
+    assert!(is_signed(&world.sign(&sidecar).await));
+    assert_eq!((far.count(), near.count()), (0, 1));
+}
+
+#[tokio::test]
+async fn a_probe_does_not_bring_back_a_leader_that_has_failed_a_duty() {
+    let world = World::new();
+    let leader = FakeNode::start(&world, NOT_NOW).await;
+    let follower = FakeNode::start(&world, SIGNED).await;
+    leader.lead();
+    let sidecar = world.sidecar(&[&leader, &follower]).await;
+
+    for round in 1..=3 {
+        assert!(is_signed(&world.sign(&sidecar).await));
+        assert_eq!((leader.count(), follower.count()), (1, round));
+        let dispatcher = sidecar.dispatcher.borrow().clone();
+        crate::ping::probe_all(&dispatcher).await;
     }
 }
 
@@ -395,18 +446,17 @@ async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline()
 }
 
 #[tokio::test]
-async fn a_new_connection_is_tried_when_all_idle_ones_are_dead() {
+async fn a_new_connection_is_tried_when_all_open_ones_are_dead() {
     let world = World::new();
     for count in 1..=4 {
         let mut nodes = Vec::new();
         for _ in 0..count {
-            nodes.push(FakeNode::start(&world, NOT_NOW).await);
+            nodes.push(FakeNode::start(&world, SIGNED).await);
         }
         let sidecar = world.hedging_sidecar(&Vec::from_iter(&nodes)).await;
 
-        // A health check that every node fails leaves a used connection to each.
-        assert_eq!(world.get(&sidecar, "/healthcheck").await.status, 503);
         for node in &nodes {
+            node.until_connected().await;
             node.behave(Manner::FrozenBehind);
         }
         assert!(is_signed(&world.sign(&sidecar).await), "{count} nodes");

@@ -2,6 +2,7 @@
 
 use super::harness::{FakeNode, Manner, NOT_NOW, SIGN, SIGNED, World, is_signed};
 use crate::queue::Class;
+use crate::retry_budget::RETRIES_HELD;
 use crate::{ConnectOptions, Listen, Sidecar};
 use consigner_net::Response;
 use consigner_testkit::wait::until;
@@ -14,6 +15,12 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 const REGISTRATION: &str = "VALIDATOR_REGISTRATION";
+const KINDS: [(&str, Class); 4] = [
+    (REGISTRATION, Class::Rest),
+    ("AGGREGATION_SLOT", Class::OtherDuties),
+    ("ATTESTATION", Class::Votes),
+    ("BLOCK_V2", Class::Proposals),
+];
 
 fn storm(world: &World, sidecar: &Sidecar, kind: &str, count: usize) -> Vec<JoinHandle<Response>> {
     (0..count)
@@ -49,12 +56,7 @@ async fn each_class_passes_the_backlog_of_all_less_urgent_ones() {
 
     let mut requests = Vec::new();
     let mut at_node = 0;
-    for (kind, class) in [
-        (REGISTRATION, Class::Rest),
-        ("AGGREGATION_SLOT", Class::OtherDuties),
-        ("ATTESTATION", Class::Votes),
-        ("BLOCK_V2", Class::Proposals),
-    ] {
+    for (kind, class) in KINDS {
         requests.extend(storm(&world, &sidecar, kind, class.places() + 10));
         at_node += class.places();
         until_asked(&node, at_node).await;
@@ -88,11 +90,14 @@ async fn the_deadline_of_blocks_and_votes_counts_from_their_arrival() {
 }
 
 #[tokio::test]
-async fn a_node_is_not_marked_down_for_a_request_that_had_no_time_left() {
+async fn a_node_is_not_blamed_for_a_request_that_had_no_time_left() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let healthy = FakeNode::start(&world, SIGNED).await;
-    let options = world.impatient_options(&[&frozen.url, &healthy.url], Duration::from_secs(1));
+    let options = ConnectOptions {
+        tie_margin: Duration::from_millis(500),
+        ..world.impatient_options(&[&frozen.url, &healthy.url], Duration::from_secs(1))
+    };
     let sidecar = Sidecar::start(options).await.unwrap();
 
     // A late body uses up the time as the queue would.
@@ -150,50 +155,80 @@ async fn a_request_ends_when_its_client_gives_up() {
 }
 
 #[tokio::test]
-async fn a_warm_sidecar_makes_no_handshake_for_a_burst() {
+async fn neither_a_burst_nor_its_failover_makes_a_handshake() {
     let world = World::new();
-    let (node, gate) = gated_node(&world).await;
-    let sidecar = world.sidecar(&[&node]).await;
+    let (first, _never_open) = gated_node(&world).await;
+    let spare = FakeNode::start(&world, SIGNED).await;
+    let sidecar = world.sidecar(&[&first, &spare]).await;
+    let warm = [first.until_connected().await, spare.until_connected().await];
+
     let places = Class::Votes.places();
+    let burst = storm(&world, &sidecar, "ATTESTATION", places);
+    until_asked(&first, places).await;
+    first.die();
+    assert_eq!(count_signed(burst).await, places);
 
-    let mut connections = Vec::new();
-    for round in 1..=2 {
-        let burst = storm(&world, &sidecar, "ATTESTATION", places);
-        until_asked(&node, round * places).await;
-        gate.add_permits(places);
-        assert_eq!(count_signed(burst).await, places);
-        connections.push(node.connections());
+    for (node, warm) in [first, spare].iter().zip(warm) {
+        assert_eq!(node.count(), places);
+        assert!(node.seen().iter().all(|it| warm.contains(&it.from)));
     }
+}
 
-    // The sidecar's probes share the pool, and close a connection on which they time out.
-    assert!(connections[1] <= connections[0] + 4, "{connections:?}");
+async fn two_nodes(world: &World, manner: Manner, deadline: Duration) -> ([FakeNode; 2], Sidecar) {
+    let first = FakeNode::start(world, manner.clone()).await;
+    let second = FakeNode::start(world, manner).await;
+    let options = ConnectOptions {
+        try_timeout: Duration::from_millis(400),
+        tie_margin: Duration::from_millis(5),
+        deadline,
+        ..world.options(&[&first.url, &second.url])
+    };
+    ([first, second], Sidecar::start(options).await.unwrap())
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_slow_or_sheds_load_does_not_get_a_burst_twice() {
-    const BURST: usize = 200;
+async fn no_queue_sends_a_burst_twice_to_a_cluster_that_is_silent_or_sheds_load() {
     let world = World::new();
-    // A request that is exempt from the budget asks both nodes in each of ten rounds, if they refuse.
-    for (manner, retries_if_exempt) in [(Manner::Frozen, 2), (NOT_NOW, 20)] {
-        let first = FakeNode::start(&world, manner.clone()).await;
-        let second = FakeNode::start(&world, manner).await;
-        let options = ConnectOptions {
-            try_timeout: Duration::from_millis(400),
-            deadline: Duration::from_millis(2_800),
-            ..world.options(&[&first.url, &second.url])
-        };
-        let sidecar = Sidecar::start(options).await.unwrap();
-
+    let deadline = Duration::from_millis(2_800);
+    let check = async |kind, places: usize, manner, retries_if_exempt: usize| {
+        let (nodes, sidecar) = two_nodes(&world, manner, deadline).await;
         let began = Instant::now();
-        assert_eq!(
-            count_signed(storm(&world, &sidecar, "ATTESTATION", BURST)).await,
-            0
-        );
-        let asked = first.count() + second.count();
+        assert_eq!(count_signed(storm(&world, &sidecar, kind, places)).await, 0);
+
+        let asked: usize = nodes.iter().map(FakeNode::count).sum();
         let exempt = usize::try_from(began.elapsed().as_millis() / 400).unwrap() + 1;
-        let retries_max = Class::Votes.places() / 8 + exempt * retries_if_exempt;
-        assert!(asked <= BURST + retries_max, "{asked}");
+        assert!(
+            asked <= places + RETRIES_HELD + exempt * retries_if_exempt,
+            "{kind}: {asked}"
+        );
+    };
+
+    // An exempt request is sent again after each timeout that it has left, or to both nodes in ten rounds.
+    for (manner, retries_if_exempt) in [(Manner::Frozen, 3), (NOT_NOW, 20)] {
+        let queues = KINDS
+            .map(|(kind, class)| check(kind, class.places(), manner.clone(), retries_if_exempt));
+        futures::future::join_all(queues).await;
     }
+}
+
+#[tokio::test]
+async fn no_queue_adds_much_to_the_steady_load_of_a_slow_cluster() {
+    const IN_FLIGHT: usize = 24;
+    const ROUNDS: usize = 5;
+    let world = World::new();
+    let queues = KINDS.map(async |(kind, _)| {
+        let slow = Manner::Late(Duration::from_secs(1));
+        let (nodes, sidecar) = two_nodes(&world, slow, Duration::from_secs(50)).await;
+        for _ in 0..ROUNDS {
+            assert_eq!(
+                count_signed(storm(&world, &sidecar, kind, IN_FLIGHT)).await,
+                IN_FLIGHT
+            );
+        }
+        let asked: usize = nodes.iter().map(FakeNode::count).sum();
+        assert!(asked <= IN_FLIGHT * ROUNDS * 5 / 4, "{kind}: {asked}");
+    });
+    futures::future::join_all(queues).await;
 }
 
 /// One request in each interval would not get this many signed before the deadline.
@@ -206,7 +241,7 @@ async fn a_burst_is_signed_once_the_only_endpoint_recovers_although_the_budget_i
         let sidecar = world.hedging_sidecar(&[&node]).await;
 
         let burst = storm(&world, &sidecar, "ATTESTATION", places);
-        until_asked(&node, places + places / 8 + 2).await;
+        until_asked(&node, places + RETRIES_HELD + 2).await;
         node.behave(SIGNED);
         assert_eq!(count_signed(burst).await, places);
     }

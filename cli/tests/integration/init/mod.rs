@@ -24,6 +24,7 @@ mod revocation;
 mod runbooks;
 mod running;
 mod scripts;
+mod sidecar;
 mod site;
 mod stand_in;
 mod stand_in_runbooks;

@@ -44,7 +44,6 @@ pub struct Response {
 #[derive(Clone)]
 pub struct HttpsClient {
     pool: Arc<Pool>,
-    reuses_connections: bool,
     follow_redirects: bool,
     answer_bytes_max: usize,
 }
@@ -56,7 +55,6 @@ impl HttpsClient {
         let pool = Arc::new(Pool::new(tls, max_idle_per_host));
         Self {
             pool,
-            reuses_connections: true,
             follow_redirects: false,
             answer_bytes_max: RESPONSE_BYTES_MAX,
         }
@@ -76,7 +74,6 @@ impl HttpsClient {
     pub fn only_to(&self, server_name: &str) -> Self {
         Self {
             pool: Arc::new(self.pool.only_to(server_name)),
-            reuses_connections: true,
             follow_redirects: false,
             answer_bytes_max: self.answer_bytes_max,
         }
@@ -94,14 +91,6 @@ impl HttpsClient {
     #[must_use]
     pub fn follow_redirects(mut self, follow: bool) -> Self {
         self.follow_redirects = follow;
-        self
-    }
-
-    /// Whether a request may take an idle connection (default: yes). Its connection joins the pool
-    /// either way.
-    #[must_use]
-    pub fn reuse_connections(mut self, reuse: bool) -> Self {
-        self.reuses_connections = reuse;
         self
     }
 
@@ -209,12 +198,7 @@ impl HttpsClient {
         let mut request = build_request(method, target, headers, body)?;
 
         let (sender, response) = loop {
-            let idle = if self.reuses_connections {
-                self.pool.take_idle(target).await
-            } else {
-                None
-            };
-            let (mut sender, is_reused) = match idle {
+            let (mut sender, is_reused) = match self.pool.take_idle(target).await {
                 Some(idle) => (idle, true),
                 None => (self.pool.connect(target).await?, false),
             };

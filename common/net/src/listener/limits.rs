@@ -145,11 +145,14 @@ impl ListenerLimits {
 
     /// Limits for a listener whose one caller may open all of these connections at once.
     pub fn one_caller(connections_max: usize) -> Self {
+        let default = Self::default();
         Self {
             connections_max,
             waiting_max: connections_max,
             has_one_caller: true,
-            ..Self::default()
+            // Under load, it may get round to the last of them only after many seconds.
+            first_byte_timeout: default.idle_timeout,
+            ..default
         }
     }
 

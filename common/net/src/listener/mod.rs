@@ -30,6 +30,7 @@ pub use service::{Handler, HttpService};
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,6 +87,13 @@ pub struct HttpListener {
     shared: Shared,
     tunnel_acceptor: TunnelAcceptor,
     tunnels: mpsc::Receiver<Tunnelled>,
+    stop_accepting: CancellationToken,
+}
+
+impl AsFd for HttpListener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
 }
 
 /// Passes tunnelled connections to a listener.
@@ -114,6 +122,21 @@ impl TunnelAcceptor {
 impl HttpListener {
     /// Binds the socket; connections queue in the kernel until [`Self::serve`].
     pub async fn bind(config: ListenerOptions) -> Result<Self, BindError> {
+        Self::new(listen(config.addr), config)
+    }
+
+    /// Takes a socket that listens already. Call this inside the runtime.
+    pub fn on_socket(
+        socket: std::net::TcpListener,
+        config: ListenerOptions,
+    ) -> Result<Self, BindError> {
+        let socket = socket
+            .set_nonblocking(true)
+            .and_then(|()| TcpListener::from_std(socket));
+        Self::new(socket, config)
+    }
+
+    fn new(socket: io::Result<TcpListener>, config: ListenerOptions) -> Result<Self, BindError> {
         let ListenerOptions {
             name,
             addr,
@@ -126,7 +149,7 @@ impl HttpListener {
             source,
         };
 
-        let socket = listen(addr).map_err(bind_error)?;
+        let socket = socket.map_err(bind_error)?;
         let addr = socket.local_addr().map_err(bind_error)?;
 
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
@@ -136,7 +159,15 @@ impl HttpListener {
             shared: Shared::new(name, tls, limits),
             tunnel_acceptor: TunnelAcceptor(sender),
             tunnels,
+            stop_accepting: CancellationToken::new(),
         })
+    }
+
+    /// Closes the socket once this is cancelled, but serves the open connections until the shutdown.
+    #[must_use]
+    pub fn accept_until(mut self, stop_accepting: CancellationToken) -> Self {
+        self.stop_accepting = stop_accepting;
+        self
     }
 
     /// Accepts connections from these addresses only; others are closed before a byte is read.
@@ -185,10 +216,10 @@ impl HttpListener {
         service: impl Into<Handler>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, usize> {
-        Box::pin(self.accept_until(service.into(), shutdown))
+        Box::pin(self.serve_until(service.into(), shutdown))
     }
 
-    async fn accept_until(mut self, service: Handler, shutdown: CancellationToken) -> usize {
+    async fn serve_until(mut self, service: Handler, shutdown: CancellationToken) -> usize {
         self.shared.draining = shutdown;
         let shared = Arc::new(self.shared);
         let tasks = TaskTracker::new();
@@ -197,6 +228,7 @@ impl HttpListener {
             let accepted = tokio::select! {
                 biased;
                 () = shared.draining.cancelled() => break,
+                () = self.stop_accepting.cancelled() => break,
                 Some(tunnelled) = self.tunnels.recv() => {
                     tasks.spawn(serve_tunnel(shared.clone(), tunnelled, service.clone()));
                     continue;
@@ -233,6 +265,7 @@ impl HttpListener {
         }
 
         drop(self.socket);
+        shared.draining.cancelled().await;
         drain(&shared, &tasks).await
     }
 }

@@ -1,0 +1,73 @@
+//! What a node's response means for the request.
+
+use super::nodes::Server;
+use consigner_net::Response;
+use consigner_net::wire::OWN_SETTING_HEADER;
+use http::header::LOCATION;
+use http::{StatusCode, Uri};
+
+const BATCH_PATH: &str = "/api/v1/eth2/sign";
+
+/// The result of one attempt.
+pub(super) enum AttemptResult {
+    /// A response for the client.
+    Answered(Response),
+    /// A redirect to the leader.
+    Redirected(Server),
+    /// A refusal by this node's own settings, which others may not share.
+    Refused(Response),
+    /// 5xx: this node cannot serve the request now.
+    Unavailable(Response),
+    Failed(String),
+    /// The node belongs to another cluster: it was not asked, or its response is dropped.
+    Foreign,
+}
+
+/// A 4xx is the cluster's verdict and final, unless the node says that it is only its own. A 412 is final
+/// whatever the node says: its keyholder may know of a signature that the log has lost.
+pub(super) fn classify(response: Response, path: &str) -> AttemptResult {
+    let status = response.status;
+    // A 404 on the batch route is the exception: it only means that the node runs an earlier
+    // release without that route. Newer nodes report an unknown key inside the batch.
+    if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
+        return AttemptResult::Unavailable(response);
+    }
+
+    let is_own = response.headers.contains_key(OWN_SETTING_HEADER);
+    if is_own && status.is_client_error() && status != StatusCode::PRECONDITION_FAILED {
+        return AttemptResult::Refused(response);
+    }
+    if status.is_success() || status.is_client_error() {
+        return AttemptResult::Answered(response);
+    }
+
+    if matches!(
+        status,
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
+    ) {
+        return match redirect_target(&response, path) {
+            Some(leader) => AttemptResult::Redirected(leader),
+            None => AttemptResult::Failed(
+                "unexpected redirect: its target is not the same path on another node".to_owned(),
+            ),
+        };
+    }
+
+    if status.is_server_error() {
+        AttemptResult::Unavailable(response)
+    } else {
+        AttemptResult::Failed(format!("unexpected status {status}"))
+    }
+}
+
+/// The target of a redirect to the leader. Nodes always redirect to the same path, so any other
+/// redirect is ignored rather than followed with our client certificate.
+fn redirect_target(response: &Response, path: &str) -> Option<Server> {
+    let location = response.headers.get(LOCATION)?.to_str().ok()?;
+    let location: Uri = location.parse().ok()?;
+
+    let is_same_path = location
+        .path_and_query()
+        .is_some_and(|target| target.as_str() == path);
+    Server::of(&location).filter(|_| is_same_path)
+}

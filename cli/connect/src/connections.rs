@@ -1,0 +1,116 @@
+//! The HTTP/2 connections to the nodes: one to each for each [`Lane`].
+
+use super::nodes::Server;
+use bytes::Bytes;
+use consigner_base::error::{Context as _, Error};
+use consigner_net::tls::{ALPN_API, LoadedClient, TlsHandle};
+use consigner_net::{ChannelError, ClientTls, PeerChannel, Response};
+use http::{HeaderName, HeaderValue, Method};
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// A list of 100,000 keys fits several times.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// Beyond this many servers, those without a connection are forgotten.
+const SERVERS_MAX: usize = 64;
+
+/// What shares a connection. A block must not wait for the bytes of a burst, or for its lost packets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// Proposals, health checks and probes.
+    Express,
+    Votes,
+    Bulk,
+}
+
+/// The connections to all servers.
+pub(super) struct Connections {
+    tls: watch::Receiver<Arc<ClientConfig>>,
+    by_server: Mutex<HashMap<Server, [Option<Slot>; 3]>>,
+}
+
+struct Slot {
+    /// Rises with each connection that a request has asked for.
+    number: u64,
+    tls: Arc<ClientConfig>,
+    channel: PeerChannel,
+}
+
+impl Connections {
+    /// The returned handle watches the certificate files. After a reload, requests use new connections.
+    pub(super) fn new(files: ClientTls) -> Result<(Self, TlsHandle), Error> {
+        let paths = vec![files.cert.clone(), files.key.clone(), files.ca.clone()];
+        let (handle, tls) = TlsHandle::follow(paths, move || {
+            let loaded = LoadedClient::with_certificate(&files, ALPN_API)
+                .context("cannot use the client certificate")?;
+            Ok::<_, Error>((loaded.config.clone(), loaded.expiries))
+        })?;
+        let by_server = Mutex::default();
+        Ok((Self { tls, by_server }, handle))
+    }
+
+    /// The number of the present connection.
+    pub(super) fn number(&self, server: &Server, lane: Lane) -> u64 {
+        let by_server = self.by_server.lock();
+        let slot = by_server
+            .get(server)
+            .and_then(|it| it[lane as usize].as_ref());
+        slot.map_or(0, |it| it.number)
+    }
+
+    /// The connection with this number, or a later one. A new one replaces the present one for all
+    /// further requests, so a burst makes one handshake.
+    pub(super) fn get(
+        &self,
+        server: &Server,
+        lane: Lane,
+        number: u64,
+    ) -> Result<PeerChannel, ChannelError> {
+        let tls = self.tls.borrow().clone();
+        let mut by_server = self.by_server.lock();
+        let present = by_server
+            .get(server)
+            .and_then(|it| it[lane as usize].as_ref());
+        if let Some(slot) = present.filter(|it| it.number >= number && Arc::ptr_eq(&it.tls, &tls)) {
+            return Ok(slot.channel.clone());
+        }
+
+        let number = present.map_or(number, |it| it.number.max(number));
+        if by_server.len() > SERVERS_MAX {
+            by_server.retain(|_, slots| slots.iter().flatten().any(|it| it.channel.is_connected()));
+        }
+
+        let address = server.to_string();
+        let host = consigner_base::host::of(&address).to_owned();
+        let channel = PeerChannel::new(address, host, tls.clone())?;
+        by_server.entry(server.clone()).or_default()[lane as usize] = Some(Slot {
+            number,
+            tls,
+            channel: channel.clone(),
+        });
+        Ok(channel)
+    }
+}
+
+/// Sends a request, and reads the whole response. Dropping the future ends only this request.
+pub(super) async fn send(
+    channel: Result<PeerChannel, ChannelError>,
+    (method, path): (Method, &str),
+    headers: &[(HeaderName, HeaderValue)],
+    body: Bytes,
+    deadline: Duration,
+) -> Result<Response, ChannelError> {
+    let channel = channel?;
+    let sent = channel.send(method, path, headers, body, deadline, ANSWER_BYTES_MAX);
+    let (head, body) = sent.await?.0.into_parts();
+    Ok(Response {
+        status: head.status,
+        headers: head.headers,
+        body,
+    })
+}

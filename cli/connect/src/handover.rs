@@ -1,0 +1,86 @@
+//! Ends a run without losing a request, if the port stays open for the next run.
+
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+/// A client that has sent nothing for this long is between two bursts.
+const LULL: Duration = Duration::from_millis(100);
+
+/// The longest wait for the end of a burst or a backlog.
+const SERVE_ON_MAX: Duration = Duration::from_secs(5);
+
+/// The longest time that the open connections get afterwards. New ones wait meanwhile.
+const CLOSING_MAX: Duration = Duration::from_millis(500);
+
+/// Watches the requests of one listener.
+#[derive(Clone, Default)]
+pub(super) struct Handover {
+    in_flight: watch::Sender<usize>,
+    /// From then on the listener accepts nothing, and each response closes its connection.
+    pub(super) closing: CancellationToken,
+}
+
+/// A request; counted until it is dropped.
+pub(super) struct InFlight<'h>(&'h Handover);
+
+impl Handover {
+    pub(super) fn begin_request(&self) -> InFlight<'_> {
+        self.in_flight.send_modify(|count| *count += 1);
+        InFlight(self)
+    }
+
+    /// Returns when the idle connections may be closed. A client repeats no request that it has written to
+    /// one of those, or to one that was just accepted, so this waits for a lull twice.
+    pub(super) async fn prepare(&self) {
+        let _busy_client = timeout(SERVE_ON_MAX, self.lull()).await;
+        self.closing.cancel();
+        let _busy_client = timeout(CLOSING_MAX, self.lull()).await;
+    }
+
+    async fn lull(&self) {
+        let mut in_flight = self.in_flight.subscribe();
+        loop {
+            let _sender_outlives_us = in_flight.wait_for(|count| *count == 0).await.is_ok();
+            if timeout(LULL, in_flight.changed()).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.in_flight.send_modify(|count| *count -= 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_puts_off_the_end_but_a_client_that_never_rests_does_not() {
+        for (requests, expected) in [
+            (0, 2 * LULL),
+            (10, 7 * LULL),
+            (1_000, SERVE_ON_MAX + CLOSING_MAX),
+        ] {
+            let handover = Handover::default();
+            let began = Instant::now();
+            let client = async {
+                for _ in 0..requests {
+                    sleep(LULL / 2).await;
+                    drop(handover.begin_request());
+                }
+            };
+            let prepared = async {
+                handover.prepare().await;
+                began.elapsed()
+            };
+            assert_eq!(tokio::join!(client, prepared).1, expected);
+        }
+    }
+}

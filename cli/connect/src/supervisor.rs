@@ -1,0 +1,51 @@
+//! What systemd does for the sidecar: it holds the port between two runs, and ends a run that hangs.
+//!
+//! The sidecar binds its port itself, and leaves a copy of the socket in its unit's store of file
+//! descriptors. Unlike a socket unit, that follows `--listen`, and cannot start a sidecar that was stopped.
+
+use listenfd::ListenFd;
+use sd_notify::NotifyState::{FdName, FdStore, FdStoreRemove, Watchdog};
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::AsFd;
+
+const SOCKET_NAME: &str = "listen";
+
+/// How often the sidecar reports within the watchdog's time.
+const REPORTS_PER_TIMEOUT: u32 = 5;
+
+/// The socket that this process was started with, if that listens on `address`.
+pub(super) fn inherited_socket(address: SocketAddr) -> Option<TcpListener> {
+    let socket = ListenFd::from_env().take_tcp_listener(0).ok()??;
+    let other = socket.local_addr().ok()?;
+    if other == address {
+        return Some(socket);
+    }
+
+    tracing::info!(%other, "closing the socket from systemd, because --listen names another address");
+    if let Err(error) = sd_notify::notify(&[FdStoreRemove, FdName(SOCKET_NAME)]) {
+        tracing::warn!(%error, "cannot tell systemd to close it too");
+    }
+    None
+}
+
+/// Returns whether there is a supervisor to keep the socket.
+pub(super) fn store_socket(socket: &impl AsFd) -> bool {
+    let stored = sd_notify::notify_with_fds(&[FdStore, FdName(SOCKET_NAME)], &[socket.as_fd()]);
+    if let Err(error) = &stored {
+        tracing::warn!(%error, "systemd does not hold the port, so a restart will refuse requests");
+    }
+    stored.is_ok() && std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
+/// Shows the watchdog, if there is one, that tasks still run.
+pub(super) async fn report_to_watchdog() {
+    let Some(timeout) = sd_notify::watchdog_enabled() else {
+        return;
+    };
+    loop {
+        if let Err(error) = sd_notify::notify(&[Watchdog]) {
+            tracing::warn!(%error, "cannot report to systemd's watchdog");
+        }
+        tokio::time::sleep(timeout / REPORTS_PER_TIMEOUT).await;
+    }
+}
