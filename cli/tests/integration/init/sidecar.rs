@@ -73,9 +73,14 @@ async fn neither_an_odd_node_nor_a_restart_costs_a_duty() {
     let status = cluster
         .site
         .ends(0, "cluster status --dir cluster --wait 2min");
-    let warnings = Vec::from_iter(status.lines().filter(|it| it.contains("by its own")));
-    assert_eq!(warnings.len(), 1, "{status}");
-    assert_says(warnings[0], &["node 3", "\"validator\"", "api.clients"]);
+    assert_says(
+        &status,
+        &["node 3: within", "\"validator\" by its own api.clients"],
+    );
+    assert!(
+        !status.contains("node 1: within") && !status.contains("node 2: within"),
+        "{status}"
+    );
 
     cluster.site.process("first").signal(Signal::TERM);
     eventually("the sidecar's end", || {

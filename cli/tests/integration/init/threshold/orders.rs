@@ -289,7 +289,10 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         let records = records(cluster, public_key).await;
         Vec::from_iter(records.iter().map(|it| it.floor.unwrap().marks.target))
     };
-    cluster.site.ends(0, &format!("{IMPORT} --fresh-shares"));
+    cluster.site.ends(
+        0,
+        &format!("{IMPORT} --fresh-shares --justified-epoch {justified}"),
+    );
     assert_eq!(targets().await, [later; 4]);
     cluster.site.ends(0, &resume);
     assert_eq!(targets().await, [later; 4]);
