@@ -29,7 +29,7 @@ pub struct PreferredClient {
     now_ms: fn() -> u64,
     presence: Mutex<Presence>,
     /// The signing roots of the sync committee messages that the client has asked this node for in
-    /// one slot. They are not in the log, but the sidecars of all clients ask the leader first.
+    /// one slot. They are not in the log, but the sidecars of one site ask the same node first.
     sync_messages: Mutex<(Slot, HashMap<PublicKey, Root>)>,
 }
 

@@ -8,7 +8,7 @@ use consigner_net::{ChannelError, ClientTls, PeerChannel, Response};
 use http::{HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -18,6 +18,10 @@ const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Beyond this many servers, those without a connection are forgotten.
 const SERVERS_MAX: usize = 64;
+
+/// How many replaced connections stay open until their node closes them. A balancer gives a new connection
+/// to the node with the fewest, which would otherwise be the same each time.
+const FORMER_MAX: usize = 8;
 
 /// What shares a connection. A block must not wait for the bytes of a burst, or for its lost packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,10 +39,12 @@ pub(super) struct Connections {
 }
 
 struct Slot {
-    /// Rises with each connection that a request has asked for.
+    /// Rises whenever the channel changes for a request.
     number: u64,
     tls: Arc<ClientConfig>,
-    channel: PeerChannel,
+    channel: Arc<PeerChannel>,
+    /// The newest first.
+    former: VecDeque<Arc<PeerChannel>>,
 }
 
 impl Connections {
@@ -70,7 +76,7 @@ impl Connections {
         server: &Server,
         lane: Lane,
         number: u64,
-    ) -> Result<PeerChannel, ChannelError> {
+    ) -> Result<Arc<PeerChannel>, ChannelError> {
         let tls = self.tls.borrow().clone();
         let mut by_server = self.by_server.lock();
         let present = by_server
@@ -87,19 +93,41 @@ impl Connections {
 
         let address = server.to_string();
         let host = consigner_base::host::of(&address).to_owned();
-        let channel = PeerChannel::new(address, host, tls.clone())?;
-        by_server.entry(server.clone()).or_default()[lane as usize] = Some(Slot {
+        let channel = Arc::new(PeerChannel::new(address, host, tls.clone())?);
+
+        let slot = &mut by_server.entry(server.clone()).or_default()[lane as usize];
+        let mut former = VecDeque::new();
+        if let Some(replaced) = slot.take().filter(|it| Arc::ptr_eq(&it.tls, &tls)) {
+            former = replaced.former;
+            former.truncate(FORMER_MAX - 1);
+            former.push_front(replaced.channel);
+        }
+        *slot = Some(Slot {
             number,
             tls,
             channel: channel.clone(),
+            former,
         });
         Ok(channel)
+    }
+
+    /// Goes back to a replaced connection that has answered after all. The newer one may lead to a frozen node.
+    pub(super) fn return_to(&self, server: &Server, lane: Lane, channel: &Arc<PeerChannel>) {
+        let mut by_server = self.by_server.lock();
+        if let Some(slot) = by_server
+            .get_mut(server)
+            .and_then(|it| it[lane as usize].as_mut())
+            && let Some(former) = slot.former.iter_mut().find(|it| Arc::ptr_eq(it, channel))
+        {
+            std::mem::swap(former, &mut slot.channel);
+            slot.number += 1;
+        }
     }
 }
 
 /// Sends a request, and reads the whole response. Dropping the future ends only this request.
 pub(super) async fn send(
-    channel: Result<PeerChannel, ChannelError>,
+    channel: Result<Arc<PeerChannel>, ChannelError>,
     (method, path): (Method, &str),
     headers: &[(HeaderName, HeaderValue)],
     body: Bytes,
@@ -113,4 +141,29 @@ pub(super) async fn send(
         headers: head.headers,
         body,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::pki::Pki;
+
+    #[tokio::test]
+    async fn a_burst_replaces_a_connection_once_and_returns_to_one_that_answers() {
+        let pki = Pki::new();
+        let (connections, _handle) = Connections::new(pki.client_files("dev-client")).unwrap();
+        let server = Server::of(&"https://node1:9000".parse().unwrap()).unwrap();
+        let get = |number| connections.get(&server, Lane::Votes, number).unwrap();
+
+        let [first, second, shared] = [0, 1, 1].map(get);
+        assert!(!Arc::ptr_eq(&first, &second) && Arc::ptr_eq(&second, &shared));
+        assert!(Arc::ptr_eq(&get(0), &second));
+
+        for _answer in 0..3 {
+            connections.return_to(&server, Lane::Votes, &first);
+        }
+        assert_eq!(connections.number(&server, Lane::Votes), 2);
+        assert!(Arc::ptr_eq(&get(2), &first));
+        assert_eq!(connections.number(&server, Lane::Express), 0);
+    }
 }

@@ -209,7 +209,7 @@ impl Dispatcher {
                 let late = Some(attempt.began.elapsed()).filter(|took| *took >= self.try_timeout);
                 match budget {
                     Some(budget) if attempt.is_retry => {
-                        budget.record_successful_retry(node, first_node)
+                        budget.record_successful_retry(node, first_node, late.is_some())
                     }
                     Some(budget) => budget.record_answer(node, late),
                     None => {}
@@ -245,6 +245,7 @@ impl Dispatcher {
 
         let AllowedRequest { method, path, .. } = &request.allowed;
         let channel = self.connections.get(&server, lane, connection);
+        let used = channel.as_ref().ok().cloned();
         let body = request.body.clone();
         let result =
             match connections::send(channel, (method.clone(), path), &headers, body, remaining)
@@ -253,6 +254,10 @@ impl Dispatcher {
                 Ok(response) => self.check_cluster_and_classify(node, response, path),
                 Err(error) => AttemptResult::Failed(one_line(&error)),
             };
+
+        if let (AttemptResult::Answered(_), Some(channel)) = (&result, used) {
+            self.connections.return_to(&server, lane, &channel);
+        }
 
         attempt_counter.0 = match &result {
             AttemptResult::Answered(_) => "answered",

@@ -26,7 +26,7 @@ const SILENT_MAX: usize = 3;
 const FURTHER_TRY_TIMEOUTS: u32 = 4;
 
 /// A single endpoint may be a balancer, so it gets this many chances to lead past a node that refuses.
-const BALANCER_REFUSALS_MAX: usize = 3;
+const BALANCER_REFUSALS_MAX: usize = 5;
 
 /// How many attempts of a request are free of the retry budget, beyond one for each endpoint. A
 /// connection that fails again and again may be one that an overloaded node closes.

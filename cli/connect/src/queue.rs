@@ -55,11 +55,12 @@ impl Kind {
             Some(Priority::Others) if is_duty => Class::OtherDuties,
             Some(Priority::Others) => Class::Rest,
         };
-        let work = match known {
-            Some(it) if it != SigningType::Attestation && it.priority() != Priority::Blocks => {
-                Work::Unrecorded
-            }
-            _ => Work::Recorded,
+        let is_recorded =
+            |it: SigningType| it == SigningType::Attestation || it.priority() == Priority::Blocks;
+        let work = if known.is_some_and(is_recorded) {
+            Work::Recorded
+        } else {
+            Work::Unrecorded
         };
         Self {
             class,
@@ -112,6 +113,8 @@ pub(crate) struct Queues {
     by_class: [(Semaphore, RetryBudget); 4],
     admitted: AtomicUsize,
     capacity: usize,
+    /// See [`Handover::closing`](crate::handover::Handover::closing).
+    closing: CancellationToken,
     stop: CancellationToken,
 }
 
@@ -130,12 +133,17 @@ pub(crate) struct Place<'q> {
 
 impl Queues {
     /// `capacity` is the number of requests of all classes, at the nodes or waiting.
-    pub(crate) fn new(capacity: usize, stop: CancellationToken) -> Self {
+    pub(crate) fn new(
+        capacity: usize,
+        closing: CancellationToken,
+        stop: CancellationToken,
+    ) -> Self {
         let queue = |places| (Semaphore::new(places), RetryBudget::new(RETRIES_HELD));
         Self {
             by_class: Class::ALL.map(Class::places).map(queue),
             admitted: AtomicUsize::new(0),
             capacity,
+            closing,
             stop,
         }
     }
@@ -158,12 +166,13 @@ impl Admitted<'_> {
     /// Waits behind the earlier requests of the class.
     ///
     /// `None` if the sidecar stops: no duty is signed until it is back, so that must not wait for a
-    /// backlog of registrations.
+    /// backlog of registrations. Nor may votes wait at a held port for a backlog of selection proofs.
     pub(crate) async fn place(&self) -> Option<Place<'_>> {
         let (places, retries) = &self.queues.by_class[self.class as usize];
         let permit = tokio::select! {
             biased;
             permit = places.acquire() => permit.ok()?,
+            () = self.queues.closing.cancelled(), if !self.class.is_urgent() => return None,
             () = self.queues.stop.cancelled(), if self.class == Class::Rest => return None,
         };
         Some(Place {
@@ -219,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_full_backlog_leaves_room_for_each_more_urgent_class() {
-        let queues = Queues::new(1_000, CancellationToken::new());
+        let queues = Queues::new(1_000, CancellationToken::new(), CancellationToken::new());
         let fill = |class| Vec::from_iter(std::iter::from_fn(|| queues.admit(class)));
 
         let admitted = [
@@ -236,10 +245,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stop_ends_the_wait_of_registrations_but_not_of_duties() {
-        let queues = Queues::new(1_000, CancellationToken::new());
+    async fn a_stop_ends_the_wait_of_backlogs_but_not_of_votes() {
+        let queues = Queues::new(1_000, CancellationToken::new(), CancellationToken::new());
         queues.stop.cancel();
-        for (class, ends) in [(Class::Rest, true), (Class::Votes, false)] {
+        for (class, is_port_held, ends) in [
+            (Class::Rest, false, true),
+            (Class::OtherDuties, false, false),
+            (Class::OtherDuties, true, true),
+            (Class::Votes, true, false),
+        ] {
+            if is_port_held {
+                queues.closing.cancel();
+            }
             queues.by_class[class as usize]
                 .0
                 .forget_permits(class.places());

@@ -17,10 +17,10 @@ pub(crate) const RETRIES_HELD: usize = 2;
 /// What a retry costs. An answer earns 1.
 const RETRY_COST: u32 = 10;
 
-/// What a retry earns by succeeding at the slow endpoint itself. Behind a balancer, some nodes answer
-/// late because they have waited for an election, while another is silent. Under overload, few
-/// retries overtake their first attempt there.
-const EARNED_AT_SAME_ENDPOINT: usize = 2 * RETRY_COST as usize;
+/// What a retry earns by being quick, or by succeeding at the slow endpoint itself, so that their number
+/// doubles while that lasts. One node may be slow alone. Behind a balancer, some nodes answer late because
+/// they have waited for an election, while another is silent. Under overload, few retries do either.
+const EARNED_BY_GOOD_RETRY: usize = 2 * RETRY_COST as usize;
 
 /// How often one request is exempted from the budget, so that an empty budget still finds the node
 /// that answers.
@@ -71,13 +71,13 @@ impl RetryBudget {
     }
 
     /// `node` has answered a retry of what `first_node` has not.
-    pub(crate) fn record_successful_retry(&self, node: usize, first_node: usize) {
+    pub(crate) fn record_successful_retry(&self, node: usize, first_node: usize, is_late: bool) {
         let is_slow = self.slow_until.lock().get(&first_node) > Some(&Instant::now());
         if !is_slow {
             self.may_follow.notify_waiters();
             self.earn(self.balance_max);
-        } else if node == first_node {
-            self.earn(EARNED_AT_SAME_ENDPOINT);
+        } else if node == first_node || !is_late {
+            self.earn(EARNED_BY_GOOD_RETRY);
         } else {
             self.earn(1);
         }
@@ -147,17 +147,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_node_gets_a_tenth_more_even_if_retries_are_quicker() {
+    async fn a_slow_cluster_gets_a_tenth_more_but_each_quick_retry_earns_two() {
         let budget = RetryBudget::new(8);
         let answers = |count| (0..count).for_each(|_| budget.record_answer(0, Some(SECOND)));
         answers(1_000);
         assert_eq!(retries_after(&budget, || ()), 8, "none is exempt");
         assert_eq!(retries_after(&budget, || answers(30)), 3);
 
-        let elsewhere = || (0..20).for_each(|_| budget.record_successful_retry(1, 0));
+        let elsewhere = || (0..20).for_each(|_| budget.record_successful_retry(1, 0, true));
         assert_eq!(retries_after(&budget, elsewhere), 2);
+        let quick = || (0..3).for_each(|_| budget.record_successful_retry(1, 0, false));
+        assert_eq!(retries_after(&budget, quick), 6);
         assert_eq!(
-            retries_after(&budget, || budget.record_successful_retry(0, 0)),
+            retries_after(&budget, || budget.record_successful_retry(0, 0, true)),
             2
         );
     }
@@ -172,7 +174,7 @@ mod tests {
             // A leader that is cut off still signs what needs no quorum.
             budget.record_answer(0, None);
             assert_eq!(
-                retries_after(&budget, || budget.record_successful_retry(node, 0)),
+                retries_after(&budget, || budget.record_successful_retry(node, 0, true)),
                 20
             );
         }

@@ -117,7 +117,11 @@ pub(super) fn new(
         key_calls: Semaphore::new(KEY_CALLS_MAX),
         hosts,
         deadline,
-        queues: Queues::new(limits.listener.connections_max, stop),
+        queues: Queues::new(
+            limits.listener.connections_max,
+            handover.closing.clone(),
+            stop,
+        ),
         handover,
         body_bytes: Budget::new(limits.body_bytes),
         log_throttle: LogThrottle::default(),

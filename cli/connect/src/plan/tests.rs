@@ -155,16 +155,16 @@ fn a_node_that_refuses_by_its_own_settings_is_asked_once_and_costs_no_budget() {
 }
 
 #[test]
-fn a_balancer_gets_three_connections_to_find_a_node_that_does_not_refuse() {
+fn a_balancer_gets_five_connections_to_find_a_node_that_does_not_refuse() {
     let mut case = Case::new(1, RetryPolicy::UntilDeadline);
-    for (connection, at, next_at) in [(0, 0, 50), (1, 50, 150)] {
+    for (connection, at, next_at) in [(0, 0, 50), (1, 50, 150), (2, 150, 350), (3, 350, 750)] {
         assert_eq!(case.tries(at, 0, false).route.connection, connection);
         case.refuses(at, 0);
         case.waits(at, next_at);
     }
-    case.tries(150, 0, false);
-    case.refuses(150, 0);
-    assert_eq!(case.plan.next(case.at(150)), NextStep::GiveUp);
+    assert!(!case.tries(750, 0, false).is_retry);
+    case.refuses(750, 0);
+    assert_eq!(case.plan.next(case.at(750)), NextStep::GiveUp);
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod instances;
 mod keymanager;
 mod limits;
 #[path = "../../../../common/net/tests/support/pki.rs"]
-mod pki;
+pub(crate) mod pki;
 mod routing;
 mod storms;
 mod unix;
