@@ -714,7 +714,8 @@ impl Steps<'_> {
         if self.plan.has_threshold_keys {
             print_step(
                 "A backup has no shares, so no threshold key signs until you repair it. First compare `consigner keys list`\n\
-                 with your own list of validators, and delete each key that may sign elsewhere. Then run:",
+                 with your own list of validators, and delete each key that may sign elsewhere. If you have named an epoch\n\
+                 to resume at, repeat `consigner cluster resume` with it, for the holders that have joined since. Then run:",
                 [format!(
                     "{} --old-holders-stopped",
                     self.keys_command("repair")

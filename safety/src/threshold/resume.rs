@@ -1,5 +1,5 @@
 //! The floor of `cluster resume` at the holders. Each keeps one for all of its keys, so it also covers
-//! shares that come later. Only an epoch that the operator names can shorten it.
+//! shares that come later. Only the operator's resume at an earlier epoch can shorten it.
 //!
 //! Unless it is said otherwise, `reports` are those on [`ALL_KEYS`], one for each listed holder.
 
@@ -42,6 +42,7 @@ impl Bounds {
         }
 
         let limit = at_most.or_else(|| floor_before(reports, 0));
+        let logged = if is_paused { limit } else { logged };
         let logged = logged.zip(limit).map(|(floor, limit)| cap(floor, limit));
         // Any member can choose the log's source, and a low one allows a surround vote.
         let logged = logged.map(|it| Floor {
@@ -74,8 +75,8 @@ impl Bounds {
             marks: shortened(it.marks, self.at_most),
             ..it
         });
-        let is_longer = |marks: &Floor| floor.is_none_or(|it| !it.marks.reaches(marks));
-        let Some(marks) = self.at_least.filter(is_longer) else {
+        let is_stricter = |marks: &Floor| floor.is_none_or(|it| !covers(it, *marks));
+        let Some(marks) = self.at_least.filter(is_stricter) else {
             return floor;
         };
         let raised = ActiveFloor {
@@ -101,6 +102,11 @@ impl Bounds {
             floor.is_some_and(|it| shortened(it.marks, self.at_most) != it.marks)
         };
         (0..reports.len()).filter(exceeds).collect()
+    }
+
+    /// Whether the holders sign nothing for this epoch.
+    pub fn forbid(self, epoch: Epoch) -> bool {
+        self.at_least.is_some_and(|it| it.target >= epoch)
     }
 
     /// Whether the holders may sign before this epoch all the same.
@@ -166,10 +172,12 @@ fn confirmed_floor(reports: &[Option<Report>]) -> Option<Floor> {
 }
 
 pub(super) fn has_floor(report: &Report, floor: Floor) -> bool {
-    report
-        .record
-        .floor
-        .is_some_and(|it| it.marks.reaches(&floor))
+    report.record.floor.is_some_and(|it| covers(it, floor))
+}
+
+/// The source counts too: one that was right before another pause allows a surround vote after it.
+fn covers(floor: ActiveFloor, other: Floor) -> bool {
+    floor.marks.max(other) == floor.marks
 }
 
 /// Keeps a source that the operator has corrected, unless that lies above the limit's too.

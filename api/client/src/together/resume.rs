@@ -85,7 +85,9 @@ pub async fn resume(
             one_line(&error)
         )
     });
-    let doubt = doubt.or_else(|| missed_epoch(request, bounds));
+    let doubt = doubt
+        .or_else(|| missed_epoch(request, bounds))
+        .or_else(|| later_epoch(&outcome, bounds));
     Ok(Checked {
         value: outcome,
         doubts: doubts.into_iter().chain(doubt).collect(),
@@ -101,6 +103,20 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
         format!(
             "the cluster was not paused, and signs before epoch {epoch}. If no operator has resumed it, one \
              host may have. `consigner history watermark raise` holds keys back in a cluster that runs"
+        )
+    })
+}
+
+/// A member, or a command of 0.4.0, can shorten only the log's floor.
+fn later_epoch(outcome: &Outcome, bounds: Bounds) -> Option<String> {
+    let Outcome::Resumed(resumed) = outcome else {
+        return None;
+    };
+    let first = bounds.at_least?.target.saturating_add(1);
+    (bounds.at_most.is_none() && bounds.forbid(resumed.epoch)).then(|| {
+        format!(
+            "the holders sign only from epoch {first} on, as an earlier `cluster resume` has told them. If no \
+             operator has resumed the cluster since, one host may have. --at-epoch sets the epoch for all"
         )
     })
 }

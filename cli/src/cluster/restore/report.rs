@@ -73,9 +73,9 @@ impl RestoreReport {
             output::line(&format!(
                 "{shared} threshold keys have their histories back, but no shares: they sign only \
                  after all nodes have joined and you have run `consigner keys repair \
-                 --old-holders-stopped`. Their holders know nothing of --deleted and --interchange, so \
-                 before that, run `consigner keys delete` and `history import`; `consigner restore` does \
-                 all this"
+                 --old-holders-stopped`. Their holders know nothing of --deleted, --interchange and the \
+                 floor, so before that, run `consigner keys delete`, `history import` and `cluster resume`; \
+                 `consigner restore` does all this"
             ));
         }
         let keys = keys.saturating_sub(self.shared_keys.map_or(0, NonZeroU64::get));

@@ -88,7 +88,27 @@ fn only_the_operator_lowers_the_source() {
         .flatten()
         .for_each(|it| it.record.floor = low);
     assert_eq!(source(&reports, Some(end_of(90))), 7);
-    assert_eq!(at_least(90).apply(&holder(0), low), low);
+}
+
+#[test]
+fn the_end_of_another_pause_raises_the_source_even_under_a_later_floor() {
+    let low = corrected(floor(120), Some(7));
+    let mut reports = keeping([None; 4]);
+    reports
+        .iter_mut()
+        .flatten()
+        .for_each(|it| it.record.floor = low);
+
+    for (epoch, expected) in [(0, 101), (121, 120)] {
+        let bounds = Bounds::of_resume(&reports, Some(epoch), true, None);
+        assert_eq!(bounds.apply(&holder(0), low), floor(expected));
+        assert!(!bounds.are_reached(&reports));
+        assert!(bounds.forbid(expected) && !bounds.forbid(expected + 1));
+    }
+
+    // A member may end the pause before the nodes refuse a request without an epoch.
+    let unnamed = Bounds::of_resume(&keeping([None; 4]), None, true, None);
+    assert_eq!(unnamed, at_least(101));
 }
 
 #[test]
