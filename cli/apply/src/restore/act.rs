@@ -210,7 +210,7 @@ impl<S: Site> Restorer<'_, S> {
             )
             .await?;
 
-        // Only a holder with a share takes a floor, and that of the restore lasts longer than a repair's.
+        // The first resume may have missed a holder, and its floor lasts longer than a repair's.
         let resumed = tools.order(&job.goal, RESUME, &job.resume_flags).await;
         self.left.extend(resumed.err().map(|it| it.to_string()));
         Ok(())

@@ -56,6 +56,8 @@ pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
         facts,
         plan: Plan::default(),
     };
+    planner.plan.deleted.clone_from(&job.record.told.deleted);
+    planner.name_running_nodes();
     planner.compare_with_former_hosts();
     planner.name_unread_disks();
     planner.plan
@@ -442,28 +444,18 @@ impl Planner<'_> {
                 .extend(deleted_since(&content.state, &State::default()));
         }
         self.compare_with_former_hosts();
+        self.name_unreadable_disks();
         Ok(())
     }
 
     /// Those hosts may have been off when the first node was restored.
     fn compare_with_former_hosts(&mut self) {
-        let Self { job, facts, .. } = *self;
-        let Some(keys) = &facts.keys else {
+        let Some(keys) = &self.facts.keys else {
             return;
         };
 
-        for (name, host) in facts
-            .reached()
-            .filter(|(name, _)| job.node_on(name).is_none())
-        {
-            // Once the restore has finished, it has seen all that it has moved away.
-            let folders = host
-                .folders()
-                .filter(|it| job.goal.is_restore_unfinished || it.successor.is_none());
-            let disks = folders
-                .flat_map(|it| &it.disk)
-                .filter(|it| it.owner.cluster != job.cluster);
-            for Source { state, .. } in disks.filter_map(Disk::source) {
+        for (name, _, disk) in former_disks(self.job, self.facts) {
+            if let Some(Source { state, .. }) = disk.source() {
                 let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
                 for key in &(&deleted & keys) - &self.plan.deleted {
                     self.plan.left.push(format!(
@@ -484,25 +476,58 @@ impl Planner<'_> {
         }
     }
 
+    /// The fence stops them only if the two clusters reach each other.
+    fn name_running_nodes(&mut self) {
+        let Self { job, facts, .. } = *self;
+        let running = facts.reached().filter(|(_, host)| host.is_running);
+        let running = running.filter_map(|(name, host)| Some((name, host.installed.node?.cluster)));
+        let answering = facts.answering.iter().map(|(name, it)| (name, *it));
+
+        let replaced = job.replaced();
+        let old = running
+            .chain(answering)
+            .filter(|(_, it)| replaced.contains(it));
+        for name in BTreeSet::from_iter(old.map(|(name, _)| name)) {
+            self.plan.left.push(format!(
+                "A node of the old cluster runs on {name}, and two clusters get the keys slashed. Run \
+                 `systemctl disable --now consigner` there now"
+            ));
+        }
+    }
+
     /// Silence must not pass for a comparison that has found nothing.
     fn name_unread_disks(&mut self) {
         let Self { job, facts, .. } = *self;
-        for (name, host) in facts
-            .hosts
-            .iter()
-            .filter(|(name, _)| job.node_on(name).is_none())
-        {
-            let disk = host.as_ref().map(|it| it.installed.disk.as_ref());
-            let disk = disk.map(|it| it.filter(|it| job.replaced().contains(&it.owner.cluster)));
-            let is_off = job.switched_off.contains(name);
-            match disk.map(|it| it.map(|it| &it.content)) {
-                Ok(Some(None)) if is_off => self.plan.warnings.push(format!(
-                    "{name} answers. To compare its disk, leave out --switched-off {name}"
-                )),
-                Err(error) | Ok(Some(Some(Err(error)))) if !is_off => self.plan.left.push(format!(
-                    "The disk on {name} was not compared: {error}. If it is gone, add --switched-off {name}"
-                )),
-                Ok(_) | Err(_) => {}
+        for (name, host) in &facts.hosts {
+            if let Err(error) = host
+                && job.node_on(name).is_none()
+                && !job.switched_off.contains(name)
+            {
+                self.plan.left.push(not_compared(name, error));
+            }
+        }
+        self.name_unreadable_disks();
+
+        let skipped = former_disks(job, facts).map(|(name, ..)| name);
+        for name in BTreeSet::from_iter(skipped.filter(|it| job.switched_off.contains(*it))) {
+            self.plan.warnings.push(format!(
+                "{name} answers. To compare its disk, leave out --switched-off {name}"
+            ));
+        }
+        if facts.keys.is_none() && former_disks(job, facts).any(|(.., it)| it.source().is_some()) {
+            self.plan.left.push(format!(
+                "No disk was compared, because node {} of the new cluster does not list its keys. Repeat this \
+                 command once it does",
+                job.first().id
+            ));
+        }
+    }
+
+    /// The copy of a disk in use may be torn, and its node is stopped or named anyway.
+    fn name_unreadable_disks(&mut self) {
+        for (name, host, disk) in former_disks(self.job, self.facts) {
+            if let Some(Err(error)) = disk.content.as_ref().filter(|_| !host.is_running) {
+                self.plan.left.push(not_compared(name, error));
             }
         }
     }
@@ -531,4 +556,30 @@ impl Planner<'_> {
         orders.extend(job.has_shares.then_some(Action::Repair));
         self.plan.steps.extend(orders.into_iter().map(Step::order));
     }
+}
+
+/// The old disks that the first node may not have been restored from. On the host of a new node, that is
+/// only one which is still in place.
+fn former_disks<'a>(
+    job: &'a Job,
+    facts: &'a Facts,
+) -> impl Iterator<Item = (&'a String, &'a Host, &'a Disk)> {
+    facts.reached().flat_map(move |(name, host)| {
+        let moved = host
+            .set_aside
+            .iter()
+            .filter(move |_| job.node_on(name).is_none());
+        let disks = [&host.installed]
+            .into_iter()
+            .chain(moved)
+            .flat_map(|it| &it.disk);
+        let old = disks.filter(|it| job.replaced().contains(&it.owner.cluster));
+        old.map(move |disk| (name, host, disk))
+    })
+}
+
+fn not_compared(name: &str, error: &Error) -> String {
+    format!(
+        "The disk on {name} was not compared: {error}. If it is gone, add --switched-off {name}"
+    )
 }

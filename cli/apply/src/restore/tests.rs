@@ -420,6 +420,49 @@ fn a_finished_restore_says_which_disks_it_has_not_compared() {
 }
 
 #[test]
+fn a_finished_restore_compares_every_old_disk_wherever_it_lies() {
+    let key = PublicKey([9; 48]);
+    let returned = || host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let mut job = job();
+    job.goal.is_restore_unfinished = false;
+
+    // The second is on a host that the directory has given a new node since.
+    for mut facts in [
+        facts(running(host(NEW, 1)), Some(set_aside(returned(), NEW))),
+        facts(returned(), Some(Host::default())),
+    ] {
+        assert!(plan::review(&job, &facts).left[0].contains("No disk was compared"));
+        facts.keys = Some([key].into());
+        assert!(plan::review(&job, &facts).left[0].contains("records its deletion"));
+    }
+}
+
+#[test]
+fn a_finished_restore_names_an_old_node_that_runs_whatever_it_was_told() {
+    let mut job = job();
+    job.switched_off.extend(["b", "c"].map(str::to_owned));
+    let mut facts = facts(running(host(NEW, 1)), Some(running(host(OLD, 2))));
+    facts.keys = Some([].into());
+    facts.answering.insert("c".to_owned(), OLD);
+
+    let left = plan::review(&job, &facts).left;
+    assert_eq!(left.len(), 2);
+    assert!(left[0].contains("runs on b") && left[1].contains("runs on c"));
+}
+
+#[test]
+fn a_disk_that_cannot_be_read_keeps_a_resumed_restore_open() {
+    let mut damaged = host(OLD, 2);
+    damaged.installed.disk.as_mut().unwrap().content = Some(Err(Error::new("torn")));
+    let mut facts = facts(running(host(NEW, 1)), Some(set_aside(damaged, NEW)));
+    facts.progress = Some(Progress {
+        is_resumed: true,
+        ..Progress::default()
+    });
+    assert!(plan::plan(&job(), &facts).unwrap().left[0].contains("was not compared: torn"));
+}
+
+#[test]
 fn a_successor_counts_once_it_has_signed_although_its_restore_was_interrupted() {
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
