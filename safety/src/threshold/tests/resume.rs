@@ -48,7 +48,7 @@ fn a_pause_ends_with_the_operators_epoch_unless_the_nodes_refuse_that() {
         );
         assert!(!bounds(epoch).allow_before(last + 1) && bounds(epoch).allow_before(last + 2));
     }
-    assert_eq!(bounds(328), Bounds::default());
+    assert_eq!(bounds(328), at_least(101));
     assert!(bounds(328).allow_before(328));
 }
 
