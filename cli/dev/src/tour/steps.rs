@@ -11,6 +11,7 @@ use consigner_client::{ClusterClient, admin};
 use consigner_rules::{Epoch, PublicKey, Signature};
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// Prysm's user agent, which follows redirects.
 const FOLLOWING_AGENT: &str = "Go-http-client/2.0";
@@ -24,6 +25,9 @@ const GAP_MAX: Duration = Duration::from_secs(10);
 
 /// How many elections may interrupt one step.
 const ELECTIONS_MAX: usize = 5;
+
+/// How long a follower on a busy machine may take to hear from its leader.
+const CONTACT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// State shared by the steps.
 pub(super) struct Tour {
@@ -147,9 +151,17 @@ impl Tour {
 
     /// Returns the leader's URL and the follower that redirected to it.
     async fn expect_redirect(&self, duty: &Duty) -> Result<(String, ClusterClient)> {
-        let (leader_url, follower) = self.leader_and_follower().await?;
+        let deadline = Instant::now() + CONTACT_WAIT_MAX;
+        let (leader_url, follower, response) = loop {
+            let (leader_url, follower) = self.leader_and_follower().await?;
+            let response = sign_as(&follower, duty, Some(FOLLOWING_AGENT)).await?;
+            // A follower forwards instead until it has fresh word of a leader that has its keys.
+            if !matches!(response, Signed::Signature(_)) || Instant::now() >= deadline {
+                break (leader_url, follower, response);
+            }
+            sleep(Duration::from_millis(100)).await;
+        };
 
-        let response = sign_as(&follower, duty, Some(FOLLOWING_AGENT)).await?;
         let Signed::Redirect(location) = response else {
             bail!("expected a redirect, got {response}")
         };
