@@ -62,6 +62,7 @@ use keymanager::KeyManager;
 use limits::Limits;
 use listen::{Bound, bind_tcp};
 use nodes::Nodes;
+use ranking::Work;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
@@ -208,7 +209,11 @@ impl Sidecar {
                 options.log_lines_dropped,
                 move || health_dispatcher.borrow().nodes.check_any_up(),
                 move || {
-                    telemetry::update_gauges(&dispatcher.borrow());
+                    let dispatcher = dispatcher.borrow();
+                    telemetry::update_gauges(
+                        &dispatcher.nodes,
+                        dispatcher.order(Work::Recorded)[0],
+                    );
                     String::new()
                 },
             );

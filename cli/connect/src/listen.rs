@@ -88,13 +88,13 @@ impl Bound {
         limits: &ListenerLimits,
         deadline: Duration,
     ) -> Result<(Self, bool)> {
-        let inherited = supervisor::inherited_socket(&listen);
         let Listen::Tcp(addr) = listen else {
+            supervisor::inherited_socket(None);
             return Ok((Self::new(name, listen, limits, deadline).await?, false));
         };
 
         let options = tcp_options(name, addr, limits, deadline);
-        if let Some(socket) = inherited {
+        if let Some(socket) = supervisor::inherited_socket(Some(addr)) {
             return Ok((
                 Self::Tcp(Box::new(HttpListener::on_socket(socket, options)?)),
                 true,

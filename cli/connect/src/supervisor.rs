@@ -3,10 +3,9 @@
 //! The sidecar binds its port itself, and leaves a copy of the socket in its unit's store of file
 //! descriptors. Unlike a socket unit, that follows `--listen`, and cannot start a sidecar that was stopped.
 
-use crate::listen::Listen;
 use listenfd::ListenFd;
 use sd_notify::NotifyState::{FdName, FdStore, FdStoreRemove, Watchdog};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 
 const SOCKET_NAME: &str = "listen";
@@ -14,11 +13,11 @@ const SOCKET_NAME: &str = "listen";
 /// How often the sidecar reports within the watchdog's time.
 const REPORTS_PER_TIMEOUT: u32 = 5;
 
-/// The socket that this process was started with, if that is where it is to listen.
-pub(super) fn inherited_socket(listen: &Listen) -> Option<TcpListener> {
+/// The socket that this process was started with, if that listens on `address`. Another is closed.
+pub(super) fn inherited_socket(address: Option<SocketAddr>) -> Option<TcpListener> {
     let socket = ListenFd::from_env().take_tcp_listener(0).ok()??;
     let other = socket.local_addr().ok()?;
-    if Listen::Tcp(other) == *listen {
+    if Some(other) == address {
         return Some(socket);
     }
 

@@ -1,8 +1,6 @@
 //! The sidecar's metrics. Label values are bounded: fixed words and the configured nodes.
 
-use super::dispatch::Dispatcher;
 use super::nodes::Nodes;
-use super::ranking::Work;
 use http::StatusCode;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
@@ -99,8 +97,7 @@ pub(super) fn count_reload(ok: bool) {
 }
 
 /// Sets the gauges; call before each scrape.
-pub(super) fn update_gauges(dispatcher: &Dispatcher) {
-    let (nodes, first) = (&dispatcher.nodes, dispatcher.order(Work::Recorded)[0]);
+pub(super) fn update_gauges(nodes: &Nodes, first: usize) {
     for node in 0..nodes.len() {
         let flag = |on: bool| f64::from(u8::from(on));
         gauge!(NODE_UP, "node" => nodes.host_and_port(node)).set(flag(!nodes.is_down(node)));

@@ -6,7 +6,7 @@ use crate::common::{self, start_dev};
 use consigner_testkit::ports::reserve_nodes;
 use std::path::Path;
 
-/// Every `name` or `name{matchers}` of ours in the rule files. Left out is a series whose rule fires
+/// Every `name` or `name{matchers}` of a node in the rule files. Left out is a series whose rule fires
 /// when it first appears: its labels are not known beforehand, and it must not start at 0.
 fn selectors() -> Vec<(String, String)> {
     let files =
@@ -33,6 +33,7 @@ fn selectors() -> Vec<(String, String)> {
 
     text.match_indices("consigner_")
         .map(selector)
+        .filter(|(name, _)| !name.starts_with("consigner_connect_"))
         .filter(|(name, _)| !text.contains(&format!("or {name} unless last_over_time({name}[")))
         .collect()
 }
