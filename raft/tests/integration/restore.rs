@@ -426,7 +426,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_knows_what_one_disk_notes_of_the_restore() {
-    let mut lab = Lab::up(2, 1_000).await;
+    let lab = Lab::up(2, 1_000).await;
     lab.cluster(2).may_resume(0).await.unwrap();
 
     let restored = Restored {
@@ -441,7 +441,11 @@ async fn every_member_knows_what_one_disk_notes_of_the_restore() {
         assert!(refused.contains("/mnt/node3"), "{refused}");
         lab.cluster(id).may_resume(now_ms()).await.unwrap();
     }
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_that_note_does_not_resume_while_another_is_silent() {
+    let mut lab = Lab::up(2, 1_000).await;
     lab.stop(1).await;
     let refused = lab.cluster(2).may_resume(now_ms()).await.unwrap_err();
     assert!(
