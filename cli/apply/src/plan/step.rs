@@ -150,7 +150,7 @@ impl Step {
             ),
             Action::StartSidecar { service, is_running: false } => ("start", format!("start {service}")),
             Action::StartSidecar { service, is_running: true } => {
-                ("restart", format!("restart {service} between two duties; its port closes for a moment"))
+                ("restart", format!("restart {service} between two duties"))
             }
             Action::ConfigureBalancer { .. } => {
                 ("configure", "replace haproxy.cfg, and let HAProxy load it".to_owned())
