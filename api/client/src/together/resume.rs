@@ -85,9 +85,10 @@ pub async fn resume(
             one_line(&error)
         )
     });
-    let doubt = doubt
-        .or_else(|| missed_epoch(request, bounds))
-        .or_else(|| later_epoch(&outcome, bounds));
+    let doubt = match doubt.or_else(|| missed_epoch(request, bounds)) {
+        None => later_epoch(&holders, &outcome, bounds).await,
+        doubt => doubt,
+    };
     Ok(Checked {
         value: outcome,
         doubts: doubts.into_iter().chain(doubt).collect(),
@@ -108,12 +109,19 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
 }
 
 /// A member, or a command of 0.4.0, can shorten only the log's floor.
-fn later_epoch(outcome: &Outcome, bounds: Bounds) -> Option<String> {
+async fn later_epoch(holders: &Holders<'_>, outcome: &Outcome, bounds: Bounds) -> Option<String> {
     let Outcome::Resumed(resumed) = outcome else {
         return None;
     };
-    let first = bounds.at_least?.target.saturating_add(1);
-    (bounds.at_most.is_none() && bounds.forbid(resumed.epoch)).then(|| {
+    let last = bounds
+        .at_least
+        .filter(|_| bounds.at_most.is_none() && bounds.forbid(resumed.epoch))?
+        .target;
+    let first = last.saturating_add(1);
+
+    // A floor that has passed, or that a resume now would set too, holds nothing back.
+    let earliest = Bounds::of_resume(&holders.resume_floors().await, Some(0), true, None);
+    (!earliest.forbid(last)).then(|| {
         format!(
             "the holders sign only from epoch {first} on, as an earlier `cluster resume` has told them. If no \
              operator has resumed the cluster since, one host may have. --at-epoch sets the epoch for all"

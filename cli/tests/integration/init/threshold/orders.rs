@@ -294,7 +294,10 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         &format!("{IMPORT} --fresh-shares --justified-epoch {justified}"),
     );
     assert_eq!(targets().await, [later; 4]);
-    cluster.site.ends(0, &resume);
+    assert_says(
+        &cluster.site.ends(3, &resume),
+        &["the holders sign only from epoch"],
+    );
     assert_eq!(targets().await, [later; 4]);
 
     let too_late = format!("cluster resume --dir cluster --at-epoch {}", later + 1);
