@@ -3,11 +3,10 @@
 use super::nodes::Server;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error};
-use consigner_net::tls::{ALPN_API, LoadedClient, TlsHandle};
+use consigner_net::tls::{ALPN_API, ClientConfig, LoadedClient, TlsHandle};
 use consigner_net::{ChannelError, ClientTls, PeerChannel, Response};
 use http::{HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
-use rustls::ClientConfig;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
