@@ -57,6 +57,9 @@ pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
         plan: Plan::default(),
     };
     planner.plan.deleted.clone_from(&job.record.told.deleted);
+    if let Err(rival) = planner.check_for_rivals() {
+        planner.plan.left.push(rival.to_string());
+    }
     planner.name_running_nodes();
     planner.compare_with_former_hosts();
     planner.name_unread_disks();

@@ -451,6 +451,13 @@ fn a_finished_restore_names_an_old_node_that_runs_whatever_it_was_told() {
 }
 
 #[test]
+fn a_finished_restore_names_the_cluster_of_another_restore() {
+    let facts = facts(running(host(NEW, 1)), Some(running(host(RIVAL, 2))));
+    let left = plan::review(&job(), &facts).left;
+    assert!(left[0].contains(&format!("cluster {RIVAL}")), "{left:?}");
+}
+
+#[test]
 fn a_disk_that_cannot_be_read_keeps_a_resumed_restore_open() {
     let mut damaged = host(OLD, 2);
     damaged.installed.disk.as_mut().unwrap().content = Some(Err(Error::new("torn")));
