@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A list of 100,000 keys fits several times.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// A list of 100,000 keys takes 15 MB, and their slashing protection history twice as much.
+pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Beyond this many servers, those without a connection are forgotten.
 const SERVERS_MAX: usize = 64;
@@ -53,7 +53,7 @@ impl Connections {
         let (handle, tls) = TlsHandle::follow(paths, move || {
             let loaded = LoadedClient::with_certificate(&files, ALPN_API)
                 .context("cannot use the client certificate")?;
-            Ok::<_, Error>((loaded.config.clone(), loaded.expiries))
+            Ok::<_, Error>((loaded.config, loaded.expiries))
         })?;
         let by_server = Mutex::default();
         Ok((Self { tls, by_server }, handle))
@@ -127,7 +127,8 @@ impl Connections {
 /// Sends a request, and reads the whole response. Dropping the future ends only this request.
 pub(super) async fn send(
     channel: Result<Arc<PeerChannel>, ChannelError>,
-    (method, path): (Method, &str),
+    method: Method,
+    path: &str,
     headers: &[(HeaderName, HeaderValue)],
     body: Bytes,
     deadline: Duration,

@@ -114,7 +114,7 @@ impl Dispatcher {
 
         let began = Instant::now();
         let channel = self.connections.get(server, lane, 0);
-        let response = connections::send(channel, (Method::GET, path), &[], Bytes::new(), deadline);
+        let response = connections::send(channel, Method::GET, path, &[], Bytes::new(), deadline);
         Ok((response.await?, began.elapsed()))
     }
 
@@ -248,8 +248,7 @@ impl Dispatcher {
         let used = channel.as_ref().ok().cloned();
         let body = request.body.clone();
         let result =
-            match connections::send(channel, (method.clone(), path), &headers, body, remaining)
-                .await
+            match connections::send(channel, method.clone(), path, &headers, body, remaining).await
             {
                 Ok(response) => self.check_cluster_and_classify(node, response, path),
                 Err(error) => AttemptResult::Failed(one_line(&error)),
@@ -334,7 +333,8 @@ impl Dispatch<'_> {
         attempt: Attempt,
         result: AttemptResult,
     ) -> Option<Response> {
-        let (route, now) = (attempt.route, Instant::now());
+        let route = attempt.route;
+        let now = Instant::now();
         let server = self.server(route.node).clone();
 
         let reason = match result {
@@ -398,7 +398,8 @@ impl Dispatch<'_> {
             }
         }
 
-        let (took, now) = (attempt.began.elapsed(), Instant::now());
+        let now = Instant::now();
+        let took = now - attempt.began;
         self.dispatcher
             .ranking
             .lock()
@@ -409,7 +410,8 @@ impl Dispatch<'_> {
     }
 
     fn record_failure(&self, attempt: Attempt) {
-        let (took, now) = (attempt.began.elapsed(), Instant::now());
+        let now = Instant::now();
+        let took = now - attempt.began;
         let mut ranking = self.dispatcher.ranking.lock();
         ranking.record_failure(attempt.route.node, self.work, took, now);
     }

@@ -5,6 +5,7 @@
 //! and the call follows on the same connection. It uses HTTP/2, where a node allows an import ten
 //! minutes and pings distinguish a slow node from a dead one.
 
+use super::connections::ANSWER_BYTES_MAX;
 use super::credential::{Credential, CredentialFiles};
 use super::dispatch::{CurrentDispatcher, Request};
 use super::nodes::Nodes;
@@ -37,9 +38,6 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// The total time that a call waits for a node's rate limit: tools import key by key and stop at
 /// the first 429.
 const RATE_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// A list of 100,000 keys takes 15 MB, and their slashing protection history twice as much.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Asks the key manager API of the nodes.
 pub(super) struct KeyManager {

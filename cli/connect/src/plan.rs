@@ -54,7 +54,7 @@ pub(crate) enum NextStep {
     GiveUp,
 }
 
-/// A node, and one of the connections that follow each other to it.
+/// A node, and the number of a connection to it. The next number stands for a new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Route {
     /// The index of the node.

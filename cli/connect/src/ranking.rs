@@ -10,13 +10,14 @@ use tokio::time::Instant;
 /// How many probes the round trip is the quickest of. The others have met a handshake or a busy machine.
 const PROBES_KEPT: usize = 8;
 
-/// A slot on mainnet. A node that has failed is asked again after about five.
+/// A slot on mainnet. A node that has failed is first again after four to eight.
 const HALF_LIFE: Duration = Duration::from_secs(12);
 
 /// The delay is a moving average of about this many answers.
 const ANSWERS_AVERAGED: u32 = 8;
 
-/// A node is judged apart for each: one that is far from the leader is slow only at the first.
+/// The kinds of request that have a delay of their own. A node far from the leader is slow only at
+/// recorded ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Work {
     /// Blocks and attestations, which the log must record.
@@ -104,7 +105,8 @@ impl Ranking {
 
     pub(crate) fn record_role(&mut self, node: usize, is_ready: bool, is_leader: bool) {
         let standing = &mut self.nodes[node];
-        (standing.is_ready, standing.is_leader) = (is_ready, is_leader);
+        standing.is_ready = is_ready;
+        standing.is_leader = is_leader;
     }
 
     /// Half a try is the ordinary time of a burst, and no reason to leave a node.
