@@ -1,4 +1,4 @@
-"""Every page is in the book or forwards into it, and an old link must arrive at its own part."""
+"""Every page is in the book, and an old link must arrive at its own part."""
 
 import runpy
 import tempfile
@@ -15,14 +15,6 @@ REDIRECTS = check.read_redirects("""
 "/new/keys.html#policy" = "access.html#policy"
 "/KEYS.html" = "new/keys.html"
 """)
-FORWARDING = """# Keys
-
-This page has moved to [Keys and exits](../new/keys.md).
-
-## Replace a CA
-
-See [Access](../new/access.md#cas).
-"""
 
 
 class Destinations(unittest.TestCase):
@@ -43,16 +35,15 @@ class Pages(unittest.TestCase):
         self.write("SUMMARY.md", "- [Keys and exits](new/keys.md)\n- [Access](new/access.md)\n")
         self.write("new/keys.md", "# Keys and exits\n")
         self.write("new/access.md", "# Access\n")
-        self.write("old/keys.md", FORWARDING)
 
     def write(self, name: str, text: str) -> None:
         (self.root / name).parent.mkdir(parents=True, exist_ok=True)
         (self.root / name).write_text(text, encoding="utf-8")
 
-    def offences(self, update: bool = False) -> str:
-        return "\n".join(check.check_pages(self.root, REDIRECTS, update))
+    def offences(self) -> str:
+        return "\n".join(check.check_pages(self.root, REDIRECTS))
 
-    def test_chapters_and_forwarding_pages_pass(self) -> None:
+    def test_chapters_and_redirects_to_them_pass(self) -> None:
         self.assertEqual(self.offences(), "")
 
     def test_a_page_outside_the_summary_fails(self) -> None:
@@ -62,14 +53,6 @@ class Pages(unittest.TestCase):
     def test_a_redirect_to_no_chapter_fails(self) -> None:
         self.write("SUMMARY.md", "- [Keys and exits](new/keys.md)\n")
         self.assertIn("old/keys.md#replace-a-ca leads to new/access.md#cas, which is not in", self.offences())
-
-    def test_a_changed_or_missing_forwarding_page_fails_until_it_is_written(self) -> None:
-        self.write("old/keys.md", "# Keys\n")
-        self.assertIn("docs/old/keys.md: does not forward", self.offences())
-        (self.root / "old/keys.md").unlink()
-        self.assertIn("docs/old/keys.md: does not forward", self.offences())
-        self.assertEqual(self.offences(update=True), "")
-        self.assertEqual(self.offences(), "")
 
     def test_frozen_texts_count_as_released(self) -> None:
         self.write(".ci/released-links", "docs/old/keys.md#import\n")

@@ -135,7 +135,7 @@ fn the_commands_in_the_examples_are_understood() {
             .replace("\\\n", " ")
             .replace("\"$PCR0\"", &"a0".repeat(48));
         let examples = text
-            .split("```sh\n# example")
+            .split("<!-- example -->\n```sh")
             .skip(1)
             .map(|rest| rest.split_once("```").unwrap().0);
         for line in examples

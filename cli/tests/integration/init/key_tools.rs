@@ -32,7 +32,7 @@ async fn manage(method: Method, sidecar: &str, body: &Value) -> String {
 fn setup_of_the_manual() -> String {
     let manual = include_str!("../../../../docs/getting-started/validator-clients.md");
     let (_, section) = manual.split_once("### Key manager tools").unwrap();
-    let (_, example) = section.split_once("# example\n").unwrap();
+    let (_, example) = section.split_once("```sh\n").unwrap();
     let (commands, _) = example.split_once("consigner connect").unwrap();
     commands.replace("consigner ", &format!("'{}' ", binary()))
 }
