@@ -44,15 +44,25 @@ impl Bounds {
         let limit = at_most.or_else(|| floor_before(reports, 0));
         let logged = if is_paused { limit } else { logged };
         let logged = logged.zip(limit).map(|(floor, limit)| cap(floor, limit));
-        // Any member can choose the log's source, and a low one allows a surround vote.
-        let logged = logged.map(|it| Floor {
-            source: it.target.saturating_sub(1),
-            ..it
-        });
         let kept = confirmed_floor(reports).map(|it| shortened(it, at_most));
+        let last = logged.into_iter().chain(kept).max_by_key(|it| it.target);
         Self {
-            at_least: logged.into_iter().chain(kept).max_by_key(|it| it.target),
+            // A low source allows a surround vote. Any member can choose the log's, and can hide a pause
+            // that has outdated the holders'. So only this resume's justified epoch lowers it again.
+            at_least: last.map(|it| Floor {
+                source: it.target.saturating_sub(1),
+                ..it
+            }),
             at_most,
+        }
+    }
+
+    /// These bounds without a raise of the floor that the holders have.
+    #[must_use]
+    pub fn without_raise(self, reports: &[Option<Report>]) -> Self {
+        Self {
+            at_least: confirmed_floor(reports).map(|it| shortened(it, self.at_most)),
+            ..self
         }
     }
 
@@ -104,15 +114,18 @@ impl Bounds {
         (0..reports.len()).filter(exceeds).collect()
     }
 
-    /// Whether the holders sign nothing for this epoch.
-    pub fn forbid(self, epoch: Epoch) -> bool {
-        self.at_least.is_some_and(|it| it.target >= epoch)
+    /// The first epoch that the lower bound lets the holders sign for.
+    pub fn first_epoch(self) -> Epoch {
+        self.at_least.map_or(0, |it| it.target.saturating_add(1))
     }
+}
 
-    /// Whether the holders may sign before this epoch all the same.
-    pub fn allow_before(self, epoch: Epoch) -> bool {
-        self.at_least.map_or(0, |it| it.target.saturating_add(1)) < epoch
-    }
+/// The epoch for which the holders wait, if that is later than the first one of the log, and than the one
+/// which a resume would set now.
+pub fn awaited_epoch(reports: &[Option<Report>], logged: Epoch) -> Option<Epoch> {
+    let last = confirmed_floor(reports)?.target;
+    let earliest = floor_before(reports, 0)?.target;
+    (last >= logged && last > earliest).then_some(last.saturating_add(1))
 }
 
 /// A holder's floor after the order that corrects those of its keys.

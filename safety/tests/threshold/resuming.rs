@@ -80,10 +80,19 @@ impl World {
 
     fn resume(mut self, epoch: Option<Epoch>, bounds: Bounds, silent: Option<usize>) -> Self {
         let is_followed = self.order(bounds, silent);
+        if is_followed {
+            // Whatever an earlier resume has left, no vote surrounds one under the floor.
+            let is_tight = |floor: &&ActiveFloor| floor.marks.source + 2 >= bounds.first_epoch();
+            let tight = self.floors.iter().flatten().filter(is_tight).count();
+            assert!(
+                bounds.at_least.is_none() || tight + 1 >= threshold(HONEST + 1),
+                "{self:?}"
+            );
+        }
         self.floors = self.floors.map(|it| corrected(it, Some(NOW - 1)));
         if let Some(epoch) = epoch {
             self.latest_named = self.latest_named.max(epoch);
-            self.promised = if is_followed && silent.is_none() && !bounds.allow_before(epoch) {
+            self.promised = if is_followed && silent.is_none() && bounds.first_epoch() >= epoch {
                 epoch
             } else {
                 self.promised.min(epoch)

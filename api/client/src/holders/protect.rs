@@ -68,7 +68,8 @@ impl Holders<'_> {
         match bounds.exceeded_by(&reports).as_slice() {
             [] => Ok(()),
             late => Err(refusal(format!(
-                "holder {} still waits for the epoch of an earlier `cluster resume`",
+                "holder {} still waits for the epoch of an earlier `cluster resume`. If it still does \
+                 after the command is repeated, replace that host",
                 answers.names(late)
             ))),
         }

@@ -5,7 +5,8 @@ use crate::holders::Holders;
 use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
-use consigner_rules::threshold::resume::{Bounds, would_stop_votes};
+use consigner_rules::Epoch;
+use consigner_rules::threshold::resume::{Bounds, awaited_epoch, would_stop_votes};
 use http::StatusCode;
 
 pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
@@ -67,7 +68,7 @@ pub async fn resume(
         let _judged_below = holders.bound_floor(raised).await;
     }
 
-    let outcome = resume_at(client, request).await?;
+    let mut outcome = resume_at(client, request).await?;
     if let Outcome::OnlyHolders(reason) = &outcome
         && is_awaited(client).await?.value
     {
@@ -85,10 +86,14 @@ pub async fn resume(
             one_line(&error)
         )
     });
-    let doubt = match doubt.or_else(|| missed_epoch(request, bounds)) {
-        None => later_epoch(&holders, &outcome, bounds).await,
-        doubt => doubt,
-    };
+    let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
+    if let Outcome::Resumed(resumed) = &mut outcome {
+        if let (Some(floor), None) = (bounds.at_least, request.justified_epoch) {
+            // The log keeps the source of an earlier resume, and the holders do not.
+            resumed.floor.source_epoch = resumed.floor.source_epoch.max(floor.source);
+        }
+        doubt = doubt.or(longer_wait(client, resumed.epoch).await);
+    }
     Ok(Checked {
         value: outcome,
         doubts: doubts.into_iter().chain(doubt).collect(),
@@ -100,7 +105,7 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
     let Some(Number::Whole(epoch)) = request.at else {
         return None;
     };
-    bounds.allow_before(epoch).then(|| {
+    (bounds.first_epoch() < epoch).then(|| {
         format!(
             "the cluster was not paused, and signs before epoch {epoch}. If no operator has resumed it, one \
              host may have. `consigner history watermark raise` holds keys back in a cluster that runs"
@@ -108,25 +113,15 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
     })
 }
 
-/// A member, or a command of 0.4.0, can shorten only the log's floor.
-async fn later_epoch(holders: &Holders<'_>, outcome: &Outcome, bounds: Bounds) -> Option<String> {
-    let Outcome::Resumed(resumed) = outcome else {
-        return None;
-    };
-    let last = bounds
-        .at_least
-        .filter(|_| bounds.at_most.is_none() && bounds.forbid(resumed.epoch))?
-        .target;
-    let first = last.saturating_add(1);
-
-    // A floor that has passed, or that a resume now would set too, holds nothing back.
-    let earliest = Bounds::of_resume(&holders.resume_floors().await, Some(0), true, None);
-    (!earliest.forbid(last)).then(|| {
-        format!(
-            "the holders sign only from epoch {first} on, as an earlier `cluster resume` has told them. If no \
-             operator has resumed the cluster since, one host may have. --at-epoch sets the epoch for all"
-        )
-    })
+/// Says so if the holders wait beyond the log's first epoch. A member, or a command of 0.4.0, can shorten
+/// only the log's floor.
+pub async fn longer_wait(client: &ClusterClient, logged: Epoch) -> Option<String> {
+    let holders = client.holders().ok()??;
+    let epoch = awaited_epoch(&holders.resume_floors().await, logged)?;
+    Some(format!(
+        "the holders sign only from epoch {epoch} on, as an earlier `cluster resume` has told them. If no \
+         operator has resumed the cluster since, one host may have. --at-epoch sets the epoch for all"
+    ))
 }
 
 async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, CallError> {
@@ -158,14 +153,16 @@ async fn bounds_for_holders(
     let logged = fact(client, read).await.ok().and_then(|it| it.value);
 
     let reports = holders.resume_floors().await;
-    let [kept, raised] = [None, logged].map(|it| Bounds::of_resume(&reports, epoch, is_paused, it));
+    let raised = Bounds::of_resume(&reports, epoch, is_paused, logged);
+    let kept = raised.without_raise(&reports);
 
     // Without an epoch, the command has either a justified one or a beacon node's word that none is needed.
-    let is_guess = epoch.is_some() && request.justified_epoch.is_none();
+    let is_guess = !is_paused && epoch.is_some() && request.justified_epoch.is_none();
     if let Some(floor) = raised.at_least.filter(|_| is_guess && raised != kept) {
         let census = holders.census([]).await;
         if census.keys.values().any(|it| would_stop_votes(it, floor)) {
-            return Checked::doubted(kept, Some(SEEMS_STALLED.to_owned()));
+            let is_behind = kept.first_epoch() < raised.first_epoch();
+            return Checked::doubted(kept, is_behind.then(|| SEEMS_STALLED.to_owned()));
         }
     }
     Checked::sure(raised)

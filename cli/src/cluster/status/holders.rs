@@ -43,7 +43,15 @@ pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec
         .holders
         .is_some_and(|it| it.has_strays);
     match View::take(client, &[]).await {
-        Ok(view) => judge(&view, status),
+        Ok(view) if view.is_forbidden() => vec![unchecked(
+            Level::Notice,
+            "This certificate may not ask them".to_owned(),
+        )],
+        Ok(view) => {
+            let mut findings = judge(&view, status);
+            findings.extend(find_longer_wait(client, status).await);
+            findings
+        }
         // A member may have forged the policy, to hide the keys that the log lacks.
         Err(error) if error.is_forbidden() && !has_strays => {
             vec![unchecked(Level::Notice, one_line(&error))]
@@ -65,13 +73,6 @@ fn key_counts(status: &ClusterStatus) -> Vec<impl PartialEq + use<>> {
 }
 
 fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
-    if view.is_forbidden() {
-        return vec![unchecked(
-            Level::Notice,
-            "This certificate may not ask them".to_owned(),
-        )];
-    }
-
     // A host learns of a new administrator by a restart, and a new one is listed before it runs.
     // Neither may forbid that restart.
     let hosts = view.hosts();
@@ -101,6 +102,21 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
         findings.push(unchecked(level, doubts.join("; ")));
     }
     findings
+}
+
+async fn find_longer_wait(client: &ClusterClient, status: &ClusterStatus) -> Option<Finding> {
+    let times = status.reports().flat_map(|it| &it.description.time);
+    let logged = times.filter_map(|it| Some(it.last_floor?.target)).min();
+    let first_epoch = logged.map_or(0, |it| it.saturating_add(1));
+    Some(Finding {
+        level: Level::Notice,
+        what: "the holders sign no votes or blocks yet".to_owned(),
+        why: format!(
+            "Whatever the log's floor says, {}",
+            together::resume::longer_wait(client, first_epoch).await?
+        ),
+        cure: "Wait, or run `consigner cluster resume --at-epoch now`.".to_owned(),
+    })
 }
 
 fn is_host_of(host: &ListedHost<'_>, node: &NodeStatus) -> bool {

@@ -4,7 +4,7 @@ use super::*;
 use crate::slashing::ActiveFloor;
 use crate::threshold::census::is_floor_stuck;
 use crate::threshold::protection::is_floor_enforced;
-use crate::threshold::resume::{Bounds, corrected, would_stop_votes};
+use crate::threshold::resume::{Bounds, awaited_epoch, corrected, would_stop_votes};
 
 fn at_least(epoch: Epoch) -> Bounds {
     Bounds {
@@ -46,10 +46,9 @@ fn a_pause_ends_with_the_operators_epoch_unless_the_nodes_refuse_that() {
             (bounds(epoch).at_least, bounds(epoch).at_most),
             (floor, floor)
         );
-        assert!(!bounds(epoch).allow_before(last + 1) && bounds(epoch).allow_before(last + 2));
+        assert_eq!(bounds(epoch).first_epoch(), last + 1);
     }
     assert_eq!(bounds(328), at_least(101));
-    assert!(bounds(328).allow_before(328));
 }
 
 #[test]
@@ -67,7 +66,7 @@ fn the_log_raises_the_floor_only_as_far_as_the_operator_has_asked() {
 }
 
 #[test]
-fn only_the_operator_lowers_the_source() {
+fn neither_the_log_nor_an_earlier_resume_lowers_the_source() {
     let low = corrected(floor(90), Some(7));
     assert_eq!(
         low.unwrap().marks,
@@ -87,7 +86,10 @@ fn only_the_operator_lowers_the_source() {
         .iter_mut()
         .flatten()
         .for_each(|it| it.record.floor = low);
-    assert_eq!(source(&reports, Some(end_of(90))), 7);
+    assert_eq!(source(&reports, Some(end_of(90))), 89);
+
+    let spared = at_least(90).without_raise(&reports);
+    assert_eq!(spared.at_least, low.map(|it| it.marks));
 }
 
 #[test]
@@ -100,10 +102,12 @@ fn the_end_of_another_pause_raises_the_source_even_under_a_later_floor() {
         .for_each(|it| it.record.floor = low);
 
     for (epoch, expected) in [(0, 101), (121, 120)] {
-        let bounds = Bounds::of_resume(&reports, Some(epoch), true, None);
-        assert_eq!(bounds.apply(&holder(0), low), floor(expected));
-        assert!(!bounds.are_reached(&reports));
-        assert!(bounds.forbid(expected) && !bounds.forbid(expected + 1));
+        // A member may have ended the pause first, with any floor.
+        for (is_paused, logged) in [(true, None), (false, None), (false, Some(end_of(95)))] {
+            let bounds = Bounds::of_resume(&reports, Some(epoch), is_paused, logged);
+            assert_eq!(bounds.apply(&holder(0), low), floor(expected));
+            assert!(!bounds.are_reached(&reports));
+        }
     }
 
     // A member may end the pause before the nodes refuse a request without an epoch.
@@ -185,4 +189,13 @@ fn only_the_votes_of_a_stalled_chain_hold_back_a_floor() {
         }
         assert_eq!(would_stop_votes(&reports, end_of(101)), is_stopped);
     }
+}
+
+#[test]
+fn holders_are_said_to_wait_only_beyond_the_log_and_beyond_a_resume_now() {
+    let awaited = |epochs, logged| awaited_epoch(&keeping(epochs), logged);
+    assert_eq!(awaited([Some(120); 4], 102), Some(121));
+    assert_eq!(awaited([Some(120); 4], 121), None);
+    assert_eq!(awaited([Some(101); 4], 90), None);
+    assert_eq!(awaited([Some(120), None, None, None], 102), None);
 }

@@ -298,6 +298,9 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         &cluster.site.ends(3, &resume),
         &["the holders sign only from epoch"],
     );
+    cluster
+        .until_status_says(&format!("sign only from epoch {}", later + 1))
+        .await;
     assert_eq!(targets().await, [later; 4]);
 
     let too_late = format!("cluster resume --dir cluster --at-epoch {}", later + 1);
@@ -309,6 +312,8 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         .ends(0, "cluster resume --dir cluster --at-epoch now");
     assert_says(&resumed, &["all holders have corrected"]);
     assert!(targets().await.iter().all(|target| *target < later));
+    // The recent votes show that the chain is still stalled.
+    assert_eq!(sources().await, [justified; 4]);
 }
 
 pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
