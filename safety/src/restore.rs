@@ -69,6 +69,12 @@ pub fn may_restore(
     !was_resumed && ids_in_use.all(|it| it != new)
 }
 
+/// Whether a restore may end with a resume of its own. Old nodes that shut out the new hosts never hear
+/// of their successor, so those that the restore has not stopped would sign again with their power.
+pub const fn may_resume_unasked(is_shut_out: bool, unstopped_members: usize) -> bool {
+    !is_shut_out || unstopped_members == 0
+}
+
 /// A machine on which a restore has put a node, or would have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NewHost {

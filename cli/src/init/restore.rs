@@ -16,6 +16,7 @@ use crate::output;
 use clap::Args;
 use consigner_apply::goal::NO_MEMBER;
 use consigner_apply::restore::{RECORD_FILE, Record};
+use consigner_apply::settings::admits_peer;
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
@@ -92,7 +93,11 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     }
     derive::regenerate_files(None, &plan, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
-    batch.create(RECORD_FILE, next_record(&old, dir)?.to_json()?, PUBLIC);
+    batch.create(
+        RECORD_FILE,
+        next_record(&old, &plan, dir)?.to_json()?,
+        PUBLIC,
+    );
     batch.write()?;
 
     warn_of_edits(&generated, &source);
@@ -107,10 +112,6 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     Ok(Exit::Done)
 }
 
-const NOT_ADMITTED: &str = "the old nodes' allowlist admits none of these hosts, so the new cluster cannot tell an old \
-     node to stop. Restore only once the old hosts that you cannot reach have been off for an hour; \
-     they then pause by themselves";
-
 /// Keeps the nodes on these hosts, and gives each other host a new one.
 fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
     if hosts.len() > VOTERS_MAX {
@@ -121,7 +122,6 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
 
     plan.last_removed_id = plan.last_id();
     let former = std::mem::take(&mut plan.nodes);
-    let mut is_any_admitted = false;
     for host in hosts {
         let kept = former
             .iter()
@@ -138,10 +138,7 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host]) -> CommandResult<()> {
             joins: true,
             replaces: None,
         });
-        is_any_admitted |= extend_allowlist(plan, host)?.is_none();
-    }
-    if !is_any_admitted {
-        output::stderr_line(&format!("warning: {NOT_ADMITTED}"));
+        extend_allowlist(plan, host)?;
     }
     plan.nodes.sort_by_key(|node| node.id);
 
@@ -168,7 +165,7 @@ fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     Ok(FormerCluster { ids, hosts })
 }
 
-fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
+fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
     let cluster = old.cluster_id.parse()?;
     let mut nodes = nodes_of_folders(dir)?;
     nodes.extend(old.nodes.iter().map(|it| (it.id, Some(it.host.clone()))));
@@ -187,7 +184,21 @@ fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
     }
     let mut record = Record::after(dir, cluster, members, left)?;
     record.told.deleted.extend(register::withheld_keys(dir)?);
+    record.is_shut_out |= shuts_out(old, new, dir);
     Ok(record)
+}
+
+/// Whether the old nodes are known to take no call from any of the new ones.
+fn shuts_out(old: &Plan, new: &Plan, dir: &Path) -> bool {
+    let configs = old
+        .nodes
+        .iter()
+        .map(|it| dir.join(format!("node{}/consigner.yaml", it.id)));
+    let configs = Vec::from_iter(configs.flat_map(|file| batch::read(&file)));
+    let is_refused = |address| configs.iter().any(|it| !admits_peer(it, address));
+    new.nodes
+        .iter()
+        .all(|it| it.host.source_ip().is_some_and(is_refused))
 }
 
 /// The host of each node that has a folder, or `None` if it has left the cluster. A node that was

@@ -35,6 +35,7 @@ impl Operator for Terminal<'_> {
             &Vec::from_iter(plan.deleted.iter().map(ToString::to_string)),
         ));
         let mut warnings = [plan.left.as_slice(), &plan.warnings].concat();
+        warnings.extend(plan.reason_to_wait.clone());
         warnings.extend(
             plan.content
                 .as_ref()
@@ -93,6 +94,10 @@ impl Terminal<'_> {
                 );
                 [vec![verdict], section("For you to do:", warnings)].concat()
             }
+            End::Reopened(left) => section(
+                "This restore has finished before. Deal with the following now, and repeat this command:",
+                left,
+            ),
             End::WentBack(commands) => with_commands(
                 "The hosts that answer have nothing of this restore in place. Go on with the old directory, and see its `consigner cluster status`.",
                 commands,
@@ -109,7 +114,7 @@ impl Terminal<'_> {
         output::line(&join_escaped(&lines));
         Ok(match end {
             End::Restored | End::FinishedBefore(_) | End::WentBack(_) => Exit::Done,
-            End::ByHand(_) | End::InPart(_) => Exit::Partly,
+            End::Reopened(_) | End::ByHand(_) | End::InPart(_) => Exit::Partly,
         })
     }
 

@@ -6,7 +6,7 @@ use super::job::Job;
 use super::plan::Plan;
 use super::record::{Record, STARTED, Stage, write_file};
 use super::site::Site;
-use super::step::{Action, Step};
+use super::step::{Action, RESUME, Step};
 use super::survey::progress;
 use crate::act::Actor;
 use crate::goal::Scope;
@@ -21,8 +21,6 @@ use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-const RESUME: &str = "cluster resume --at-epoch now";
 
 /// The new nodes take a moment to see that an old one has stopped calling.
 const FORGETTING_TIME: Duration = Duration::from_secs(30);
@@ -116,6 +114,8 @@ impl<S: Site> Restorer<'_, S> {
         Record::update(&job.goal.dir, |record| {
             record.told.clone_from(&job.record.told);
             record.told.deleted.extend(&plan.deleted);
+            let reached = facts.reached().map(|(name, _)| name.clone());
+            record.used_disks = reached.filter(|it| job.reads_disk_of(it)).collect();
             record.backup = Some(
                 job.backup
                     .as_ref()
@@ -157,6 +157,9 @@ impl<S: Site> Restorer<'_, S> {
 
         // The holders' kept records would make such a key pass for the cluster's.
         keys::stop_holders(&self.client(), &Vec::from_iter(plan.deleted.clone())).await?;
+        if let Some(reason) = &plan.reason_to_wait {
+            bail!("{reason}");
+        }
 
         // `cluster resume` names an old node that is still met after this.
         let is_alone = || async {

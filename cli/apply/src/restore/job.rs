@@ -97,6 +97,13 @@ impl Job {
         !self.record.told.ignored_disks.contains(host) && !self.switched_off.contains(host)
     }
 
+    /// The ignored disks of which a restored first node has nothing.
+    pub(super) fn unused_ignored_disks(&self) -> BTreeSet<String> {
+        let mut added = &self.record.told.ignored_disks - &self.record.used_disks;
+        added.retain(|it| self.node_on(it).is_none());
+        &added | &self.told_before.ignored_disks
+    }
+
     pub fn how_to_start_again(&self) -> String {
         let dir = shell_path(&self.goal.dir);
         format!("To start again, run `consigner init restore --dir {dir} --to NEW`")

@@ -3,13 +3,14 @@
 use super::facts::{Disk, Facts, Host};
 use super::job::{Backup, Job};
 use super::record::{Stage, Told};
-use super::step::{Action, Step};
+use super::step::{Action, RESUME, Step};
 use consigner_base::bail;
 use consigner_base::error::{Error, Result};
+use consigner_base::output::shell_path;
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Clearance, has_majority, may_restore};
+use consigner_safety::restore::{Clearance, has_majority, may_restore, may_resume_unasked};
 use consigner_storage::backup::Superseded;
 use std::collections::BTreeSet;
 
@@ -20,6 +21,8 @@ pub struct Plan<'a> {
     pub warnings: Vec<String>,
     /// What only the operator can settle. It does not hold up the steps.
     pub left: Vec<String>,
+    /// Why the restore stops before the resume, and leaves that to the operator.
+    pub reason_to_wait: Option<String>,
     /// What the first node gets, unless it is restored already.
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
@@ -233,10 +236,11 @@ impl Planner<'_> {
             }
             // Its node may only be slow to start.
             if clearance == Ok(Clearance::SetAside) {
+                let has_disk = host.as_ref().is_ok_and(|it| it.disks().next().is_some());
+                if has_disk && !self.job.record.told.ignored_disks.contains(name) {
+                    bail!("{}", not_switched_off(name));
+                }
                 self.plan.steps.push(Step::on(name, Action::SetAside));
-                self.plan.warnings.push(format!(
-                    "{name} answers. To use its disk, leave out --switched-off {name}"
-                ));
             }
             return Ok(());
         }
@@ -417,16 +421,10 @@ impl Planner<'_> {
             bail!("the first node of the new cluster has lost its data. {start_again}");
         }
 
-        let sources = |it: &Told| {
-            (
-                it.policy.clone(),
-                it.interchanges.clone(),
-                it.archive,
-                it.ignored_disks.clone(),
-            )
-        };
+        let sources = |it: &Told| (it.policy.clone(), it.interchanges.clone(), it.archive);
         let used_backup = job.record.backup.as_ref();
         if sources(&job.record.told) != sources(&job.told_before)
+            || job.record.told.ignored_disks != job.unused_ignored_disks()
             || job
                 .backup
                 .as_ref()
@@ -464,7 +462,7 @@ impl Planner<'_> {
                     self.plan.left.push(format!(
                         "The new cluster signs with {key}, but the disk on {name} records its deletion. Run \
                          `consigner keys delete` for it now. If you have imported it again since, add \
-                         --switched-off {name}"
+                         --ignore-disk {name}"
                     ));
                 }
 
@@ -506,16 +504,19 @@ impl Planner<'_> {
                 && job.node_on(name).is_none()
                 && !job.switched_off.contains(name)
             {
-                self.plan.left.push(not_compared(name, error));
+                self.plan
+                    .left
+                    .push(not_compared(name, error, "--switched-off"));
             }
         }
         self.name_unreadable_disks();
 
         let skipped = former_disks(job, facts).map(|(name, ..)| name);
-        for name in BTreeSet::from_iter(skipped.filter(|it| job.switched_off.contains(*it))) {
-            self.plan.warnings.push(format!(
-                "{name} answers. To compare its disk, leave out --switched-off {name}"
-            ));
+        let skipped = skipped.filter(|it| {
+            job.switched_off.contains(*it) && !job.record.told.ignored_disks.contains(*it)
+        });
+        for name in BTreeSet::from_iter(skipped) {
+            self.plan.left.push(not_switched_off(name));
         }
         if facts.keys.is_none() && former_disks(job, facts).any(|(.., it)| it.source().is_some()) {
             self.plan.left.push(format!(
@@ -530,7 +531,9 @@ impl Planner<'_> {
     fn name_unreadable_disks(&mut self) {
         for (name, host, disk) in former_disks(self.job, self.facts) {
             if let Some(Err(error)) = disk.content.as_ref().filter(|_| !host.is_running) {
-                self.plan.left.push(not_compared(name, error));
+                self.plan
+                    .left
+                    .push(not_compared(name, error, "--ignore-disk"));
             }
         }
     }
@@ -554,15 +557,34 @@ impl Planner<'_> {
         if !orders.is_empty() {
             orders.push(Action::Promote);
         }
-        orders.extend((!progress.is_resumed).then_some(Action::Resume));
+        if !progress.is_resumed {
+            orders.push(Action::Resume);
+            self.plan.reason_to_wait = self.reason_to_wait();
+        }
         orders.extend((!job.is_trial).then_some(Action::Clients));
         orders.extend(job.has_shares.then_some(Action::Repair));
         self.plan.steps.extend(orders.into_iter().map(Step::order));
     }
+
+    fn reason_to_wait(&self) -> Option<String> {
+        let job = self.job;
+        let unstopped = self.facts.missing_members(job);
+        if may_resume_unasked(job.record.is_shut_out, unstopped.len()) {
+            return None;
+        }
+        let addresses = Vec::from_iter(unstopped.into_iter().map(|it| it.peer_addr));
+        Some(format!(
+            "The old nodes at {} admit none of the new hosts, so they cannot be told to stop if they come \
+             back. Once they are erased, or have been off for an hour and so pause by themselves, run \
+             `consigner {RESUME} --dir {}`, and then repeat this command",
+            addresses.join(", "),
+            shell_path(&job.goal.dir)
+        ))
+    }
 }
 
 /// The old disks that the first node may not have been restored from. On the host of a new node, that is
-/// only one which is still in place.
+/// only one which is still in place, and so it is on a host that was read for the first node.
 fn former_disks<'a>(
     job: &'a Job,
     facts: &'a Facts,
@@ -571,7 +593,7 @@ fn former_disks<'a>(
         let moved = host
             .set_aside
             .iter()
-            .filter(move |_| job.node_on(name).is_none());
+            .filter(move |_| job.node_on(name).is_none() && !job.record.used_disks.contains(name));
         let disks = [&host.installed]
             .into_iter()
             .chain(moved)
@@ -581,8 +603,13 @@ fn former_disks<'a>(
     })
 }
 
-fn not_compared(name: &str, error: &Error) -> String {
+fn not_compared(name: &str, error: &Error, flag: &str) -> String {
+    format!("The disk on {name} was not compared: {error}. If it is lost, add {flag} {name}")
+}
+
+fn not_switched_off(name: &str) -> String {
     format!(
-        "The disk on {name} was not compared: {error}. If it is gone, add --switched-off {name}"
+        "{name} is not switched off: it answers, and its disk may record deleted keys. Leave out \
+         --switched-off {name}, or add --ignore-disk {name} if that disk must not be used"
     )
 }

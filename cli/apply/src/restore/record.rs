@@ -28,6 +28,10 @@ pub struct Record {
     pub(super) stage: Stage,
     /// The checksum of the backup from which the first node was restored.
     pub(super) backup: Option<String>,
+    /// The hosts whose disks were read for that.
+    pub(super) used_disks: BTreeSet<String>,
+    /// Whether the allowlist of the old nodes admits none of the new hosts.
+    pub is_shut_out: bool,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub(super) members: BTreeSet<OldMember>,
     /// The directories before this one, the latest first.
@@ -137,7 +141,9 @@ impl Record {
             backup: record.backup.take(),
             deleted: BTreeSet::new(),
         };
+        record.used_disks.clear();
         if is_complete {
+            record.is_shut_out = false;
             // That cluster knows by itself what has become of those keys since.
             let told = std::mem::take(&mut record.told);
             earlier.deleted = told.deleted;

@@ -28,6 +28,8 @@ pub enum End {
     Restored,
     /// With the keys that only the disks of returned hosts have.
     FinishedBefore(Vec<String>),
+    /// The restore has finished before, but the hosts that have come back since need this.
+    Reopened(Vec<String>),
     /// With the commands that start the old nodes of a trial.
     WentBack(Vec<String>),
     /// The restore goes on once the operator has run these commands.
@@ -95,7 +97,7 @@ impl<'a, S: Site> Run<'a, S> {
                 .map_err(|it| self.refusal(&it))?;
             let Plan { left, warnings, .. } = plan::review(job, &facts);
             if !left.is_empty() {
-                return Ok(End::InPart([left, warnings].concat()));
+                return Ok(End::Reopened([left, warnings].concat()));
             }
             tools
                 .order(&job.goal, "cluster status", &[])
@@ -230,6 +232,7 @@ impl<'a, S: Site> Run<'a, S> {
             told = Told {
                 deleted: told.deleted,
                 former_clusters: told.former_clusters,
+                ignored_disks: job.unused_ignored_disks(),
                 ..job.told_before.clone()
             };
             told.deleted.extend(plan.iter().flat_map(|it| &it.deleted));

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub(super) const RESUME: &str = "cluster resume --at-epoch now";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub(super) place: String,

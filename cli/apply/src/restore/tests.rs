@@ -2,7 +2,7 @@
 
 use super::facts::{Disk, Facts, Folder, Host, NodeName, Progress, Sidecar};
 use super::record::Stage;
-use super::step::Action;
+use super::step::{Action, Step};
 use super::{Job, Record, Told, go_back, plan};
 use crate::formation::Formation;
 use crate::goal::{Goal, Node, Orders, Service, Target};
@@ -416,7 +416,10 @@ fn a_finished_restore_says_which_disks_it_has_not_compared() {
     let mut unread = host(OLD, 2);
     unread.installed.disk.as_mut().unwrap().content = None;
     let returned = facts(running(host(NEW, 1)), Some(unread));
-    assert!(plan::review(&job, &returned).warnings[0].contains("leave out --switched-off b"));
+    assert!(plan::review(&job, &returned).left[0].contains("Leave out --switched-off b"));
+
+    job.record.told.ignored_disks.insert("b".to_owned());
+    assert_eq!(plan::review(&job, &returned).left.len(), 0);
 }
 
 #[test]
@@ -479,4 +482,47 @@ fn a_successor_counts_once_it_has_signed_although_its_restore_was_interrupted() 
 
     job.record.earlier[0].stage = Stage::Resumed;
     assert!(!job.is_current(OLD) && job.is_current(RIVAL));
+}
+
+#[test]
+fn the_disk_of_a_host_that_answers_is_left_unread_only_by_order() {
+    for first in [host(OLD, 1), unresumed()] {
+        let mut job = job();
+        job.switched_off.insert("b".to_owned());
+        let facts = facts(first, Some(host(OLD, 2)));
+        assert_refused(&job, &facts, "Leave out --switched-off b");
+
+        job.record.told.ignored_disks.insert("b".to_owned());
+        let steps = plan::plan(&job, &facts).unwrap().steps;
+        assert!(steps.contains(&Step::on("b", Action::SetAside)));
+    }
+}
+
+#[test]
+fn it_is_too_late_to_ignore_a_disk_that_the_first_node_was_restored_from() {
+    let facts = facts(unresumed(), Some(set_aside(host(OLD, 2), NEW)));
+    for name in ["a", "b"] {
+        let mut job = job();
+        job.record.used_disks.insert("b".to_owned());
+        job.record.told.ignored_disks.insert(name.to_owned());
+        assert_refused(&job, &facts, "these options cannot change");
+    }
+}
+
+#[test]
+fn the_operator_resumes_if_a_lost_node_could_not_be_told_to_stop() {
+    let mut job = job();
+    job.switched_off.insert("b".to_owned());
+    let mut facts = facts(host(OLD, 1), None);
+    assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
+
+    job.record.is_shut_out = true;
+    let reason = plan::plan(&job, &facts).unwrap().reason_to_wait.unwrap();
+    assert!(reason.contains("b:1, c:1"), "{reason}");
+
+    job.switched_off.clear();
+    for (name, id) in [("b", 2), ("c", 3)] {
+        facts.hosts.insert(name.to_owned(), Ok(host(OLD, id)));
+    }
+    assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
 }

@@ -39,7 +39,8 @@ pub fn identity(text: &str) -> Option<(String, u64)> {
 }
 
 /// Whether a node with this configuration lets another node call from `address`.
-pub(crate) fn admits_peer(text: &str, address: IpAddr) -> bool {
+#[must_use]
+pub fn admits_peer(text: &str, address: IpAddr) -> bool {
     let Ok(tree) = Tree::parse(text) else {
         return false;
     };

@@ -244,3 +244,40 @@ fn an_old_node_whose_allowlist_shuts_out_its_successor_raises_the_alarm() {
     drop(listener);
     until_says(&cluster, status, "the same keys has run");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operator() {
+    let mut cluster = Cluster::init(3, "--allow 127.0.0.1");
+    cluster.form();
+    cluster.site.ends(0, IMPORT);
+    cluster.nodes().iter().for_each(|node| cluster.kill(node));
+    let site = &cluster.site;
+    site.shell("rm -r cluster/node2 cluster/node3");
+    let host = site.host(4).replace("127.0.0.1", "127.0.0.2");
+    site.ends(
+        0,
+        &format!("init restore --dir cluster --to restored --host {host}"),
+    );
+
+    let refusal = site.ends(1, "restore --dir restored --yes");
+    let lost = refusal
+        .lines()
+        .filter_map(|it| Some(it.split_once("add --switched-off ")?.1));
+    let restore = format!(
+        "restore --dir restored --yes --switched-off {}",
+        Vec::from_iter(lost).join(",")
+    );
+    site.ends(3, &restore);
+    start_restored(&mut cluster, "node4");
+    until_says(&cluster, &restore, "stopped at this step");
+
+    let site = &cluster.site;
+    assert_says(
+        &site.ends(1, &restore),
+        &["admit none of the new hosts", "cluster resume"],
+    );
+    site.ends(3, "cluster status --dir restored");
+    site.ends(0, RESUME);
+    assert_says(&site.ends(0, &restore), &["Done."]);
+}
