@@ -97,6 +97,23 @@ impl Client {
         Ok(began.elapsed())
     }
 
+    /// Asks for a selection proof of each key in turn. Each has a timeout of its own.
+    pub async fn prove_in_series(&self, keys: &[PublicKey]) -> Result<Outcome, Error> {
+        let proof = Content::Unslashable {
+            kind: SigningType::AggregationSlot,
+        };
+        let messages = keys.iter().map(|key| self.chain.message(*key, proof, 0));
+        let messages = messages.collect::<Result<Vec<_>, _>>()?;
+
+        let began = Instant::now();
+        for message in &messages {
+            if let Err(reason) = self.sign(message, DUTY_TIMEOUT).await {
+                return Ok(Err(reason));
+            }
+        }
+        Ok(Ok(began.elapsed()))
+    }
+
     /// Sends a storm from a thread of its own, so that it does not delay the duties in this program.
     /// No other client may share this one's pool.
     pub async fn storm(self, messages: Vec<Message>) -> Result<Vec<Outcome>, Error> {

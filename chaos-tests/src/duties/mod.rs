@@ -12,8 +12,10 @@
 
 mod client;
 mod event;
+mod machines;
 mod play;
 mod report;
+mod sidecar;
 mod site;
 mod soak;
 mod summary;
@@ -27,6 +29,7 @@ use crate::namespaces;
 use crate::oracle::message::MessageError;
 use clap::builder::ArgPredicate;
 use consigner_testkit::process::raise_open_file_limit;
+use machines::Machines;
 use site::Site;
 use std::path::{Path, PathBuf};
 
@@ -61,7 +64,12 @@ pub struct Options {
     /// How the clients reach the cluster [default: all]
     #[arg(long, value_enum, value_name = "ROUTE,..", value_delimiter = ',')]
     #[arg(default_value_if("soak", ArgPredicate::IsPresent, "sidecar"))]
+    #[arg(default_value_if("sites", "true", "sidecar"))]
     routes: Vec<Route>,
+    /// Give each node a site of its own, 15, 80 and 150 ms apart, with the clients beside the first.
+    /// Another node leads in each round, and the default route is the sidecar
+    #[arg(long)]
+    sites: bool,
     /// The kinds of key [default: both in turn]
     #[arg(long, value_enum, value_name = "KIND,..", value_delimiter = ',')]
     keys: Vec<Keys>,
@@ -123,7 +131,7 @@ pub async fn run(
 ) -> Result<Report, Error> {
     namespaces::check_inside().map_err(Error::Failed)?;
     raise_open_file_limit();
-    let machines = site::Machines::new(dir).await?;
+    let machines = Machines::new(dir, options.sites).await?;
 
     let soak = options
         .soak

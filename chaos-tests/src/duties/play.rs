@@ -35,6 +35,9 @@ const RESTART_SLOT_PAUSE: Duration = ms(1_000);
 /// The pause between two further proposals during a storm.
 const PROPOSAL_PAUSE: Duration = ms(500);
 
+/// What Prysm asks for with 1,000 validators, before it proposes or votes in a slot.
+const SERIAL_PROOFS: usize = 31;
+
 pub(super) async fn rows(
     site: &Site<'_>,
     options: &Options,
@@ -59,14 +62,24 @@ async fn row(
     victim: Option<Victim>,
 ) -> Result<Row, Error> {
     let mut cells = Vec::from_iter(site.clients.iter().map(|client| Cell::new(client.route)));
-    for fault_at in FAULT_AT.into_iter().cycle().take(options.rounds.into()) {
-        site.close_connections()?;
+    for round in 0..usize::from(options.rounds) {
+        let id = site.prepare(event, victim, round).await?;
         sleep(BALANCER_CHECK).await;
+        site.renew_sidecars(event == Event::SidecarRestart).await?;
 
-        // This slot fills the pools, so its waits are those of handshakes.
         let began = Instant::now();
-        for (cell, outcomes) in cells.iter_mut().zip(slot_at(&site.clients, began).await?) {
-            cell.count_losses(&outcomes, false);
+        if event == Event::ColdStart {
+            for (cell, outcomes) in cells.iter_mut().zip(slot_at(&site.clients, began).await?) {
+                cell.count(&outcomes, false);
+            }
+            continue;
+        }
+        // This slot fills the pools, so its waits are those of handshakes. It would show a sidecar which
+        // node refuses.
+        if event != Event::Refuses {
+            for (cell, outcomes) in cells.iter_mut().zip(slot_at(&site.clients, began).await?) {
+                cell.count_losses(&outcomes, false);
+            }
         }
 
         if let Some(messages) = storm_messages(site, options, event)? {
@@ -75,8 +88,18 @@ async fn row(
             }
         } else if event == Event::RollingRestart {
             rolling_restart(site, &mut cells).await?;
+        } else if event == Event::SerialProofs {
+            sleep_until(began + DUTIES_AT).await;
+            serial_proofs(site, &mut cells).await?;
         } else {
-            fault(site, (event, victim), began, fault_at, &mut cells).await?;
+            fault(
+                site,
+                (event, id),
+                began,
+                FAULT_AT[round % FAULT_AT.len()],
+                &mut cells,
+            )
+            .await?;
         }
     }
     Ok(Row {
@@ -118,26 +141,26 @@ async fn slots_until(
 
 async fn fault(
     site: &Site<'_>,
-    (event, victim): (Event, Option<Victim>),
+    (event, id): (Event, u64),
     began: Instant,
     fault_at: Duration,
     cells: &mut [Cell],
 ) -> Result<(), Error> {
-    let id = site.node_of(victim).await?;
     let strike = async {
         sleep_until(began + fault_at).await;
-        site.strike(event, id)
+        site.strike(event, id).await
     };
-    let ((), first) = tokio::try_join!(strike, slot_at(&site.clients, began + DUTIES_AT))?;
-    let second = slot_at(&site.clients, began + DUTIES_AT + THIRD_OF_A_SLOT).await?;
+    let slots = async {
+        let first = slot_at(&site.clients, began + DUTIES_AT).await?;
+        let second = slot_at(&site.clients, began + DUTIES_AT + THIRD_OF_A_SLOT).await?;
+        Ok([first, second])
+    };
+    let ((), slots) = tokio::try_join!(strike, slots)?;
 
-    for (cell, (first, second)) in cells.iter_mut().zip(first.iter().zip(&second)) {
-        // A balancer cannot repeat what it has sent to the node before marking it down.
-        cell.count(
-            first,
-            cell.route == Route::Haproxy && event.takes_node_down(),
-        );
-        cell.count(second, false);
+    for (slot, is_misled) in slots.iter().zip(event.misleads_balancer()) {
+        for (cell, outcomes) in cells.iter_mut().zip(slot) {
+            cell.count(outcomes, is_misled && cell.route == Route::Haproxy);
+        }
     }
     site.repair(event, id).await
 }
@@ -147,7 +170,7 @@ async fn rolling_restart(site: &Site<'_>, cells: &mut [Cell]) -> Result<(), Erro
     let restarts = async {
         let _end = end.drop_guard_ref();
         for id in site.fleet.founders() {
-            site.strike(Event::Stopped, id)?;
+            site.strike(Event::Stopped, id).await?;
             site.repair(Event::Stopped, id).await?;
         }
         Ok(())
@@ -157,6 +180,23 @@ async fn rolling_restart(site: &Site<'_>, cells: &mut [Cell]) -> Result<(), Erro
         slots_until(&end, RESTART_SLOT_PAUSE, &site.clients, cells)
     )
     .map(drop)
+}
+
+/// The clients take turns, so that none waits for the processor.
+async fn serial_proofs(site: &Site<'_>, cells: &mut [Cell]) -> Result<(), Error> {
+    for (client, cell) in site.clients.iter().zip(cells) {
+        let keys = &site.validators[..SERIAL_PROOFS];
+        cell.count(&[client.prove_in_series(keys).await?], false);
+
+        // The first request opens a connection.
+        let direct = site.at_nearest_node(client);
+        direct
+            .prove_in_series(&keys[..1])
+            .await?
+            .map_err(Error::Failed)?;
+        cell.compare_with(direct.prove_in_series(keys).await?.map_err(Error::Failed)?);
+    }
+    Ok(())
 }
 
 /// `None` unless the event is a storm.

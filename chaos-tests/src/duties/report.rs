@@ -36,6 +36,9 @@ pub(super) struct Cell {
     broken_promise: Option<String>,
     /// Of the duties that were signed.
     longest_wait_seconds: f64,
+    /// The longest wait for the same requests at the node beside the client, if it was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nearest_node_seconds: Option<f64>,
     pub storms: Vec<Storm>,
 }
 
@@ -69,6 +72,7 @@ impl Cell {
             lost: 0,
             broken_promise: None,
             longest_wait_seconds: 0.0,
+            nearest_node_seconds: None,
             storms: Vec::new(),
         }
     }
@@ -78,6 +82,11 @@ impl Cell {
         self.count_losses(outcomes, may_lose_one_node);
         let waits = outcomes.iter().flatten().map(Duration::as_secs_f64);
         self.longest_wait_seconds = waits.fold(self.longest_wait_seconds, f64::max);
+    }
+
+    pub fn compare_with(&mut self, at_nearest_node: Duration) {
+        let longest = self.nearest_node_seconds.get_or_insert_default();
+        *longest = longest.max(at_nearest_node.as_secs_f64());
     }
 
     /// A client cannot see where its requests go, but a balancer that spreads them sends one node
@@ -134,6 +143,9 @@ impl Row {
 impl fmt::Display for Cell {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:.2}", self.longest_wait_seconds)?;
+        if let Some(seconds) = self.nearest_node_seconds {
+            write!(out, " ({seconds:.2} at the nearest node)")?;
+        }
         if self.lost > 0 {
             write!(out, ", **{} lost**", self.lost)?;
         }

@@ -1,28 +1,28 @@
-//! The hosts, the cluster, and what stands between it and the clients; and the faults of the hosts.
+//! The cluster, what stands between it and the clients, and the faults of both.
 
 use super::client::{Client, Route};
 use super::event::{Event, Victim};
+use super::machines::{HOSTS, Machines, NEAREST, all_hosts};
+use super::sidecar::Sidecar;
 use super::{Error, Keys, Options, haproxy, or_all};
 use crate::archive::ConnectionMode;
 use crate::archive::database::Database;
-use crate::fleet::{DEADLINE, Fleet, FleetError, Host, Setup, process};
-use crate::namespaces::network::{self, CLIENTS, Link, Links, Network};
+use crate::fleet::{DEADLINE, Fleet, FleetError, NodeConfig, Setup, process};
+use crate::namespaces::network::{self, CLIENTS};
 use crate::namespaces::process::{installed_haproxy, run, spawn};
-use crate::namespaces::switches::{Switch, Switches, compile_library};
 use crate::perimeter::caller::Caller;
 use consigner_keys::development::interop_secret;
 use consigner_net::HttpsClient;
 use consigner_rules::PublicKey;
 use consigner_testkit::process::async_command;
+use futures::future::try_join_all;
 use rustix::process::Signal;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 use tokio::process::Child;
 
-const HOSTS: u64 = 4;
-const API_PORT: u16 = 9000;
-const FIRST_SIDECAR_PORT: usize = 9900;
+const FIRST_SIDECAR_PORT: u16 = 9900;
 
 /// Where `init` puts the balancer: on the clients' host.
 const BALANCER: &str = "https://localhost:9000";
@@ -30,58 +30,14 @@ const BALANCER: &str = "https://localhost:9000";
 /// Just within the 300 ms that the manual allows for a write or a round trip.
 const SLOW_MS: u32 = 280;
 
+const THIN_KILOBITS_PER_SECOND: u32 = 1_000;
+const LOSS_PERCENT: u64 = 5;
+
+/// Who leads across sites, by round: near the clients, far from them, and beside them.
+const LEADERS: [u64; 3] = [2, 3, NEAREST];
+
 /// Those of mainnet. Outside of a soak the chain has short epochs, so that no run waits for a floor.
 pub(super) const SLOTS_PER_EPOCH: usize = 32;
-
-/// The network namespaces and disks of the nodes, numbered from 1.
-pub(super) struct Machines {
-    hosts: Vec<Host>,
-    disks: Vec<Switches>,
-    network: Network,
-}
-
-impl Machines {
-    pub async fn new(home: &Path) -> io::Result<Self> {
-        compile_library(home).await?;
-        let dirs = Vec::from_iter((1..=HOSTS).map(|id| (id, home.join(format!("machine{id}")))));
-
-        let (mut hosts, mut disks) = (Vec::new(), Vec::new());
-        for (id, dir) in &dirs {
-            std::fs::create_dir(dir)?;
-            disks.push(Switches::create(dir)?);
-            hosts.push(Host {
-                name: network::address(*id),
-                port: API_PORT,
-                launcher: vec![
-                    "nsenter".to_owned(),
-                    format!("--net={}/net", dir.display()),
-                    "env".to_owned(),
-                    format!("LD_PRELOAD={}/preload.so", home.display()),
-                    format!("CHAOS_SWITCHES={}/switches", dir.display()),
-                    "CHAOS_CHILDREN=1".to_owned(),
-                ],
-            });
-        }
-
-        let network = Network::new(0, dirs.iter().map(|(id, dir)| (*id, dir.as_path()))).await?;
-        Ok(Self {
-            hosts,
-            disks,
-            network,
-        })
-    }
-
-    fn disturb_links(&self, id: u64, others: impl Iterator<Item = u64>, link: Link) {
-        let links = others.flat_map(|other| [((id, other), link), ((other, id), link)]);
-        self.network.set(&links.collect());
-    }
-
-    fn delay_writes(&self, ids: &[u64], delay_ms: u32) -> io::Result<()> {
-        ids.iter().try_for_each(|id| {
-            self.disks[*id as usize - 1].set(Switch::FsyncDelay, delay_ms.into())
-        })
-    }
-}
 
 pub(super) struct Site<'m> {
     pub fleet: Fleet,
@@ -94,7 +50,7 @@ pub(super) struct Site<'m> {
     pub database: Option<Database>,
     machines: &'m Machines,
     balancer: Child,
-    sidecars: Vec<Child>,
+    sidecars: Vec<Sidecar>,
 }
 
 impl<'m> Site<'m> {
@@ -123,7 +79,7 @@ impl<'m> Site<'m> {
             fleet.start(&fleet.node_config(id))?;
         }
         fleet.form().await?;
-        if !machines.disks[0].are_obeyed()? {
+        if !machines.can_delay_writes()? {
             return Err(Error::Skipped(
                 "slow disks need a dynamically linked consigner".to_owned(),
             ));
@@ -151,6 +107,7 @@ impl<'m> Site<'m> {
                 site.bystanders.push(bystander);
             }
         }
+        site.renew_sidecars(false).await?;
         Ok(site)
     }
 
@@ -158,8 +115,8 @@ impl<'m> Site<'m> {
         let nodes = self.fleet.founders().into_iter();
         let nodes = Vec::from_iter(nodes.map(|id| self.fleet.node_config(id).api_url()));
         let url = match route {
-            Route::Sidecar => self.start_sidecar(&nodes.join(","))?,
-            Route::Both => self.start_sidecar(BALANCER)?,
+            Route::Sidecar => self.add_sidecar(nodes.join(",")),
+            Route::Both => self.add_sidecar(BALANCER.to_owned()),
             Route::Haproxy => BALANCER.to_owned(),
         };
 
@@ -185,114 +142,147 @@ impl<'m> Site<'m> {
         )
     }
 
-    /// Returns its URL.
-    fn start_sidecar(&mut self, endpoints: &str) -> io::Result<String> {
-        let listen = format!("127.0.0.1:{}", FIRST_SIDECAR_PORT + self.sidecars.len());
-        let files = self.fleet.signer();
-        let mut command = async_command(self.fleet.binary());
-        command.args(["connect", "--listen", &listen, "--endpoint", endpoints]);
-        for (flag, file) in [
-            ("--ca", files.ca),
-            ("--cert", files.cert),
-            ("--key", files.key),
-        ] {
-            command.arg(flag).arg(file);
+    /// The client of this route, if it asked the node beside it.
+    pub fn at_nearest_node(&self, client: &Client) -> Client {
+        Client {
+            url: self.fleet.node_config(NEAREST).api_url(),
+            ..client.clone()
         }
+    }
 
-        let log = self.fleet.home().join(format!("sidecar-{listen}.log"));
-        self.sidecars.push(spawn(&mut command, &log)?);
-        Ok(format!("http://{listen}"))
+    /// Returns its URL.
+    fn add_sidecar(&mut self, endpoints: String) -> String {
+        let sidecar = Sidecar::new(FIRST_SIDECAR_PORT + self.sidecars.len() as u16, endpoints);
+        let url = format!("http://{}", sidecar.listen);
+        self.sidecars.push(sidecar);
+        url
     }
 
     pub fn sidecar_pids(&self) -> impl Iterator<Item = u32> {
-        self.sidecars.iter().filter_map(Child::id)
+        self.sidecars.iter().filter_map(Sidecar::pid)
     }
 
-    /// Closes all pooled connections. Otherwise none would lead to a node that has been down, and its
-    /// next fault would go unnoticed.
-    pub fn close_connections(&self) -> Result<(), Error> {
-        for client in &self.clients {
+    /// Ends all connections and all memory of earlier faults, so that the spare path is cold, and no
+    /// request avoids the next victim.
+    pub async fn renew_sidecars(&self, are_ports_held: bool) -> Result<(), Error> {
+        for client in self.clients.iter().chain(&self.bystanders) {
             client
                 .http
                 .forget_idle(&client.url)
                 .map_err(io::Error::other)?;
         }
-        self.sidecars
+        let renewals = self
+            .sidecars
             .iter()
-            .try_for_each(|sidecar| self.signal(sidecar.id(), Signal::HUP))
+            .map(|it| it.renew(&self.fleet, are_ports_held));
+        try_join_all(renewals).await.map(drop)
     }
 
-    fn signal(&self, pid: Option<u32>, signal: Signal) -> Result<(), Error> {
-        let pid =
-            pid.ok_or_else(|| Error::Failed("a sidecar or a keyholder has ended".to_owned()))?;
-        Ok(process::signal(pid, self.fleet.home(), signal).map_err(io::Error::other)?)
+    /// Gives the nodes their roles and settings for a round, and returns the victim.
+    pub async fn prepare(
+        &self,
+        event: Event,
+        victim: Option<Victim>,
+        round: usize,
+    ) -> Result<u64, Error> {
+        let leader = if self.machines.has_sites {
+            LEADERS[round % LEADERS.len()]
+        } else {
+            self.leader().await?
+        };
+        let id = Victim::node(victim, leader);
+        if event == Event::Refuses {
+            self.restart(
+                &self
+                    .fleet
+                    .node_config(id)
+                    .with("api.clients", "somebody-else"),
+            )
+            .await?;
+        }
+
+        if self.leader().await? != leader {
+            let to = ["--to", &leader.to_string()];
+            self.fleet
+                .operate(&["cluster", "transfer-leader"], &to)
+                .await?;
+        }
+        Ok(id)
     }
 
-    /// The node that has this role now.
-    pub async fn node_of(&self, victim: Option<Victim>) -> Result<u64, Error> {
-        let nodes = self.fleet.founders();
-        let leader = self.fleet.leader(&nodes).await?;
-        Ok(match victim {
-            // The one that a sidecar asks second.
-            Some(Victim::Follower) => leader % nodes.len() as u64 + 1,
-            Some(Victim::Leader) | None => leader,
-        })
+    pub async fn leader(&self) -> Result<u64, FleetError> {
+        self.fleet.leader(&self.fleet.founders()).await
     }
 
-    /// Begins the fault of an event, if it has one that lasts.
-    pub fn strike(&self, event: Event, id: u64) -> Result<(), Error> {
+    async fn restart(&self, config: &NodeConfig) -> Result<(), FleetError> {
+        self.fleet.node(config.node)?.stop(DEADLINE).await?;
+        self.fleet.start(config)?;
+        self.fleet.until_ready(&self.fleet.founders()).await
+    }
+
+    /// Begins the fault of an event, if it has one that comes suddenly.
+    pub async fn strike(&self, event: Event, id: u64) -> Result<(), Error> {
         let Self {
             fleet, machines, ..
         } = self;
-        let cut = Link {
-            is_cut: true,
-            ..Link::default()
-        };
-        let slow = Link {
-            delay: Duration::from_millis(SLOW_MS.into()) / 2,
-            ..Link::default()
-        };
 
         match event {
             Event::Killed => fleet.signal(id, Signal::KILL)?,
             Event::Stopped => fleet.signal(id, Signal::TERM)?,
             Event::Frozen => fleet.signal(id, Signal::STOP)?,
-            Event::Cut => machines.disturb_links(id, 1..=HOSTS, cut),
-            Event::SilentHost => machines.disturb_links(id, (1..=HOSTS).chain([CLIENTS]), cut),
-            Event::SlowLinks => machines.disturb_links(id, 1..=HOSTS, slow),
-            Event::SlowDisk => machines.delay_writes(&[id], SLOW_MS)?,
-            Event::StalledDisk => machines.delay_writes(&[id], u32::MAX)?,
-            Event::SlowStorage => machines.delay_writes(&fleet.founders(), SLOW_MS)?,
+            Event::Cut => machines.disturb_links(id, HOSTS, |it| it.is_cut = true),
+            Event::SilentHost => machines.disturb_links(id, all_hosts(), |it| it.is_cut = true),
+            Event::SlowLinks => machines.disturb_links(id, HOSTS, |it| {
+                it.delay = Duration::from_millis(SLOW_MS.into()) / 2;
+            }),
+            Event::ThinLinks => machines.disturb_links(id, all_hosts(), |it| {
+                it.kilobits_per_second = Some(THIN_KILOBITS_PER_SECOND);
+            }),
+            Event::LossyLinks => {
+                machines.disturb_links(id, all_hosts(), |it| it.loss_percent = LOSS_PERCENT)
+            }
+            Event::SlowDisk => machines.delay_writes([id], SLOW_MS)?,
+            Event::StalledDisk => machines.delay_writes([id], u32::MAX)?,
+            Event::SlowStorage => machines.delay_writes(HOSTS, SLOW_MS)?,
             Event::HungKeyholder => {
-                self.signal(process::only_child(fleet.node(id)?.pid()), Signal::STOP)?
+                let pid = process::only_child(fleet.node(id)?.pid())
+                    .ok_or_else(|| Error::Failed("a keyholder has ended".to_owned()))?;
+                process::signal(pid, fleet.home(), Signal::STOP).map_err(io::Error::other)?;
             }
-            Event::None | Event::RollingRestart | Event::Registrations | Event::SelectionProofs => {
+            Event::SidecarRestart => {
+                try_join_all(self.sidecars.iter().map(|it| it.restart(fleet))).await?;
             }
+            Event::None
+            | Event::Refuses
+            | Event::ColdStart
+            | Event::RollingRestart
+            | Event::SerialProofs
+            | Event::Registrations
+            | Event::SelectionProofs => {}
         }
         Ok(())
     }
 
-    /// Ends that fault, and waits until all nodes are ready.
+    /// Ends the fault, and waits until all nodes are ready.
     pub async fn repair(&self, event: Event, id: u64) -> Result<(), Error> {
-        let nodes = self.fleet.founders();
-        self.machines.network.set(&Links::new());
-        self.machines.delay_writes(&nodes, 0)?;
+        self.machines.repair()?;
 
         let node = self.fleet.node(id)?;
-        if matches!(event, Event::Killed | Event::Stopped) {
+        if event == Event::Refuses {
+            self.restart(&self.fleet.node_config(id)).await?;
+        } else if matches!(event, Event::Killed | Event::Stopped) {
             node.ended(DEADLINE).await.map_err(FleetError::from)?;
             self.fleet.start(node.config())?;
         } else {
             node.signal_group(Signal::CONT).map_err(FleetError::from)?;
         }
-        Ok(self.fleet.until_ready(&nodes).await?)
+        Ok(self.fleet.until_ready(&self.fleet.founders()).await?)
     }
 
     /// Frees the ports and the balancer's folder for the next site.
     pub async fn stop(mut self) -> io::Result<()> {
-        for process in self.sidecars.iter_mut().chain([&mut self.balancer]) {
-            process.kill().await?;
-        }
+        try_join_all(self.sidecars.iter().map(Sidecar::kill)).await?;
+        self.balancer.kill().await?;
         run(async_command("umount").arg("/etc/haproxy"))
             .await
             .map(drop)

@@ -29,6 +29,9 @@ const QUEUE_MAX: usize = 20_000;
 
 const MTU: usize = 1500;
 
+/// A link with a limited rate drops a packet that would wait longer for its turn.
+const BACKLOG_MAX: Duration = Duration::from_millis(200);
+
 /// The faults on the link from one host to another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Link {
@@ -40,6 +43,7 @@ pub(crate) struct Link {
     pub loss_percent: u64,
     /// Each packet takes between 90 and 110 % of it.
     pub delay: Duration,
+    pub kilobits_per_second: Option<u32>,
 }
 
 /// The disturbed links, by sender and receiver.
@@ -160,7 +164,7 @@ fn route(
 ) {
     let started_at = Instant::now();
     let mut queue: BTreeMap<(Duration, u64), Packet> = BTreeMap::new();
-    let mut last_due: BTreeMap<(u64, u64), Duration> = BTreeMap::new();
+    let mut wires: BTreeMap<(u64, u64), Wire> = BTreeMap::new();
 
     for number in 0.. {
         while let Some(first) = queue
@@ -185,15 +189,42 @@ fn route(
         let ends = (packet.from, packet.to);
         let now = started_at.elapsed();
         let link = links.lock().get(&ends).copied().unwrap_or_default();
-        if let Some(delay) = link
-            .carry(packet.port, now, &mut rng)
-            .filter(|_| queue.len() < QUEUE_MAX)
+        let wire = wires.entry(ends).or_default();
+        if queue.len() < QUEUE_MAX
+            && let Some(delay) = link.carry(packet.port, now, &mut rng)
+            && let Some(due) = wire.send(link, packet.bytes.len(), now, delay)
         {
-            // Jitter does not reorder: TCP would take that for loss.
-            let due = last_due.entry(ends).or_default();
-            *due = (now + delay).max(*due);
-            queue.insert((*due, number), packet);
+            queue.insert((due, number), packet);
         }
+    }
+}
+
+/// The packets that are on their way from one host to another. Times count from the start of the run.
+#[derive(Default)]
+struct Wire {
+    busy_until: Duration,
+    last_due: Duration,
+}
+
+impl Wire {
+    /// When a packet arrives; `None` if too many wait before it.
+    fn send(
+        &mut self,
+        link: Link,
+        bytes: usize,
+        now: Duration,
+        delay: Duration,
+    ) -> Option<Duration> {
+        if self.busy_until > now + BACKLOG_MAX {
+            return None;
+        }
+        let sending = |rate| Duration::from_millis(8 * bytes as u64) / rate;
+        self.busy_until =
+            self.busy_until.max(now) + link.kilobits_per_second.map_or(Duration::ZERO, sending);
+
+        // Jitter does not reorder: TCP would take that for loss.
+        self.last_due = self.last_due.max(self.busy_until + delay);
+        Some(self.last_due)
     }
 }
 
@@ -218,6 +249,20 @@ impl Link {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thin_link_spaces_its_packets_and_drops_a_long_backlog() {
+        let ms = Duration::from_millis;
+        let link = Link {
+            kilobits_per_second: Some(1_000),
+            ..Link::default()
+        };
+        let mut wire = Wire::default();
+        let arrivals =
+            Vec::from_iter((0..100).filter_map(|_| wire.send(link, 1_250, ms(0), ms(40))));
+        assert_eq!(arrivals, Vec::from_iter((5..26).map(|it| ms(10 * it))));
+        assert_eq!(wire.send(link, 1_250, ms(1_000), ms(40)), Some(ms(1_050)));
+    }
 
     #[test]
     fn each_disturbance_takes_its_share_of_the_packets() {

@@ -5,11 +5,9 @@ use consigner_testkit::need;
 use consigner_testkit::process::async_command;
 use serde_json::Value;
 
-#[tokio::test]
-#[ignore = "needs root, iproute2 and HAProxy"]
-async fn a_frozen_leader_costs_duties_only_without_the_sidecar() {
-    let arguments =
-        "duties --json --validators 512 --keys whole --events frozen --rounds 1 --victims leader";
+/// Returns the rows of a run that has kept the manual's promises.
+async fn play(flags: &str) -> Vec<Value> {
+    let arguments = format!("duties --json --keys whole --rounds 1 {flags}");
     let mut command = async_command(env!("CARGO_BIN_EXE_consigner-chaos"));
     command
         .args(arguments.split(' '))
@@ -24,10 +22,29 @@ async fn a_frozen_leader_costs_duties_only_without_the_sidecar() {
     assert!(output.status.success(), "{journal}");
 
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let cells = report["rows"][0]["cells"].as_array().unwrap();
+    report["rows"].as_array().unwrap().clone()
+}
+
+#[tokio::test]
+#[ignore = "needs root, iproute2 and HAProxy"]
+async fn a_frozen_leader_costs_duties_only_without_the_sidecar() {
+    let rows = play("--validators 512 --events frozen --victims leader").await;
+    let cells = rows[0]["cells"].as_array().unwrap();
     let losers = cells
         .iter()
         .filter(|cell| cell["lost"] != 0)
         .map(|cell| &cell["route"]);
-    assert_eq!(Vec::from_iter(losers), ["haproxy"], "{report}");
+    assert_eq!(Vec::from_iter(losers), ["haproxy"], "{rows:?}");
+}
+
+#[tokio::test]
+#[ignore = "needs root, iproute2 and HAProxy"]
+async fn across_sites_neither_a_refusing_node_nor_a_restart_of_the_sidecar_costs_a_duty() {
+    let rows =
+        play("--sites --validators 64 --events refuses,sidecar-restart --victims follower").await;
+    let counts = rows
+        .iter()
+        .map(|row| &row["cells"][0])
+        .map(|it| [&it["duties"], &it["lost"]]);
+    assert_eq!(Vec::from_iter(counts), [[10, 0], [15, 0]], "{rows:?}");
 }

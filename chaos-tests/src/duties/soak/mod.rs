@@ -12,6 +12,7 @@ pub(super) use plan::Plan;
 
 use super::Error;
 use super::client::Client;
+use super::event::Victim;
 use super::play::THIRD_OF_A_SLOT;
 use super::report::{Cell, Report, Row};
 use super::site::Site;
@@ -166,8 +167,8 @@ async fn inject_faults(site: &Site<'_>, plan: &Plan, start: Instant) -> Result<(
         let (event, victim) = plan.kinds[fault.kind];
         sleep_until(start + MINUTE * minute + fault.begins).await;
 
-        let id = site.node_of(victim).await?;
-        site.strike(event, id)?;
+        let id = Victim::node(victim, site.leader().await?);
+        site.strike(event, id).await?;
         // Not synchronisation: its length is part of the fault.
         sleep(fault.lasts).await;
         site.repair(event, id).await?;

@@ -39,7 +39,8 @@ impl Plan {
         });
         if events.clone().count() < options.events.len() {
             return Err(Error::Failed(
-                "with --soak, --events takes only the faults of one node, and `none`".to_owned(),
+                "with --soak, --events takes only the sudden faults of one node, and `none`"
+                    .to_owned(),
             ));
         }
 
@@ -87,14 +88,14 @@ mod tests {
     }
 
     fn plan(flags: &str, seed: u64) -> Result<Plan, Error> {
-        let line = format!("duties --soak 36 {flags}");
-        Plan::new(&Args::parse_from(line.split_whitespace()).options, 36, seed)
+        let line = format!("duties --soak 44 {flags}");
+        Plan::new(&Args::parse_from(line.split_whitespace()).options, 44, seed)
     }
 
     #[test]
     fn every_fault_of_one_node_comes_equally_often_and_ends_within_its_minute() {
         let Plan { kinds, minutes, .. } = plan("", 1).unwrap();
-        assert_eq!(kinds.len(), 18);
+        assert_eq!(kinds.len(), 22);
         for (kind, name) in kinds.iter().enumerate() {
             let times = minutes.iter().filter(|fault| fault.kind == kind).count();
             assert_eq!(times, 2, "{name:?}");
