@@ -19,9 +19,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        run:
-          - .ci/full-suite devnet::two_prysm_clients
-          - target/release/consigner-chaos devnet --client prysm
+        include:
+          # With mainnet's preset, so few validators hold all 512 seats of the sync committee, and two clients are late.
+          - {preset: minimal, run: ".ci/full-suite devnet::two_prysm_clients"}
+          - {preset: mainnet, run: target/release/consigner-chaos devnet --client prysm}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -40,6 +41,11 @@ jobs:
           done
           docker cp "$(docker create "ethereum/client-go:$GETH"):/usr/local/bin/geth" geth
           ./geth version
+      - name: Build Prysm for the minimal preset, of which there is no release
+        if: matrix.preset == 'minimal'
+        run: |
+          git clone --depth 1 --branch "$PRYSM" https://github.com/OffchainLabs/prysm "$RUNNER_TEMP/prysm"
+          go -C "$RUNNER_TEMP/prysm" build -tags minimal -o "$RUNNER_TEMP/clients/" ./cmd/{beacon-chain,validator,prysmctl}
       # Privileged, because the devnet makes namespaces.
       - name: Run ${{ matrix.run }} on Debian
         run: >-

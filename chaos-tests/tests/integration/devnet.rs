@@ -115,7 +115,7 @@ async fn two_prysm_clients_cost_each_other_no_duty() {
     if client == Client::Lodestar {
         need::missing(
             "prysm",
-            "put the releases of Prysm and geth on PATH; see docs/internals/devnet.md",
+            "put Prysm for the minimal preset and geth on PATH; see docs/internals/devnet.md",
         );
     }
     let dir = tempfile::tempdir().unwrap();
