@@ -128,17 +128,20 @@ async fn prysm_gets_the_signatures_that_its_chain_accepted() {
 /// Replays a client's requests on Hoodi. `answer_of` gives the answer that carries a signature.
 async fn replay_on_hoodi(
     file: &str,
-    header: (HeaderName, HeaderValue),
+    headers: &[(&'static str, &'static str)],
     answer_of: fn(&str) -> String,
 ) {
     let recording = std::fs::read_to_string(need::vectors(file)).unwrap();
     assert_eq!(recording.lines().count(), 45);
 
     let caller = Caller::start(&["--network=hoodi", "--validators=384"]);
-    let headers = [
-        (CONTENT_TYPE, HeaderValue::from_static("application/json")),
-        header,
-    ];
+    let headers = [("content-type", "application/json")].iter().chain(headers);
+    let headers = Vec::from_iter(headers.map(|(name, value)| {
+        (
+            HeaderName::from_static(name),
+            HeaderValue::from_static(value),
+        )
+    }));
     for raw in recording.lines() {
         // Cut out rather than parsed, to keep the client's order of fields.
         let (_, rest) = raw.split_once(r#""body":"#).unwrap();
@@ -152,13 +155,18 @@ async fn replay_on_hoodi(
     }
 }
 
+fn as_json(signature: &str) -> String {
+    format!(r#"{{"signature":"{signature}"}}"#)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the recorded requests of Lighthouse"]
 async fn lighthouse_gets_the_recorded_signatures_as_json() {
+    let headers = [("accept", "application/json")];
     replay_on_hoodi(
         "lighthouse-requests/lighthouse-8.1.3-fulu.jsonl",
-        (ACCEPT, HeaderValue::from_static("application/json")),
-        |signature| format!(r#"{{"signature":"{signature}"}}"#),
+        &headers,
+        as_json,
     )
     .await;
 }
@@ -166,13 +174,69 @@ async fn lighthouse_gets_the_recorded_signatures_as_json() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the recorded requests of Teku"]
 async fn teku_gets_the_recorded_signatures_as_text() {
+    let headers = [("user-agent", "Java-http-client/25.0.3")];
     replay_on_hoodi(
         "teku-requests/teku-26.8.0-fulu.jsonl",
-        (
-            USER_AGENT,
-            HeaderValue::from_static("Java-http-client/25.0.3"),
-        ),
+        &headers,
         str::to_owned,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Nimbus"]
+async fn nimbus_gets_the_recorded_signatures_as_json() {
+    let headers = [
+        ("accept", "application/json"),
+        ("user-agent", "nim-presto/0.0.3 (amd64/linux)"),
+    ];
+    replay_on_hoodi(
+        "nimbus-requests/nimbus-26.6.2-fulu.jsonl",
+        &headers,
+        as_json,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Lodestar"]
+async fn lodestar_gets_the_recorded_signatures_as_json() {
+    let headers = [
+        ("accept", "application/json"),
+        ("user-agent", "node"),
+        ("sec-fetch-mode", "cors"),
+    ];
+    replay_on_hoodi(
+        "lodestar-requests/lodestar-1.39.1-fulu.jsonl",
+        &headers,
+        as_json,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Vero"]
+async fn vero_gets_the_recorded_signatures_as_text() {
+    let headers = [
+        ("accept", "text/plain"),
+        ("user-agent", "io.serenita.vero/v1.4.1"),
+    ];
+    replay_on_hoodi(
+        "vero-requests/vero-1.4.1-fulu.jsonl",
+        &headers,
+        str::to_owned,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Grandine"]
+async fn grandine_gets_the_recorded_signatures_as_json() {
+    let headers = [("accept", "*/*")];
+    replay_on_hoodi(
+        "grandine-requests/grandine-2.0.0-fulu.jsonl",
+        &headers,
+        as_json,
     )
     .await;
 }
