@@ -126,6 +126,12 @@ impl Options {
             settings.unset_all(pause);
         }
 
+        // Its own sidecar has closed by then, so the delay would only put off the next start.
+        let drain_delay = &TABLE.api.drain_delay;
+        if !volume.has_grown()? && !settings.is_set(drain_delay.path) {
+            settings.set(drain_delay, "1ms", settings.origin(drain_delay.path));
+        }
+
         // The steps for growing took the sources out of the options, and left their keys signing.
         let has_sources =
             config::resolve(&settings).is_ok_and(|it| !it.config.keys.source.is_empty());
