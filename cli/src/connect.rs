@@ -2,10 +2,11 @@
 
 use super::access::AccessArgs;
 use super::exit::{CommandResult, Exit, usage};
-use super::output;
+use super::{output, sidecar_metrics};
 use clap::Args;
 use consigner_connect::{
     self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen,
+    MetricsOptions,
 };
 use consigner_dev::deployment::Deployment;
 use consigner_keys::keystore::MemoryLimit;
@@ -62,7 +63,7 @@ pub struct ConnectArgs {
     /// Host names that clients may use besides localhost and loopback addresses
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host_allowlist: Vec<String>,
-    /// Serve metrics at http://IP:PORT/metrics
+    /// Serve metrics at http://IP:PORT/metrics [default: as metrics.yaml beside --profile says]
     #[arg(long, value_name = "IP:PORT", value_parser = parse_address)]
     metrics_listen: Option<SocketAddr>,
     /// Lowest severity that is logged: error, warn, info, debug, trace
@@ -165,12 +166,18 @@ fn parse_log_level(text: &str) -> Result<String, String> {
 impl ConnectArgs {
     pub(crate) fn options(&self) -> CommandResult<ConnectOptions> {
         let (endpoints, tls) = self.endpoints_and_tls()?;
+        let hosts = self.build_host_allowlist()?;
+        let metrics = self.metrics_listen.map(|listen| MetricsOptions {
+            listen,
+            hosts: hosts.clone(),
+            callers: None,
+            log_lines_dropped: logging::dropped,
+        });
         Ok(ConnectOptions {
-            hosts: self.build_host_allowlist()?,
+            hosts,
             key_manager: self.key_manager_options(&endpoints, &tls)?,
             listen: self.listen.clone(),
-            metrics: self.metrics_listen,
-            log_lines_dropped: logging::dropped,
+            metrics: metrics.or_else(|| sidecar_metrics::beside(self.profile.as_ref()?)),
             allow_non_loopback: self.allow_non_loopback,
             endpoints,
             tls,
@@ -325,7 +332,7 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
         );
         text.extend(
             sidecar
-                .metrics
+                .metrics()
                 .map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")),
         );
         text.extend(

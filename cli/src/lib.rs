@@ -33,6 +33,7 @@ pub mod progress;
 mod records;
 pub mod restore;
 pub mod run;
+mod sidecar_metrics;
 mod stand_in;
 #[cfg(test)]
 mod tests;

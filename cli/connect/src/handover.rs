@@ -20,12 +20,21 @@ pub(super) struct Handover {
     in_flight: watch::Sender<usize>,
     /// From then on the listener accepts nothing, and each response closes its connection.
     pub(super) closing: CancellationToken,
+    /// From then on no request leaves its queue.
+    pub(super) stop: CancellationToken,
 }
 
 /// A request; counted until it is dropped.
 pub(super) struct InFlight<'h>(&'h Handover);
 
 impl Handover {
+    pub(super) fn new(stop: CancellationToken) -> Self {
+        Self {
+            stop,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn begin_request(&self) -> InFlight<'_> {
         self.in_flight.send_modify(|count| *count += 1);
         InFlight(self)

@@ -19,6 +19,7 @@
 //! | `keymanager`, `credential` | calls of the key manager API, which are never repeated |
 //! | `nodes`, `ping` | which nodes answer, and how soon |
 //! | `supervisor`, `handover` | the port that systemd holds, and a stop that loses nothing |
+//! | `telemetry`, `exporter` | the metrics, and their listener |
 //! | `pin` | keeps to one cluster |
 //!
 //! Retrying a signing request is safe: the cluster returns the same signature for a root that it
@@ -29,6 +30,7 @@ mod answer;
 mod connections;
 mod credential;
 mod dispatch;
+mod exporter;
 mod handover;
 mod keymanager;
 mod limits;
@@ -51,27 +53,24 @@ mod unix;
 
 pub use credential::CredentialFiles;
 pub use listen::Listen;
-pub use options::{ConnectError, ConnectOptions, KeyManagerOptions};
+pub use options::{ConnectError, ConnectOptions, KeyManagerOptions, MetricsOptions};
 
 use consigner_base::error::{Context as _, Error};
 use consigner_net::tls::TlsHandle;
-use consigner_net::{ListenerLimits, TlsWatcher, prometheus};
+use consigner_net::{TlsWatcher, prometheus};
 use dispatch::{CurrentDispatcher, Dispatcher};
+use exporter::Exporter;
 use handover::Handover;
 use keymanager::KeyManager;
 use limits::Limits;
-use listen::{Bound, bind_tcp};
+use listen::Bound;
 use nodes::Nodes;
-use ranking::Work;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-
-/// The metrics listener serves only one or two scrapers.
-const METRICS_CONNECTIONS_MAX: usize = 16;
 
 const KEEPS_ENDPOINTS: &str = "keeping the former endpoints: correct the profile, and send SIGHUP again. After a \
      restore, restart the sidecar";
@@ -82,8 +81,7 @@ pub struct Sidecar {
     pub listen: Listen,
     /// Where the key manager API is served.
     pub key_manager_listen: Option<Listen>,
-    /// Where metrics are read.
-    pub metrics: Option<SocketAddr>,
+    exporter: Option<Exporter>,
     dispatcher: watch::Sender<Arc<Dispatcher>>,
     /// The probes of the present endpoints.
     probes: JoinSet<()>,
@@ -131,12 +129,6 @@ impl Sidecar {
             telemetry::count_reload(reload.result.is_ok())
         });
 
-        let metrics_limits = ListenerLimits::one_caller(METRICS_CONNECTIONS_MAX);
-        let metrics_listener = match options.metrics {
-            Some(addr) => Some(bind_tcp("metrics", addr, &metrics_limits, deadline).await?),
-            None => None,
-        };
-
         let longest_deadline = deadline.max(keymanager::DEADLINE);
         let signing_deadline = if shares_listener {
             longest_deadline
@@ -160,23 +152,16 @@ impl Sidecar {
                 .unwrap_or(&signing_listener)
                 .listen()
         });
-        let metrics = metrics_listener
-            .as_ref()
-            .map(|listener| listener.local_addr());
-
-        if metrics.is_some() {
-            prometheus::recorder();
-        }
 
         let stop = CancellationToken::new();
         let mut listeners = JoinSet::new();
         let mut spawn_listener = |listener: Bound, signing, key_manager| {
             let hosts = matches!(listener, Bound::Tcp(_)).then(|| hosts.clone());
-            let handover = Handover::default();
+            let handover = Handover::new(stop.clone());
             let service = service::new(
                 dispatcher.subscribe(),
                 &limits,
-                (handover.clone(), stop.clone()),
+                handover.clone(),
                 signing,
                 key_manager,
                 hosts,
@@ -198,32 +183,12 @@ impl Sidecar {
         let mut loops = JoinSet::new();
         loops.spawn(tls_watcher.clone().run(stop.clone()));
         loops.spawn(supervisor::report_to_watchdog());
+        loops.spawn(prometheus::upkeep());
 
-        if let Some(listener) = metrics_listener {
-            telemetry::describe();
-            loops.spawn(prometheus::upkeep());
-            let dispatcher = dispatcher.clone();
-            let health_dispatcher = dispatcher.clone();
-            let service = prometheus::service(
-                hosts,
-                options.log_lines_dropped,
-                move || health_dispatcher.borrow().nodes.check_any_up(),
-                move || {
-                    let dispatcher = dispatcher.borrow();
-                    telemetry::update_gauges(
-                        &dispatcher.nodes,
-                        dispatcher.order(Work::Recorded)[0],
-                    );
-                    String::new()
-                },
-            );
-            listeners.spawn(listener.serve(service, stop.clone()));
-        }
-
-        Ok(Self {
+        let mut sidecar = Self {
             listen,
             key_manager_listen,
-            metrics,
+            exporter: None,
             dispatcher,
             probes: ping::keep_warm(&first),
             key_manager,
@@ -232,7 +197,36 @@ impl Sidecar {
             stop,
             listeners,
             _loops: loops,
-        })
+        };
+        sidecar.serve_metrics(options.metrics).await?;
+        Ok(sidecar)
+    }
+
+    /// Where metrics are read.
+    pub fn metrics(&self) -> Option<SocketAddr> {
+        self.exporter.as_ref().map(|it| it.addr)
+    }
+
+    /// Serves the metrics in this way from now on, or no longer.
+    pub async fn serve_metrics(&mut self, options: Option<MetricsOptions>) -> Result<(), Error> {
+        let is_outdated =
+            |it: &mut Exporter| options.as_ref().is_none_or(|new| !new.is_same(&it.options));
+        if let Some(exporter) = self.exporter.take_if(is_outdated) {
+            exporter.stop().await;
+        }
+        let Some(options) = options.filter(|_| self.exporter.is_none()) else {
+            return Ok(());
+        };
+
+        let is_optional = options.callers.is_some();
+        match Exporter::start(options, self.dispatcher.subscribe()).await {
+            Ok(exporter) => self.exporter = Some(exporter),
+            Err(error) if is_optional => {
+                tracing::warn!(%error, "no metrics are served; --metrics-listen chooses another address");
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// The number of distinct endpoints.
@@ -297,10 +291,19 @@ impl Sidecar {
                 Err(error) => tracing::error!(%error, "a listener failed"),
             }
         }
+        if let Some(exporter) = self.exporter {
+            exporter.stop().await;
+        }
+    }
+
+    async fn reconfigure(&mut self, options: ConnectOptions) -> Result<(), ConnectError> {
+        let changed = self.change_endpoints(&options).await;
+        self.serve_metrics(options.metrics).await?;
+        changed
     }
 }
 
-/// Serves until SIGTERM or SIGINT, then drains; reads certificates and endpoints again on SIGHUP.
+/// Serves until SIGTERM or SIGINT, then drains; reads certificates and options again on SIGHUP.
 /// Calls `announce` once it serves.
 pub async fn until_stopped(
     options: ConnectOptions,
@@ -323,7 +326,7 @@ pub async fn until_stopped(
                 // The watcher logs the outcome.
                 drop(sidecar.reload().await);
                 let changed = match read_again() {
-                    Ok(options) => sidecar.change_endpoints(&options).await,
+                    Ok(options) => sidecar.reconfigure(options).await,
                     Err(error) => Err(error),
                 };
                 if let Err(error) = changed {

@@ -3,7 +3,7 @@
 use crate::credential::CredentialFiles;
 use crate::listen::Listen;
 use consigner_base::error::Error;
-use consigner_net::{ClientTls, HostAllowlist};
+use consigner_net::{ClientTls, HostAllowlist, IpAllowlist};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,9 +13,7 @@ pub struct ConnectOptions {
     /// Where validator clients connect, without TLS.
     pub listen: Listen,
     /// Where metrics are read, if anywhere.
-    pub metrics: Option<SocketAddr>,
-    /// For the metrics: how many lines the log of the process has dropped.
-    pub log_lines_dropped: fn() -> u64,
+    pub metrics: Option<MetricsOptions>,
     /// The key manager API, if it is served.
     pub key_manager: Option<KeyManagerOptions>,
     /// Whether the listeners may be reachable from other machines.
@@ -40,6 +38,25 @@ pub struct ConnectOptions {
     pub memory_limit: Option<u64>,
     /// Follow redirects to nodes that are not among the endpoints.
     pub follow_any: bool,
+}
+
+/// The metrics of a sidecar.
+#[derive(Debug, Clone)]
+pub struct MetricsOptions {
+    pub listen: SocketAddr,
+    /// Which `Host` a scraper may name.
+    pub hosts: HostAllowlist,
+    /// Who may connect, if `consigner init` has set up the metrics. The sidecar then signs even if their
+    /// port is taken, because nobody has chosen it.
+    pub callers: Option<IpAllowlist>,
+    /// How many lines the log of the process has dropped.
+    pub log_lines_dropped: fn() -> u64,
+}
+
+impl MetricsOptions {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        (self.listen, &self.hosts, &self.callers) == (other.listen, &other.hosts, &other.callers)
+    }
 }
 
 /// The key manager API of a sidecar.
@@ -78,8 +95,11 @@ impl ConnectOptions {
     pub(crate) fn check(&self) -> Result<(), ConnectError> {
         let signing_risk = "can request signatures with the sidecar's certificate";
         self.require_local_listener(&self.listen, signing_risk)?;
-        if let Some(metrics) = self.metrics {
-            self.require_local_listener(&Listen::Tcp(metrics), "can read the sidecar's metrics")?;
+        if let Some(metrics) = self.metrics.as_ref().filter(|it| it.callers.is_none()) {
+            self.require_local_listener(
+                &Listen::Tcp(metrics.listen),
+                "can read the sidecar's metrics",
+            )?;
         }
         if let Some(key_manager) = &self.key_manager {
             self.require_local_listener(&key_manager.listen, "can import and delete keys")?;

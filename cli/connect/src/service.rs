@@ -35,7 +35,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use tokio_util::sync::CancellationToken;
 
 /// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 24 << 20;
@@ -101,7 +100,7 @@ enum Denied {
 pub(super) fn new(
     dispatcher: CurrentDispatcher,
     limits: &Limits,
-    (handover, stop): (Handover, CancellationToken),
+    handover: Handover,
     signing: bool,
     key_manager: Option<Arc<KeyManager>>,
     hosts: Option<HostAllowlist>,
@@ -120,7 +119,7 @@ pub(super) fn new(
         queues: Queues::new(
             limits.listener.connections_max,
             handover.closing.clone(),
-            stop,
+            handover.stop.clone(),
         ),
         handover,
         body_bytes: Budget::new(limits.body_bytes),

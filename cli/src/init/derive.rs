@@ -239,6 +239,7 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
             texts::client_profile_file(client),
             texts::client_profile(plan, client),
         );
+        derived.extend(sidecar::metrics_file(plan, client, batch)?);
     }
 
     if plan.has_threshold_keys {

@@ -5,6 +5,7 @@ use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, VAULT_CA, VA
 use super::{lockout, master_key, pending, shared, texts};
 use crate::exit::{CommandResult, failed, usage};
 use crate::output::shell_path;
+use crate::sidecar_metrics;
 use consigner_api::wire::HOLDER_LIST_FILE;
 use consigner_apply::formation::{self, Formation};
 use consigner_apply::goal::{
@@ -270,7 +271,14 @@ impl<'a> Directory<'a> {
         }
         for (name, host) in plan.sidecars() {
             self.check_credentials(&Holder::client(name))?;
-            let files = self.read(&format!("clients/{name}"), CALLER_FILES, FileKind::Reloaded)?;
+            let folder = format!("clients/{name}");
+            let metrics =
+                Some(sidecar_metrics::FILE).filter(|it| self.dir.join(&folder).join(it).exists());
+            let files = self.read(
+                &folder,
+                CALLER_FILES.into_iter().chain(metrics),
+                FileKind::Reloaded,
+            )?;
             add(Service::Sidecar(name.clone()), host.machine(), files, false);
         }
 

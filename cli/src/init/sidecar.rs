@@ -2,11 +2,15 @@
 
 use super::host::Host;
 use super::plan::{Plan, parse_holder_name};
-use super::{scripts, shared};
+use super::{scripts, shared, texts};
 use crate::exit::{CommandResult, usage};
-use crate::output;
+use crate::{output, sidecar_metrics};
+use consigner_base::error::Error;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
+
+/// Two above the sidecar's own port, as on a node.
+const METRICS_PORT: u16 = 9902;
 
 /// A client as the operator names it: `NAME`, or `NAME=HOST`.
 #[derive(Debug, Clone)]
@@ -91,6 +95,45 @@ fn warn_if_not_allowed(plan: &Plan, host: &Host) -> CommandResult<()> {
         ));
     }
     Ok(())
+}
+
+/// The name and the text of the file that lets the nodes' Prometheus read this client's sidecar too. Once it
+/// exists, it stays, so that the sidecar also learns when the metrics are closed.
+pub(super) fn metrics_file(
+    plan: &Plan,
+    client: &str,
+    batch: &Batch,
+) -> Result<Option<(String, String)>, Error> {
+    const CALLERS: &str = "metrics.ip-allowlist";
+    let file = format!("clients/{client}/{}", sidecar_metrics::FILE);
+    let settings = shared::settings(plan)?;
+    let callers = if settings.is_set(CALLERS) {
+        settings.texts(CALLERS)
+    } else {
+        plan.metrics_from.clone()
+    };
+    if callers.is_empty() {
+        return Ok(batch
+            .path(&file)
+            .exists()
+            .then(|| (file, "metrics: {}\n".to_owned())));
+    }
+
+    let any = if texts::uses_ipv6(plan) {
+        "[::]"
+    } else {
+        "0.0.0.0"
+    };
+    let hosts = match plan.client_hosts.get(client) {
+        Some(host) => texts::yaml_list(&[host.name.as_str(), "localhost", "127.0.0.1"]),
+        None => texts::yaml_list(&["*"]),
+    };
+    let text = format!(
+        "# For the sidecar that has the profile beside this file. Plain HTTP.\n\
+         metrics: {{listen: \"{any}:{METRICS_PORT}\", host-allowlist: {hosts}, ip-allowlist: {}}}\n",
+        texts::yaml_list(&callers)
+    );
+    Ok(Some((file, text)))
 }
 
 pub(super) fn add_installers(plan: &Plan, batch: &mut Batch) {

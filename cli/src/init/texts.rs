@@ -415,7 +415,7 @@ fn quoted(value: impl ToString) -> String {
     serde_json::Value::from(value.to_string()).to_string()
 }
 
-fn yaml_list(items: &[impl ToString]) -> String {
+pub(super) fn yaml_list(items: &[impl ToString]) -> String {
     format!(
         "[{}]",
         items

@@ -308,7 +308,6 @@ impl World {
             may_be_admin: true,
             listen: Listen::Tcp("127.0.0.1:0".parse().unwrap()),
             metrics: None,
-            log_lines_dropped: || 0,
             key_manager: None,
             allow_non_loopback: false,
             hosts: HostAllowlist::parse(&["127.0.0.1", "localhost"]).unwrap(),

@@ -25,7 +25,7 @@ async fn other_machines_stay_out_unless_said_otherwise() {
     Sidecar::start(options.clone()).await.unwrap().stop().await;
 
     options.listen = Listen::Tcp("127.0.0.1:0".parse().unwrap());
-    options.metrics = Some("[::]:0".parse().unwrap());
+    options.metrics = Some(metrics_on("[::]:0", None));
     options.allow_non_loopback = false;
     let refused = Sidecar::start(options).await.err().unwrap();
     assert!(
@@ -165,12 +165,12 @@ async fn metrics_tell_of_requests_and_nodes() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
     let mut options = world.options(&[&node.url]);
-    options.metrics = Some("127.0.0.1:0".parse().unwrap());
+    options.metrics = Some(metrics_on("127.0.0.1:0", None));
     let sidecar = Sidecar::start(options).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
 
     let text = world
-        .absolute(&format!("http://{}/metrics", sidecar.metrics.unwrap()))
+        .absolute(&format!("http://{}/metrics", sidecar.metrics().unwrap()))
         .await;
 
     let server = node.url.strip_prefix("https://").unwrap();
@@ -250,4 +250,30 @@ async fn every_connection_of_a_burst_gets_an_answer() {
         connection.read_exact(&mut status).await.unwrap();
         assert_eq!(&status, b"HTTP/1.1 200");
     }
+}
+
+fn metrics_on(listen: &str, caller: Option<&str>) -> crate::MetricsOptions {
+    crate::MetricsOptions {
+        listen: listen.parse().unwrap(),
+        hosts: consigner_net::HostAllowlist::parse(&["127.0.0.1"]).unwrap(),
+        callers: caller.map(|it| consigner_net::IpAllowlist::parse(&[it]).unwrap()),
+        log_lines_dropped: || 0,
+    }
+}
+
+#[tokio::test]
+async fn a_taken_port_for_metrics_stops_only_a_sidecar_that_was_told_to_use_it() {
+    let world = World::new();
+    let node = FakeNode::start(&world, SIGNED).await;
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = taken.local_addr().unwrap().to_string();
+
+    let mut options = world.options(&[&node.url]);
+    options.metrics = Some(metrics_on(&addr, None));
+    assert!(Sidecar::start(options.clone()).await.is_err());
+
+    options.metrics = Some(metrics_on(&addr, Some("127.0.0.1")));
+    let sidecar = Sidecar::start(options).await.unwrap();
+    assert_eq!(sidecar.metrics(), None);
+    assert!(is_signed(&world.sign(&sidecar).await));
 }

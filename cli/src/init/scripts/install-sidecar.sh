@@ -33,8 +33,8 @@ if grep -qs "^${identity##* } " $to/revisions && ! grep -qsF "$(tail -n 1 $to/re
 fi
 
 install -d -m 0750 -o root -g $unit $to
-for file in revisions ca.pem key.pem cert.pem profile.yaml; do
-    [ -e $file ] || [ $file != revisions ] || continue
+for file in revisions ca.pem key.pem cert.pem metrics.yaml profile.yaml; do
+    case $file in revisions | metrics.yaml) [ -e $file ] || continue ;; esac
     install -m 0640 -o root -g $unit $file $to/$file.new
     sync $to/$file.new
     mv $to/$file.new $to/$file
@@ -65,6 +65,6 @@ fi
 
 # No second copy of the key stays here. The directory of `consigner init` keeps its own, for renewals.
 if [ ! -e ../../plan.json ] && [ "$(pwd -P)" != "$(cd $to && pwd -P)" ]; then
-    rm -f revisions ca.pem key.pem cert.pem profile.yaml identity.p12 identity.password install.sh
+    rm -f revisions ca.pem key.pem cert.pem metrics.yaml profile.yaml identity.p12 identity.password install.sh
     rmdir --ignore-fail-on-non-empty "$PWD"
 fi

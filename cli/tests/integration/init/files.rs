@@ -3,6 +3,8 @@
 use super::site::{Site, assert_says, ended, objections};
 use consigner_node::certs::{Authority, Key, Validity};
 use consigner_testkit::need;
+use consigner_testkit::wait::eventually;
+use rustix::process::Signal;
 use std::process::Command;
 
 const INIT: &str = "init --to cluster --network hoodi";
@@ -259,6 +261,10 @@ fn a_named_sealer_takes_the_place_of_the_key_file() {
             &site.read("cluster/node1/consigner.yaml"),
             &[setting, "10.0.0.1:9002"],
         );
+        assert_says(
+            &site.read("cluster/clients/validator/metrics.yaml"),
+            &["10.0.0.9"],
+        );
 
         let mut check = checked(&site, "config check", "node1");
         assert_says(
@@ -325,4 +331,43 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
         &["nodes.key is not the key of"],
     );
     assert!(site.files("cluster/node1") == before);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_sidecars_metrics_open_and_close_with_those_of_the_nodes() {
+    let mut site = Site::new();
+    site.init_three("");
+    let file = "cluster/clients/validator/metrics.yaml";
+    assert!(!site.path(file).exists());
+    let shared = site.read("cluster/shared.yaml");
+
+    let update = |site: &Site, settings: &str| {
+        site.write("cluster/shared.yaml", &format!("{shared}{settings}"));
+        site.ends(0, "init update --dir cluster");
+    };
+    update(&site, "metrics: {ip-allowlist: [127.0.0.1]}\n");
+    let port = site.host(5).split_once(':').unwrap().1.to_owned();
+    let written = site.read(file);
+    assert_says(
+        &written,
+        &["0.0.0.0:9902", r#"ip-allowlist: ["127.0.0.1"]"#],
+    );
+
+    // No test may count on a fixed port.
+    let listen = format!("127.0.0.1:{port}");
+    site.write(file, &written.replace("0.0.0.0:9902", &listen));
+    let line = format!(
+        "connect --profile cluster/clients/validator/profile.yaml --listen {}",
+        site.host(4)
+    );
+    site.spawn("sidecar", &mut site.command(&line));
+    let is_open = || std::net::TcpStream::connect(&listen).is_ok();
+    eventually("the metrics", || is_open().then_some(()));
+
+    site.write(file, &written);
+    update(&site, "");
+    site.process("sidecar").signal(Signal::HUP);
+    eventually("their end", || (!is_open()).then_some(()));
+    assert!(!site.has_ended("sidecar"));
 }
