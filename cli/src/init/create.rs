@@ -99,7 +99,8 @@ pub(super) struct CreateArgs {
     /// private networks]
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     allow: Vec<String>,
-    /// Addresses of Prometheus, comma-separated [default: metrics are served on loopback]
+    /// Addresses of Prometheus, which may read the metrics of nodes and sidecars, comma-separated
+    /// [default: the nodes serve theirs on loopback]
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     metrics_from: Vec<String>,
     /// How long certificates are valid

@@ -449,8 +449,9 @@ fn a_finished_restore_names_an_old_node_that_runs_whatever_it_was_told() {
     facts.answering.insert("c".to_owned(), OLD);
 
     let left = plan::review(&job, &facts).left;
-    assert_eq!(left.len(), 2);
+    assert_eq!(left.len(), 3);
     assert!(left[0].contains("runs on b") && left[1].contains("runs on c"));
+    assert!(left[2].contains("Leave out --switched-off b"));
 }
 
 #[test]

@@ -254,10 +254,10 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
     cluster.nodes().iter().for_each(|node| cluster.kill(node));
     let site = &cluster.site;
     site.shell("rm -r cluster/node2 cluster/node3");
-    let host = site.host(4).replace("127.0.0.1", "127.0.0.2");
+    let hosts = format!("{},{}", site.host(4), site.host(5)).replace("127.0.0.1", "127.0.0.2");
     site.ends(
         0,
-        &format!("init restore --dir cluster --to restored --host {host}"),
+        &format!("init restore --dir cluster --to restored --host {hosts}"),
     );
 
     let refusal = site.ends(1, "restore --dir restored --yes");
@@ -268,9 +268,18 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
         "restore --dir restored --yes --switched-off {}",
         Vec::from_iter(lost).join(",")
     );
-    site.ends(3, &restore);
-    start_restored(&mut cluster, "node4");
-    until_says(&cluster, &restore, "stopped at this step");
+    for node in ["node4", "node5"] {
+        assert_says(&cluster.site.ends(3, &restore), &[node]);
+        start_restored(&mut cluster, node);
+        let log = format!("{node}.log");
+        eventually(node, || {
+            cluster
+                .site
+                .read(&log)
+                .contains("node started")
+                .then_some(())
+        });
+    }
 
     let site = &cluster.site;
     assert_says(
