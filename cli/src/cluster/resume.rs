@@ -98,7 +98,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let Checked {
         value: outcome,
         mut doubts,
-    } = resume(&client, &request).await?;
+    } = resume(&client, &request, beacons.are_explicit()).await?;
     if client.has_threshold_keys() && doubts.is_empty() {
         doubts.extend(check_holders(&client).await.err());
     }

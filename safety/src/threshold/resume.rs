@@ -7,6 +7,7 @@ use super::agreement::{WITNESSES, confirmed, reached};
 use super::command::{Report, cap};
 use super::holder::{Holder, Record};
 use super::threshold;
+use crate::clock::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{ActiveFloor, Floor, FloorCause};
 use crate::timeline::operator::{AHEAD_MAX, earliest_resumption, is_long_ago};
@@ -14,6 +15,9 @@ use serde::{Deserialize, Serialize};
 
 /// No validator has this key. A holder keeps and reports the floor in its record.
 pub const ALL_KEYS: PublicKey = PublicKey([0; PublicKey::LENGTH]);
+
+/// How far the justified epoch of a healthy chain may be behind the current one.
+const JUSTIFIED_LAG_MAX: u64 = 2;
 
 /// What a command tells the holders about that floor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +68,15 @@ impl Bounds {
             at_least: confirmed_floor(reports).map(|it| shortened(it, self.at_most)),
             ..self
         }
+    }
+
+    /// The source of a stalled chain that an earlier resume has given a floor which still lasts, if these
+    /// bounds raise it. Nothing was signed under that floor, so nothing shows whether the stall goes on.
+    pub fn overridden_source(self, reports: &[Option<Report>]) -> Option<Epoch> {
+        let (clock, now_ms) = confirmed_time(reports)?;
+        let kept = lasting_floor(reports)?;
+        let is_stalled = kept.source.saturating_add(JUSTIFIED_LAG_MAX) < clock.epoch_at(now_ms);
+        (is_stalled && kept.source < self.at_least?.source).then_some(kept.source)
     }
 
     /// What a holder has to be told before it gets a share, because it is new or has missed a resume.
@@ -120,12 +133,14 @@ impl Bounds {
     }
 }
 
-/// The epoch for which the holders wait, if that is later than the first one of the log, and than the one
-/// which a resume would set now.
-pub fn awaited_epoch(reports: &[Option<Report>], logged: Epoch) -> Option<Epoch> {
+/// The epoch for which the holders wait, if their floor outlasts the `logged` one, and the one that a
+/// resume would set now.
+pub fn awaited_epoch(reports: &[Option<Report>], logged: Option<Floor>) -> Option<Epoch> {
     let last = confirmed_floor(reports)?.target;
-    let earliest = floor_before(reports, 0)?.target;
-    (last >= logged && last > earliest).then_some(last.saturating_add(1))
+    let expected = floor_before(reports, 0)?
+        .target
+        .max(logged.map_or(0, |it| it.target));
+    (last > expected).then_some(last.saturating_add(1))
 }
 
 /// A holder's floor after the order that corrects those of its keys.
@@ -149,9 +164,14 @@ impl Record {
     }
 }
 
-/// Whether the recent votes in these reports on a validator are those of a stalled chain, which this
-/// floor would refuse.
-pub fn would_stop_votes(reports: &[Option<Report>], floor: Floor) -> bool {
+/// Whether the recent votes in the reports on a `validator` are those of a stalled chain, which this
+/// floor would refuse. Imports and repairs raise watermarks too, so they are no reason to weaken a floor
+/// that still lasts.
+pub fn would_stop_votes(
+    reports: &[Option<Report>],
+    validator: &[Option<Report>],
+    floor: Floor,
+) -> bool {
     let is_refused = |report: &&Report| {
         let Some((clock, vote)) = report.holder.clock.zip(report.watermarks.attestation) else {
             return false;
@@ -159,17 +179,29 @@ pub fn would_stop_votes(reports: &[Option<Report>], floor: Floor) -> bool {
         vote.max_source < floor.source.min(vote.max_target.saturating_sub(1))
             && !is_long_ago(clock, vote.max_target, report.holder.now_ms)
     };
-    reports.iter().flatten().filter(is_refused).count() >= WITNESSES
+    lasting_floor(reports).is_none()
+        && validator.iter().flatten().filter(is_refused).count() >= WITNESSES
 }
 
 /// The floor that ends at this epoch, or at the earliest one that the holders' clocks allow. There is
 /// none for an epoch that the nodes refuse as too late.
 fn floor_before(reports: &[Option<Report>], epoch: Epoch) -> Option<Floor> {
-    let holders = reports.iter().flatten().map(|it| it.holder);
-    let clock = confirmed(&Vec::from_iter(holders.clone().filter_map(|it| it.clock)))?;
-    let earliest = earliest_resumption(clock, reached(WITNESSES, holders.map(|it| it.now_ms))?);
+    let (clock, now_ms) = confirmed_time(reports)?;
+    let earliest = earliest_resumption(clock, now_ms);
     Floor::before(clock, epoch.max(earliest))
         .filter(|_| epoch.saturating_sub(earliest) <= AHEAD_MAX)
+}
+
+fn confirmed_time(reports: &[Option<Report>]) -> Option<(SlotClock, u64)> {
+    let holders = reports.iter().flatten().map(|it| it.holder);
+    let clock = confirmed(&Vec::from_iter(holders.clone().filter_map(|it| it.clock)))?;
+    Some((clock, reached(WITNESSES, holders.map(|it| it.now_ms))?))
+}
+
+/// The confirmed floor, unless it has passed.
+fn lasting_floor(reports: &[Option<Report>]) -> Option<Floor> {
+    let (clock, now_ms) = confirmed_time(reports)?;
+    confirmed_floor(reports).filter(|it| it.target >= clock.epoch_at(now_ms))
 }
 
 /// The highest floor that two holders reach.

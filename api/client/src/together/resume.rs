@@ -5,7 +5,7 @@ use crate::holders::Holders;
 use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
-use consigner_rules::Epoch;
+use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::resume::{Bounds, awaited_epoch, would_stop_votes};
 use http::StatusCode;
 
@@ -29,10 +29,12 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
     fact(client, awaits).await
 }
 
-/// With threshold keys, an empty request only has the holders catch up with the log.
+/// With threshold keys, an empty request only has the holders catch up with the log. With
+/// `has_asked_chain`, a request without a justified epoch means that the chain has not stalled.
 pub async fn resume(
     client: &ClusterClient,
     request: &Resume,
+    has_asked_chain: bool,
 ) -> Result<Checked<Outcome>, CallError> {
     let Some(holders) = client.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
@@ -49,13 +51,18 @@ pub async fn resume(
     };
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
+    let is_guess = !is_paused && !has_asked_chain && request.justified_epoch.is_none();
     let Checked {
         value: bounds,
         doubts,
-    } = bounds_for_holders(client, &holders, request, is_paused).await;
+    } = bounds_for_holders(client, &holders, request, is_paused, is_guess).await;
     if request.at.is_none() && request.justified_epoch.is_none() {
         let outcome = Outcome::OnlyHolders(NOT_STALLED.to_owned());
-        return Ok(Checked::after(outcome, holders.enforce_floor(bounds).await));
+        let mut checked = Checked::after(outcome, holders.enforce_floor(bounds).await);
+        checked
+            .doubts
+            .extend(longer_wait(client, logged_floor(client).await).await);
+        return Ok(checked);
     }
 
     if is_paused {
@@ -87,12 +94,14 @@ pub async fn resume(
         )
     });
     let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
-    if let Outcome::Resumed(resumed) = &mut outcome {
-        if let (Some(floor), None) = (bounds.at_least, request.justified_epoch) {
-            // The log keeps the source of an earlier resume, and the holders do not.
-            resumed.floor.source_epoch = resumed.floor.source_epoch.max(floor.source);
-        }
-        doubt = doubt.or(longer_wait(client, resumed.epoch).await);
+    if doubt.is_none() && request.at.is_none() {
+        doubt = longer_wait(client, logged_floor(client).await).await;
+    }
+    if let (Outcome::Resumed(resumed), Some(floor), None) =
+        (&mut outcome, bounds.at_least, request.justified_epoch)
+    {
+        // The log keeps the source of an earlier resume, and the holders do not.
+        resumed.floor.source_epoch = resumed.floor.source_epoch.max(floor.source);
     }
     Ok(Checked {
         value: outcome,
@@ -113,15 +122,24 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
     })
 }
 
-/// Says so if the holders wait beyond the log's first epoch. A member, or a command of 0.4.0, can shorten
+/// Says so if the holders wait beyond the log's floor. A member, or a command of 0.4.0, can shorten
 /// only the log's floor.
-pub async fn longer_wait(client: &ClusterClient, logged: Epoch) -> Option<String> {
+pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Option<String> {
     let holders = client.holders().ok()??;
     let epoch = awaited_epoch(&holders.resume_floors().await, logged)?;
     Some(format!(
         "the holders sign only from epoch {epoch} on, as an earlier `cluster resume` has told them. If no \
          operator has resumed the cluster since, one host may have. --at-epoch sets the epoch for all"
     ))
+}
+
+async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
+    let read = |status: &ClusterStatus| {
+        status
+            .reports()
+            .find_map(|it| it.description.time.as_ref()?.last_floor)
+    };
+    fact(client, read).await.ok()?.value
 }
 
 async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, CallError> {
@@ -140,30 +158,35 @@ async fn bounds_for_holders(
     holders: &Holders<'_>,
     request: &Resume,
     is_paused: bool,
+    is_guess: bool,
 ) -> Checked<Bounds> {
     let epoch = request.at.as_ref().map(|at| match at {
         Number::Whole(epoch) => *epoch,
         Number::Text(_) => 0,
     });
-    let read = |status: &ClusterStatus| {
-        status
-            .reports()
-            .find_map(|it| it.description.time.as_ref()?.last_floor)
-    };
-    let logged = fact(client, read).await.ok().and_then(|it| it.value);
-
+    let logged = logged_floor(client).await;
     let reports = holders.resume_floors().await;
     let raised = Bounds::of_resume(&reports, epoch, is_paused, logged);
     let kept = raised.without_raise(&reports);
+    let Some(floor) = raised.at_least.filter(|_| is_guess && raised != kept) else {
+        return Checked::sure(raised);
+    };
 
-    // Without an epoch, the command has either a justified one or a beacon node's word that none is needed.
-    let is_guess = !is_paused && epoch.is_some() && request.justified_epoch.is_none();
-    if let Some(floor) = raised.at_least.filter(|_| is_guess && raised != kept) {
-        let census = holders.census([]).await;
-        if census.keys.values().any(|it| would_stop_votes(it, floor)) {
-            let is_behind = kept.first_epoch() < raised.first_epoch();
-            return Checked::doubted(kept, is_behind.then(|| SEEMS_STALLED.to_owned()));
-        }
+    if let Some(source) = raised.overridden_source(&reports) {
+        let doubt = format!(
+            "the holders no longer sign votes with source epoch {source}, because a pause may have outdated \
+             it. If the chain is still stalled, repeat the command with --beacon-url or --justified-epoch"
+        );
+        return Checked::doubted(raised, Some(doubt));
+    }
+    let census = holders.census([]).await;
+    if census
+        .keys
+        .values()
+        .any(|it| would_stop_votes(&reports, it, floor))
+    {
+        let is_behind = kept.first_epoch() < raised.first_epoch();
+        return Checked::doubted(kept, is_behind.then(|| SEEMS_STALLED.to_owned()));
     }
     Checked::sure(raised)
 }

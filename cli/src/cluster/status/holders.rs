@@ -106,16 +106,17 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
 
 async fn find_longer_wait(client: &ClusterClient, status: &ClusterStatus) -> Option<Finding> {
     let times = status.reports().flat_map(|it| &it.description.time);
-    let logged = times.filter_map(|it| Some(it.last_floor?.target)).min();
-    let first_epoch = logged.map_or(0, |it| it.saturating_add(1));
+    let logged = times
+        .filter_map(|it| it.last_floor)
+        .min_by_key(|it| it.target);
     Some(Finding {
         level: Level::Notice,
         what: "the holders sign no votes or blocks yet".to_owned(),
         why: format!(
             "Whatever the log's floor says, {}",
-            together::resume::longer_wait(client, first_epoch).await?
+            together::resume::longer_wait(client, logged).await?
         ),
-        cure: "Wait, or run `consigner cluster resume --at-epoch now`.".to_owned(),
+        cure: "Wait, or run `consigner cluster resume --at-epoch now --beacon-url URL`.".to_owned(),
     })
 }
 

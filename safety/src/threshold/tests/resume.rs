@@ -179,7 +179,12 @@ fn the_floor_covers_held_keys_and_is_stuck_only_where_a_correction_was_missed() 
 
 #[test]
 fn only_the_votes_of_a_stalled_chain_hold_back_a_floor() {
-    for (source, is_stopped) in [(90, true), (98, false)] {
+    for (source, kept, is_stopped) in [
+        (90, None, true),
+        (90, Some(95), true),
+        (98, None, false),
+        (90, Some(120), false),
+    ] {
         let mut reports = dealt(4);
         for report in reports.iter_mut().flatten() {
             report
@@ -187,15 +192,35 @@ fn only_the_votes_of_a_stalled_chain_hold_back_a_floor() {
                 .judge(&vote(source, 99), &Root([1; 32]), None)
                 .unwrap();
         }
-        assert_eq!(would_stop_votes(&reports, end_of(101)), is_stopped);
+        assert_eq!(
+            would_stop_votes(&keeping([kept; 4]), &reports, end_of(101)),
+            is_stopped
+        );
     }
 }
 
 #[test]
 fn holders_are_said_to_wait_only_beyond_the_log_and_beyond_a_resume_now() {
-    let awaited = |epochs, logged| awaited_epoch(&keeping(epochs), logged);
-    assert_eq!(awaited([Some(120); 4], 102), Some(121));
-    assert_eq!(awaited([Some(120); 4], 121), None);
+    let awaited = |epochs, logged| awaited_epoch(&keeping(epochs), Some(end_of(logged)));
+    assert_eq!(awaited([Some(120); 4], 119), Some(121));
+    assert_eq!(awaited([Some(120); 4], 120), None);
     assert_eq!(awaited([Some(101); 4], 90), None);
     assert_eq!(awaited([Some(120), None, None, None], 102), None);
+}
+
+#[test]
+fn a_raise_is_doubted_only_over_the_source_of_a_stall_in_a_floor_that_lasts() {
+    let overridden = |target, source| {
+        let mut reports = keeping([None; 4]);
+        for report in reports.iter_mut().flatten() {
+            report.record.floor = corrected(floor(target), Some(source));
+        }
+        Bounds::of_resume(&reports, Some(0), false, None).overridden_source(&reports)
+    };
+    assert_eq!(overridden(120, 97), Some(97));
+    assert_eq!(overridden(100, 7), Some(7));
+    assert_eq!(
+        [overridden(120, 98), overridden(120, 119), overridden(99, 7)],
+        [None; 3]
+    );
 }

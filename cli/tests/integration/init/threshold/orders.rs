@@ -307,12 +307,19 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
     cluster.site.ends(1, &too_late);
     assert_eq!(targets().await, [later; 4]);
 
-    let resumed = cluster
-        .site
-        .ends(0, "cluster resume --dir cluster --at-epoch now");
-    assert_says(&resumed, &["all holders have corrected"]);
+    // The votes above are no reason to keep the source, since a host could have hidden a pause since.
+    let shorten = "cluster resume --dir cluster --at-epoch now";
+    assert_says(
+        &cluster.site.ends(3, shorten),
+        &["If the chain is still stalled"],
+    );
     assert!(targets().await.iter().all(|target| *target < later));
-    // The recent votes show that the chain is still stalled.
+    assert!(sources().await.iter().all(|source| *source > justified));
+
+    assert_says(
+        &cluster.site.ends(0, &resume),
+        &["all holders have corrected"],
+    );
     assert_eq!(sources().await, [justified; 4]);
 }
 
