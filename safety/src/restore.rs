@@ -21,8 +21,8 @@ pub struct Traces {
     /// The cluster of its node's configuration.
     pub installed: Option<ClusterId>,
     pub is_running: bool,
-    /// The cluster whose node was last moved away.
-    pub set_aside: Option<ClusterId>,
+    /// The cluster of the latest files of a node: a disk without a configuration, or what was moved away.
+    pub remains: Option<ClusterId>,
     /// The clusters for whose sake its nodes were stopped.
     pub successors: Vec<ClusterId>,
 }
@@ -53,7 +53,7 @@ impl Traces {
             return Clearance::Rival(rival);
         }
 
-        match self.installed.or(self.set_aside) {
+        match self.installed.or(self.remains) {
             Some(old) if replaced.contains(&old) => Clearance::SetAside,
             Some(_) | None => Clearance::NotFound,
         }
@@ -69,10 +69,26 @@ pub fn may_restore(
     !was_resumed && ids_in_use.all(|it| it != new)
 }
 
-/// Whether a restore may end with a resume of its own. Old nodes that shut out the new hosts never hear
-/// of their successor, so those that the restore has not stopped would sign again with their power.
-pub const fn may_resume_unasked(is_shut_out: bool, unstopped_members: usize) -> bool {
-    !is_shut_out || unstopped_members == 0
+/// How the lost cluster's directory lets a new host call the old nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Admission {
+    /// Its address is not on the allowlist, or is unknown.
+    None,
+    /// `init` adds an address with each host, but the nodes may never have got that change.
+    ByAddress,
+    /// Only the first `init` writes networks.
+    ByNetwork,
+}
+
+/// Whether a restore may leave a lost node to the fence, and resume by itself. A node that shuts out all
+/// new hosts never hears of its successor, and would sign again with its power. With each host comes
+/// whether the old cluster's log names it as a member.
+pub fn can_be_fenced(mut new_hosts: impl Iterator<Item = (Admission, bool)>) -> bool {
+    new_hosts.any(|(admission, was_member)| match admission {
+        Admission::None => false,
+        Admission::ByAddress => was_member,
+        Admission::ByNetwork => true,
+    })
 }
 
 /// A machine on which a restore has put a node, or would have.

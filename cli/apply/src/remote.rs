@@ -61,6 +61,8 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 const DATA_BYTES_MAX: u64 = 4 << 30;
 const ERROR_LINES_MAX: usize = 8;
 
+const GIVE_PASSWORD: &str = "Give the user's password with --sudo-password-file";
+
 type Output = Zeroizing<Vec<u8>>;
 
 /// How to log in. Everything else, host keys included, is left to SSH's own configuration.
@@ -245,7 +247,7 @@ impl Login {
         }
     }
 
-    fn explain(&self, host: &str, code: Option<i32>, errors: &str) -> Error {
+    pub(crate) fn explain(&self, host: &str, code: Option<i32>, errors: &str) -> Error {
         let lines = Vec::from_iter(errors.lines().map(str::trim).filter(|it| !it.is_empty()));
         let said = lines[lines.len().saturating_sub(ERROR_LINES_MAX)..].join("; ");
         let said = said.trim_end_matches('.');
@@ -259,7 +261,7 @@ impl Login {
         } else if code == Some(255) {
             format!("{said}. Make `{ssh}` work; user and port belong in ~/.ssh/config")
         } else if said.contains("sudo:") && said.contains("password") {
-            format!("{said}. Give the user's password with --sudo-password-file")
+            format!("{said}. {GIVE_PASSWORD}")
         } else if said.is_empty() {
             "the command has failed".to_owned()
         } else {
@@ -278,6 +280,11 @@ impl Drop for Lock {
     fn drop(&mut self) {
         self.heartbeat.abort();
     }
+}
+
+/// Whether a machine has let the user in, and only `sudo` has failed.
+pub(crate) fn lacks_password(error: &Error) -> bool {
+    error.to_string().ends_with(GIVE_PASSWORD)
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {

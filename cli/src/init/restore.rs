@@ -16,7 +16,7 @@ use crate::output;
 use clap::Args;
 use consigner_apply::goal::NO_MEMBER;
 use consigner_apply::restore::{RECORD_FILE, Record};
-use consigner_apply::settings::admits_peer;
+use consigner_apply::settings::peer_allowlist;
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
@@ -93,13 +93,11 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     }
     derive::regenerate_files(None, &plan, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
-    batch.create(
-        RECORD_FILE,
-        next_record(&old, &plan, dir)?.to_json()?,
-        PUBLIC,
-    );
+    let record = next_record(&old, dir)?;
+    batch.create(RECORD_FILE, record.to_json()?, PUBLIC);
     batch.write()?;
 
+    warn_if_shut_out(&record, &old, &plan)?;
     warn_of_edits(&generated, &source);
     let steps = Steps {
         plan: &plan,
@@ -165,7 +163,7 @@ fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     Ok(FormerCluster { ids, hosts })
 }
 
-fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
+fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
     let cluster = old.cluster_id.parse()?;
     let mut nodes = nodes_of_folders(dir)?;
     nodes.extend(old.nodes.iter().map(|it| (it.id, Some(it.host.clone()))));
@@ -182,23 +180,28 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
             None => drop(left.insert(node)),
         }
     }
-    let mut record = Record::after(dir, cluster, members, left)?;
+    let configs = members
+        .iter()
+        .flat_map(|it| batch::read(&dir.join(format!("node{}/consigner.yaml", it.node))));
+    let allowlists = configs.filter_map(|it| peer_allowlist(&it)).collect();
+    let mut record = Record::after(dir, cluster, members, left, allowlists)?;
     record.told.deleted.extend(register::withheld_keys(dir)?);
-    record.is_shut_out |= shuts_out(old, new, dir);
     Ok(record)
 }
 
-/// Whether the old nodes are known to take no call from any of the new ones.
-fn shuts_out(old: &Plan, new: &Plan, dir: &Path) -> bool {
-    let configs = old
-        .nodes
-        .iter()
-        .map(|it| dir.join(format!("node{}/consigner.yaml", it.id)));
-    let configs = Vec::from_iter(configs.flat_map(|file| batch::read(&file)));
-    let is_refused = |address| configs.iter().any(|it| !admits_peer(it, address));
-    new.nodes
-        .iter()
-        .all(|it| it.host.source_ip().is_some_and(is_refused))
+/// `consigner restore` judges this better, but a restore by hand has nothing else.
+fn warn_if_shut_out(record: &Record, old: &Plan, new: &Plan) -> Result<()> {
+    let cluster = old.cluster_id.parse()?;
+    let is_refused = |address| record.shuts_out(cluster, address);
+    let mut addresses = new.nodes.iter().map(|it| it.host.source_ip());
+    if addresses.all(|it| it.is_some_and(is_refused)) {
+        output::stderr_line(
+            "warning: the old nodes' allowlist admits none of these hosts, so the new cluster cannot \
+             tell an old node to stop. Resume it only once the old hosts that you cannot reach have \
+             been off for an hour; they then pause by themselves",
+        );
+    }
+    Ok(())
 }
 
 /// The host of each node that has a folder, or `None` if it has left the cluster. A node that was

@@ -85,7 +85,9 @@ impl<S: Site> Restorer<'_, S> {
         };
 
         let cure = if is_resumed {
-            "Run `consigner keys delete` now for each key that may sign elsewhere".to_owned()
+            "Run `consigner keys delete` now for each key that may sign elsewhere. If you have imported \
+             it again since, add --forget deleted, and --deleted with the other keys"
+                .to_owned()
         } else {
             format!(
                 "Nothing signs yet. {}; that restore leaves it out",
@@ -114,8 +116,7 @@ impl<S: Site> Restorer<'_, S> {
         Record::update(&job.goal.dir, |record| {
             record.told.clone_from(&job.record.told);
             record.told.deleted.extend(&plan.deleted);
-            let reached = facts.reached().map(|(name, _)| name.clone());
-            record.used_disks = reached.filter(|it| job.reads_disk_of(it)).collect();
+            record.used_disks = facts.hosts_with_sources();
             record.backup = Some(
                 job.backup
                     .as_ref()

@@ -9,6 +9,7 @@ use consigner_rules::primitives::ClusterId;
 use consigner_safety::restore::Traces;
 use consigner_storage::backup::{OldMember, UNKNOWN_NODE};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use zeroize::Zeroizing;
 
 /// The content of files, by their paths within some folder.
@@ -20,6 +21,8 @@ pub(super) struct Facts {
     pub hosts: BTreeMap<String, Result<Host>>,
     /// The cluster that answers on a host that is said to be switched off.
     pub answering: BTreeMap<String, ClusterId>,
+    /// The addresses from which each new node will call.
+    pub addresses: BTreeMap<u64, Vec<IpAddr>>,
     /// By machine.
     pub sidecars: BTreeMap<String, Sidecar>,
     /// The keys of the new cluster, if it answers.
@@ -183,11 +186,7 @@ impl Host {
         Traces {
             installed: self.installed.node.map(|it| it.cluster),
             is_running: self.is_running,
-            set_aside: self
-                .set_aside
-                .iter()
-                .find_map(Folder::owner)
-                .map(|it| it.cluster),
+            remains: self.folders().find_map(Folder::owner).map(|it| it.cluster),
             successors: marks.chain(met).collect(),
         }
     }
@@ -211,6 +210,13 @@ impl Facts {
         disks
             .filter_map(Disk::source)
             .chain(job.backup.iter().map(|it| &it.source))
+    }
+
+    pub fn hosts_with_sources(&self) -> BTreeSet<String> {
+        let read = self
+            .reached()
+            .filter(|(_, host)| host.disks().any(|it| it.source().is_some()));
+        read.map(|(name, _)| name.clone()).collect()
     }
 
     /// Every old member that the record, a source or a sidecar names.
@@ -245,7 +251,7 @@ impl Facts {
     pub fn missing_members(&self, job: &Job) -> BTreeSet<OldMember> {
         let unstopped = job.unstopped();
         let folders = self.reached().flat_map(|(_, host)| host.folders());
-        let found = Vec::from_iter(folders.flat_map(|it| it.node));
+        let found = Vec::from_iter(folders.filter_map(Folder::owner));
 
         let mut members = self.members(job);
         members.retain(

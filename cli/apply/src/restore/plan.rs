@@ -4,13 +4,14 @@ use super::facts::{Disk, Facts, Host};
 use super::job::{Backup, Job};
 use super::record::{Stage, Told};
 use super::step::{Action, RESUME, Step};
-use consigner_base::bail;
+use crate::remote::lacks_password;
 use consigner_base::error::{Error, Result};
 use consigner_base::output::shell_path;
+use consigner_base::{bail, host};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Clearance, has_majority, may_restore, may_resume_unasked};
+use consigner_safety::restore::{Clearance, can_be_fenced, has_majority, may_restore};
 use consigner_storage::backup::Superseded;
 use std::collections::BTreeSet;
 
@@ -234,12 +235,11 @@ impl Planner<'_> {
                     "{name} is not switched off: a node runs there. Stop it, or leave out --switched-off {name}"
                 );
             }
+            if self.skips_disk(name, host) {
+                bail!("{}", not_switched_off(name));
+            }
             // Its node may only be slow to start.
             if clearance == Ok(Clearance::SetAside) {
-                let has_disk = host.as_ref().is_ok_and(|it| it.disks().next().is_some());
-                if has_disk && !self.job.record.told.ignored_disks.contains(name) {
-                    bail!("{}", not_switched_off(name));
-                }
                 self.plan.steps.push(Step::on(name, Action::SetAside));
             }
             return Ok(());
@@ -259,6 +259,20 @@ impl Planner<'_> {
              sure that it never runs again, also in a container, revoke its access to KMS or Vault, \
              and add --switched-off {name}"
         )
+    }
+
+    /// Whether `--switched-off` alone keeps the restore from an old disk on a host that answers.
+    fn skips_disk(&self, name: &str, host: &Result<Host>) -> bool {
+        let job = self.job;
+        let may_have_disk = match host {
+            Ok(host) => {
+                let mut disks = host.disks();
+                self.clearance(host) == Clearance::SetAside
+                    && disks.any(|it| job.replaced().contains(&it.owner.cluster))
+            }
+            Err(error) => lacks_password(error),
+        };
+        may_have_disk && !job.record.told.ignored_disks.contains(name)
     }
 
     fn restore_first_node(&mut self) -> Result<()> {
@@ -500,13 +514,15 @@ impl Planner<'_> {
     fn name_unread_disks(&mut self) {
         let Self { job, facts, .. } = *self;
         for (name, host) in &facts.hosts {
-            if let Err(error) = host
-                && job.node_on(name).is_none()
-                && !job.switched_off.contains(name)
-            {
+            let (Err(error), None) = (host, job.node_on(name)) else {
+                continue;
+            };
+            if !job.switched_off.contains(name) {
                 self.plan
                     .left
                     .push(not_compared(name, error, "--switched-off"));
+            } else if self.skips_disk(name, host) {
+                self.plan.left.push(not_switched_off(name));
             }
         }
         self.name_unreadable_disks();
@@ -566,16 +582,32 @@ impl Planner<'_> {
         self.plan.steps.extend(orders.into_iter().map(Step::order));
     }
 
+    fn can_fence(&self, cluster: ClusterId) -> bool {
+        let Self { job, facts, .. } = *self;
+        let members = facts.sources(job).flat_map(|it| &it.restored.old_members);
+        let members = members.filter(|it| it.cluster == cluster);
+        let hosts = BTreeSet::from_iter(members.map(|it| host::of(&it.peer_addr)));
+
+        can_be_fenced(job.goal.nodes.iter().map(|node| {
+            let addresses = facts.addresses.get(&node.id).map_or(&[][..], Vec::as_slice);
+            (
+                job.record.admission(cluster, addresses),
+                hosts.contains(host::of(&node.peer_addr)),
+            )
+        }))
+    }
+
     fn reason_to_wait(&self) -> Option<String> {
         let job = self.job;
-        let unstopped = self.facts.missing_members(job);
-        if may_resume_unasked(job.record.is_shut_out, unstopped.len()) {
+        let mut unstopped = self.facts.missing_members(job);
+        unstopped.retain(|it| !self.can_fence(it.cluster));
+        if unstopped.is_empty() {
             return None;
         }
         let addresses = Vec::from_iter(unstopped.into_iter().map(|it| it.peer_addr));
         Some(format!(
-            "The old nodes at {} admit none of the new hosts, so they cannot be told to stop if they come \
-             back. Once they are erased, or have been off for an hour and so pause by themselves, run \
+            "The old nodes at {} may admit none of the new hosts, and then cannot be told to stop if they \
+             come back. Once they are erased, or have been off for an hour and so pause by themselves, run \
              `consigner {RESUME} --dir {}`, and then repeat this command",
             addresses.join(", "),
             shell_path(&job.goal.dir)

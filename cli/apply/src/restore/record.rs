@@ -1,13 +1,16 @@
 //! What a restore has been told and has learnt. `consigner init restore` hands it on to the next one.
 
+use crate::settings::admission;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Result};
 use consigner_node::batch;
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
+use consigner_safety::restore::Admission;
 use consigner_storage::backup::OldMember;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 pub const RECORD_FILE: &str = "restore.json";
@@ -30,8 +33,6 @@ pub struct Record {
     pub(super) backup: Option<String>,
     /// The hosts whose disks were read for that.
     pub(super) used_disks: BTreeSet<String>,
-    /// Whether the allowlist of the old nodes admits none of the new hosts.
-    pub is_shut_out: bool,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub(super) members: BTreeSet<OldMember>,
     /// The directories before this one, the latest first.
@@ -66,6 +67,9 @@ pub(super) struct Earlier {
     pub dir: PathBuf,
     /// The nodes that were seen to leave it.
     pub left: BTreeSet<u64>,
+    /// From where its nodes take the calls of other nodes, according to the directory.
+    #[serde(default)]
+    pub allowlists: BTreeSet<Vec<String>>,
     /// As in its own record, if it was restored too.
     pub stage: Stage,
     pub backup: Option<String>,
@@ -130,6 +134,7 @@ impl Record {
         cluster: ClusterId,
         members: Vec<OldMember>,
         left: BTreeSet<u64>,
+        allowlists: BTreeSet<Vec<String>>,
     ) -> Result<Self> {
         let mut record = Self::read(dir)?;
         let is_complete = record.is_complete(dir);
@@ -137,13 +142,13 @@ impl Record {
             cluster,
             dir: dir.canonicalize()?,
             left,
+            allowlists,
             stage: std::mem::take(&mut record.stage),
             backup: record.backup.take(),
             deleted: BTreeSet::new(),
         };
         record.used_disks.clear();
         if is_complete {
-            record.is_shut_out = false;
             // That cluster knows by itself what has become of those keys since.
             let told = std::mem::take(&mut record.told);
             earlier.deleted = told.deleted;
@@ -174,6 +179,26 @@ impl Record {
         Ok(serde_json::to_string_pretty(self)? + "\n")
     }
 
+    /// Whether a node of an earlier cluster is known to take no call from this address.
+    #[must_use]
+    pub fn shuts_out(&self, cluster: ClusterId, address: IpAddr) -> bool {
+        self.admission(cluster, &[address]) == Admission::None
+    }
+
+    /// How all nodes of an earlier cluster admit a host with these addresses.
+    pub(super) fn admission(&self, cluster: ClusterId, addresses: &[IpAddr]) -> Admission {
+        let of_list = |list: &Vec<String>| {
+            if list.is_empty() {
+                return Admission::ByNetwork;
+            }
+            let each = addresses.iter().map(|it| admission(list, *it));
+            each.min().unwrap_or(Admission::None)
+        };
+        let directories = self.earlier.iter().filter(|it| it.cluster == cluster);
+        let each = directories.flat_map(|it| &it.allowlists).map(of_list);
+        each.min().unwrap_or(Admission::ByNetwork)
+    }
+
     /// The keys that the operator has named since this cluster was lost.
     pub(super) fn deleted_since(&self, source: ClusterId) -> BTreeSet<PublicKey> {
         let later = self.earlier.iter().take_while(|it| it.cluster != source);
@@ -200,7 +225,7 @@ mod tests {
         let dir = dir.path();
         let [lost, restored] = [1, 2].map(|it| ClusterId([it; 16]));
         let key = PublicKey([7; 48]);
-        let next = || Record::after(dir, restored, Vec::new(), BTreeSet::new()).unwrap();
+        let next = || Record::after(dir, restored, Vec::new(), [].into(), [].into()).unwrap();
 
         let flags = format!("'--policy' '/it'\\''s' '--deleted' '{key},{key}' --ignore-disk a b\n");
         write_file(&dir.join(STARTED), &flags).unwrap();

@@ -95,6 +95,10 @@ impl<'a, S: Site> Run<'a, S> {
             let facts = survey(&mut self.restorer.site, tools, job)
                 .await
                 .map_err(|it| self.refusal(&it))?;
+            check_named_hosts(job, &facts)?;
+            if !self.is_dry {
+                Record::update(dir, |it| it.told.clone_from(&job.record.told))?;
+            }
             let Plan { left, warnings, .. } = plan::review(job, &facts);
             if !left.is_empty() {
                 return Ok(End::Reopened([left, warnings].concat()));

@@ -6,6 +6,7 @@ use super::step::{Action, Step};
 use super::{Job, Record, Told, go_back, plan};
 use crate::formation::Formation;
 use crate::goal::{Goal, Node, Orders, Service, Target};
+use crate::remote::Login;
 use consigner_base::error::Error;
 use consigner_raft::restore::{Source, SourceKind, delete_keys};
 use consigner_rules::command::ClusterIdentity;
@@ -389,7 +390,7 @@ fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_
 fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_deletions() {
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
-    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
+    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into(), [].into()).unwrap();
     let ancestor = |id| running(host_with(RIVAL, id, |it| it.restored.newest_ms = 1));
 
     let mixed = facts(host(OLD, 1), Some(ancestor(2)));
@@ -478,7 +479,7 @@ fn a_successor_counts_once_it_has_signed_although_its_restore_was_interrupted() 
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
     job.goal.former_clusters.insert(0, hex::encode(RIVAL.0));
-    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
+    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into(), [].into()).unwrap();
     assert!(job.is_current(OLD) && job.is_current(RIVAL));
 
     job.record.earlier[0].stage = Stage::Resumed;
@@ -511,19 +512,94 @@ fn it_is_too_late_to_ignore_a_disk_that_the_first_node_was_restored_from() {
 }
 
 #[test]
-fn the_operator_resumes_if_a_lost_node_could_not_be_told_to_stop() {
+fn a_disk_counts_without_its_configuration() {
+    let mut bare = host(OLD, 2);
+    bare.installed.node = None;
+    let facts = facts(host(OLD, 1), Some(bare));
+
+    let mut job = job();
+    let plan = plan::plan(&job, &facts).unwrap();
+    assert_eq!(plan.disks.len(), 2);
+    assert!(plan.steps.contains(&Step::on("b", Action::SetAside)));
+
+    job.switched_off.insert("b".to_owned());
+    assert_refused(&job, &facts, "Leave out --switched-off b");
+}
+
+#[test]
+fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
     let mut job = job();
     job.switched_off.insert("b".to_owned());
     let mut facts = facts(host(OLD, 1), None);
-    assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
+    let refusal = Login::default().explain("b", Some(1), "sudo: a password is required");
+    facts.hosts.insert("b".to_owned(), Err(refusal));
+    assert_refused(&job, &facts, "b is not switched off");
+    let left = plan::review(&job, &facts).left.concat();
+    assert!(left.contains("b is not switched off"), "{left}");
 
-    job.record.is_shut_out = true;
-    let reason = plan::plan(&job, &facts).unwrap().reason_to_wait.unwrap();
-    assert!(reason.contains("b:1, c:1"), "{reason}");
+    job.record.told.ignored_disks.insert("b".to_owned());
+    assert_eq!(plan::plan(&job, &facts).err(), None);
+}
 
-    job.switched_off.clear();
-    for (name, id) in [("b", 2), ("c", 3)] {
-        facts.hosts.insert(name.to_owned(), Ok(host(OLD, id)));
+#[test]
+fn a_host_whose_disk_was_missing_is_not_among_the_sources() {
+    let facts = facts(host(OLD, 1), Some(Host::default()));
+    assert_eq!(Vec::from_iter(facts.hosts_with_sources()), ["a"]);
+}
+
+/// A job whose new node has this peer address, after directories with these allowlists.
+fn job_after(directories: &[(ClusterId, &str)], peer_addr: &str) -> Job {
+    let dir = tempfile::tempdir().unwrap();
+    let mut job = job();
+    for (cluster, list) in directories {
+        let lists = [Vec::from_iter(list.split_whitespace().map(str::to_owned))].into();
+        job.record = Record::after(dir.path(), *cluster, Vec::new(), [].into(), lists).unwrap();
+        Record::update(dir.path(), |it| it.clone_from(&job.record)).unwrap();
     }
+    peer_addr.clone_into(&mut job.goal.nodes[0].peer_addr);
+    job.switched_off.insert("b".to_owned());
+    job
+}
+
+#[test]
+fn the_operator_resumes_unless_the_lost_nodes_surely_admit_a_new_host() {
+    // The sources name `a` as a member, and not `d`.
+    for (directories, peer_addr, addresses, waits) in [
+        (&[(OLD, "")][..], "d:1", "", false),
+        (&[(OLD, "10.0.0.0/8")], "d:1", "10.0.0.4", false),
+        (&[(OLD, "10.0.0.4/32")], "d:1", "10.0.0.4", false),
+        (&[(OLD, "10.0.0.4")], "a:1", "10.0.0.4", false),
+        (&[(OLD, "10.0.0.4")], "d:1", "10.0.0.4", true),
+        (&[(OLD, "10.0.0.1")], "a:1", "10.0.0.4", true),
+        (&[(OLD, "10.0.0.0/8")], "d:1", "", true),
+        (&[(OLD, "10.0.0.0/8")], "d:1", "10.0.0.4 192.0.2.4", true),
+        (
+            &[(OLD, "10.0.0.1"), (RIVAL, "10.0.0.1 10.0.0.4")],
+            "a:1",
+            "10.0.0.4",
+            true,
+        ),
+    ] {
+        let job = job_after(directories, peer_addr);
+        let mut facts = facts(host(OLD, 1), None);
+        let addresses = addresses.split_whitespace().map(|it| it.parse().unwrap());
+        facts.addresses.insert(1, addresses.collect());
+
+        let reason = plan::plan(&job, &facts).unwrap().reason_to_wait;
+        assert_eq!(
+            reason.is_some_and(|it| it.contains("b:1, c:1")),
+            waits,
+            "{directories:?} {peer_addr} {:?}",
+            facts.addresses
+        );
+    }
+}
+
+#[test]
+fn the_allowlist_of_nodes_that_the_restore_stops_does_not_matter() {
+    let mut job = job_after(&[(OLD, "10.0.0.1")], "d:1");
+    job.switched_off.clear();
+    let mut facts = facts(host(OLD, 1), Some(host(OLD, 2)));
+    facts.hosts.insert("c".to_owned(), Ok(host(OLD, 3)));
     assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
 }

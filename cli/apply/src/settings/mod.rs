@@ -8,6 +8,7 @@ use consigner_net::IpAllowlist;
 use consigner_node::config;
 use consigner_node::config::exits::SETTING as EXITS;
 use consigner_node::config::tree::Tree;
+use consigner_safety::restore::Admission;
 use overlay::Overlay;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,13 +40,30 @@ pub fn identity(text: &str) -> Option<(String, u64)> {
 }
 
 /// Whether a node with this configuration lets another node call from `address`.
+pub(crate) fn admits_peer(text: &str, address: IpAddr) -> bool {
+    peer_allowlist(text).is_some_and(|it| admission(&it, address) != Admission::None)
+}
+
+/// An empty list admits all.
 #[must_use]
-pub fn admits_peer(text: &str, address: IpAddr) -> bool {
-    let Ok(tree) = Tree::parse(text) else {
-        return false;
-    };
-    let networks = config::settings_in(Path::new(""), tree).texts("peer.ip-allowlist");
-    networks.is_empty() || IpAllowlist::parse(&networks).is_ok_and(|it| it.allows(address))
+pub fn peer_allowlist(text: &str) -> Option<Vec<String>> {
+    let tree = Tree::parse(text).ok()?;
+    Some(config::settings_in(Path::new(""), tree).texts("peer.ip-allowlist"))
+}
+
+pub(crate) fn admission(allowlist: &[String], address: IpAddr) -> Admission {
+    let allows =
+        |entries: &[String]| IpAllowlist::parse(entries).is_ok_and(|it| it.allows(address));
+    let mut networks = allowlist.to_vec();
+    networks.retain(|it| it.parse::<IpAddr>().is_err());
+
+    if allowlist.is_empty() || allows(&networks) {
+        Admission::ByNetwork
+    } else if allows(allowlist) {
+        Admission::ByAddress
+    } else {
+        Admission::None
+    }
 }
 
 /// A configuration that cannot be parsed counts as empty.

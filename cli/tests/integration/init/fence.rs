@@ -255,10 +255,10 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
     let site = &cluster.site;
     site.shell("rm -r cluster/node2 cluster/node3");
     let hosts = format!("{},{}", site.host(4), site.host(5)).replace("127.0.0.1", "127.0.0.2");
-    site.ends(
-        0,
-        &format!("init restore --dir cluster --to restored --host {hosts}"),
-    );
+    let first = format!("init restore --dir cluster --to abandoned --host {hosts}");
+    assert_says(&site.ends(0, &first), &["admits none of these hosts"]);
+    // That directory's allowlist has the new hosts, but no lost node has got it.
+    site.ends(0, "init restore --dir abandoned --to restored");
 
     let refusal = site.ends(1, "restore --dir restored --yes");
     let lost = refusal

@@ -43,7 +43,7 @@ mv machines/10.0.0.3.pid unreachable
 ends 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv unreachable machines/10.0.0.3.pid
 mv machines/10.0.0.3/etc/consigner/consigner.yaml elsewhere
-ends 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
+ends 0 "the disk of node 3 on 10.0.0.3" "${restore[@]}" password.txt --dry-run
 mv elsewhere machines/10.0.0.3/etc/consigner/consigner.yaml
 consigner cluster status --dir cluster --wait 2min
 
