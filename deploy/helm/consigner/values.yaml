@@ -44,7 +44,7 @@ backup:
 # Flags of `consigner cluster restore`, which then fills the empty volume before the node starts. Use a new release with
 # a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Once the cluster has resumed,
 # remove this and those volumes together: the pod cannot restart with it, and more pods could not share them.
-# docs/runbooks/restore.md#restore-on-kubernetes has an example.
+# docs/runbooks/kubernetes.md#restore has an example.
 #   restore: [--backup=/backup/file, --passphrase-file=/passphrase/text, --survivor=/old-volume/data, --yes]
 restore: []
 

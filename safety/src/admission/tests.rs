@@ -289,7 +289,6 @@ fn all(size: usize, from: usize, voters: &mut Vec<Voter>) -> Tally {
     )
 }
 
-/// The table of docs/internals/safety.md.
 #[test]
 fn no_order_of_starts_brings_a_leader_that_lacks_an_agreed_record() {
     let tally = |[courses, admitted, raised, no_quorum, undetectable]: [u64; 5]| Tally {

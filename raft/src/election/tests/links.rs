@@ -181,7 +181,6 @@ fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
         leader.is_some()
     };
 
-    // The table in docs/internals/safety.md.
     for (nodes, expected) in [(3, (36, 21, 35)), (5, (45_960, 30_381, 45_945))] {
         let all = networks(nodes);
         let led_without_packets = all
