@@ -8,9 +8,9 @@ use crate::{doubts, output};
 use clap::Args;
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed};
-use consigner_base::error::{Context as _, one_line};
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_client::ClusterClient;
-use consigner_client::together::resume::{NOT_STALLED, Outcome, is_awaited, resume};
+use consigner_client::together::resume::{NOT_STALLED, Order, Outcome, is_awaited, resume};
 use consigner_client::together::{self, Checked, View};
 use consigner_raft::restore::ResumeAt;
 use consigner_rules::threshold::view::KeyView;
@@ -60,45 +60,31 @@ epoch becomes the source epoch of every floor. Name every beacon node that you u
 because an epoch that is too low can allow a surround vote. Records are never lowered.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
-    let at = args.at_epoch.map(|at| match at {
-        ResumeAt::Now => Number::Text("now".to_owned()),
-        ResumeAt::Epoch(epoch) => Number::Whole(epoch),
-    });
-    let mut request = Resume {
-        at,
-        allow_future: args.allow_future,
-        justified_epoch: args.justified.justified_epoch,
-        allow_lower_source: args.justified.allow_lower_source,
-    };
-
     let client = args.access.admin_client()?;
     let beacons = args.beacon.connect(&args.access, &client).await?;
-    if beacons.are_explicit() {
-        // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one:
-        // otherwise it could raise a floor that already lets votes pass.
-        let justified = if is_awaited(&client).await?.value {
-            request.at.get_or_insert(Number::Text("now".to_owned()));
-            beacons.justified().await
-        } else {
-            beacons.stalled_at().await
-        };
-        let justified = justified.context("nothing was changed")?;
-        request.justified_epoch = request.justified_epoch.max(justified);
-    }
+    let was_paused = beacons.are_explicit() && is_awaited(&client).await?.value;
+    let order = order(args, &beacons, was_paused)
+        .await
+        .context("nothing was changed")?;
 
-    if request.at.is_none() && request.justified_epoch.is_none() && !client.has_threshold_keys() {
+    let Resume {
+        at,
+        justified_epoch,
+        ..
+    } = &order.stated;
+    if at.is_none() && justified_epoch.is_none() && !was_paused && !client.has_threshold_keys() {
         if !args.access.print_if_json(&json!({"raised": 0})) {
             output::line(&format!("nothing was changed: {NOT_STALLED}"));
         }
         return Ok(Exit::Done);
     }
 
-    check_live_keys(&beacons, &client, args.yes).await?;
+    check_live_keys(&beacons, &client, was_paused, args.yes).await?;
 
     let Checked {
         value: outcome,
         mut doubts,
-    } = resume(&client, &request, beacons.are_explicit()).await?;
+    } = resume(&client, &order).await?;
     if client.has_threshold_keys() && doubts.is_empty() {
         doubts.extend(check_holders(&client).await.err());
     }
@@ -140,6 +126,33 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     Ok(exit)
 }
 
+async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<Order, Error> {
+    // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one: otherwise it
+    // could raise a floor that already lets votes pass.
+    let stalled_at = beacons.stalled_at().await?;
+    let source_after_pause = if is_paused {
+        beacons.justified().await?
+    } else {
+        None
+    };
+    let given = args.justified.justified_epoch;
+
+    let at = args.at_epoch.map(|at| match at {
+        ResumeAt::Now => Number::Text("now".to_owned()),
+        ResumeAt::Epoch(epoch) => Number::Whole(epoch),
+    });
+    Ok(Order {
+        stated: Resume {
+            at,
+            allow_future: args.allow_future,
+            justified_epoch: given.and(given.max(source_after_pause)).max(stalled_at),
+            allow_lower_source: args.justified.allow_lower_source,
+        },
+        has_asked_chain: beacons.are_explicit(),
+        source_after_pause,
+    })
+}
+
 /// Looks at what the holders' corrections have achieved.
 async fn check_holders(client: &ClusterClient) -> Result<(), String> {
     let view = View::take(client, &[]).await.map_err(|it| one_line(&it))?;
@@ -167,6 +180,7 @@ async fn check_holders(client: &ClusterClient) -> Result<(), String> {
 async fn check_live_keys(
     beacons: &Beacons,
     client: &ClusterClient,
+    was_paused: bool,
     yes: bool,
 ) -> CommandResult<()> {
     if !beacons.can_check() {
@@ -185,7 +199,8 @@ async fn check_live_keys(
         ClusterHealth::of(status).ready_count() > 0
     })
     .await?;
-    let is_paused = is_awaited(client).await?.value || !signs.certain().unwrap_or(false);
+    let is_paused =
+        was_paused || is_awaited(client).await?.value || !signs.certain().unwrap_or(false);
     let live = match live {
         Err(error) if !is_paused => {
             output::stderr_line(&format!(

@@ -16,9 +16,6 @@ use serde::{Deserialize, Serialize};
 /// No validator has this key. A holder keeps and reports the floor in its record.
 pub const ALL_KEYS: PublicKey = PublicKey([0; PublicKey::LENGTH]);
 
-/// How far the justified epoch of a healthy chain may be behind the current one.
-const JUSTIFIED_LAG_MAX: u64 = 2;
-
 /// What a command tells the holders about that floor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
@@ -70,13 +67,25 @@ impl Bounds {
         }
     }
 
-    /// The source of a stalled chain that an earlier resume has given a floor which still lasts, if these
-    /// bounds raise it. Nothing was signed under that floor, so nothing shows whether the stall goes on.
-    pub fn overridden_source(self, reports: &[Option<Report>]) -> Option<Epoch> {
-        let (clock, now_ms) = confirmed_time(reports)?;
-        let kept = lasting_floor(reports)?;
-        let is_stalled = kept.source.saturating_add(JUSTIFIED_LAG_MAX) < clock.epoch_at(now_ms);
-        (is_stalled && kept.source < self.at_least?.source).then_some(kept.source)
+    /// The source that the `logged` floor has for a stalled chain, if the holders refuse it under these bounds,
+    /// and no votes show that the stall has ended. Any member can choose it, so it only raises a doubt.
+    pub fn refused_source<'a>(
+        self,
+        logged: Floor,
+        mut validators: impl Iterator<Item = &'a [Option<Report>]>,
+    ) -> Option<Epoch> {
+        let floor = self.at_least?;
+        let has_passed = |validator: &[Option<Report>]| {
+            let votes = validator
+                .iter()
+                .flatten()
+                .filter_map(|it| it.watermarks.attestation);
+            let passed =
+                votes.filter(|it| it.max_target > floor.target && it.max_source >= floor.source);
+            passed.count() >= WITNESSES
+        };
+        let is_refused = logged.source < floor.source.min(logged.target.saturating_sub(1));
+        (is_refused && !validators.any(has_passed)).then_some(logged.source)
     }
 
     /// What a holder has to be told before it gets a share, because it is new or has missed a resume.

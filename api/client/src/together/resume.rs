@@ -5,6 +5,7 @@ use crate::holders::Holders;
 use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
+use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::resume::{Bounds, awaited_epoch, would_stop_votes};
 use http::StatusCode;
@@ -13,6 +14,32 @@ pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lo
 
 const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because it would refuse the votes of a \
      stalled chain. Repeat the command with --beacon-url or --justified-epoch instead of --at-epoch";
+
+pub struct Order {
+    /// What the operator has said, and the justified epoch of a stalled chain.
+    pub stated: Resume,
+    /// With this, a request without a justified epoch means that the chain has not stalled.
+    pub has_asked_chain: bool,
+    /// The source for a floor that is set now, if the chain was asked during a pause.
+    pub source_after_pause: Option<Epoch>,
+}
+
+impl Order {
+    /// The request for the log, which also has what a pause implies. The holders get none of that, because
+    /// any member can forge a pause.
+    fn for_log(&self) -> Resume {
+        let stated = &self.stated;
+        // Today's source would let a vote surround what another signer signs before a later epoch.
+        let is_later = matches!(stated.at, Some(Number::Whole(_)));
+        let source = self.source_after_pause.filter(|_| !is_later);
+        let now = source.map(|_| Number::Text("now".to_owned()));
+        Resume {
+            at: stated.at.clone().or(now),
+            justified_epoch: stated.justified_epoch.max(source),
+            ..*stated
+        }
+    }
+}
 
 pub enum Outcome {
     Resumed(Resumed),
@@ -29,13 +56,9 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
     fact(client, awaits).await
 }
 
-/// With threshold keys, an empty request only has the holders catch up with the log. With
-/// `has_asked_chain`, a request without a justified epoch means that the chain has not stalled.
-pub async fn resume(
-    client: &ClusterClient,
-    request: &Resume,
-    has_asked_chain: bool,
-) -> Result<Checked<Outcome>, CallError> {
+/// With threshold keys, an empty request only has the holders catch up with the log.
+pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Outcome>, CallError> {
+    let (stated, request) = (&order.stated, &order.for_log());
     let Some(holders) = client.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
         return match (client.post(path::RESUME, request).await, check) {
@@ -51,11 +74,11 @@ pub async fn resume(
     };
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
-    let is_guess = !is_paused && !has_asked_chain && request.justified_epoch.is_none();
+    let is_guess = !order.has_asked_chain && stated.justified_epoch.is_none();
     let Checked {
         value: bounds,
         doubts,
-    } = bounds_for_holders(client, &holders, request, is_paused, is_guess).await;
+    } = bounds_for_holders(client, &holders, stated, is_paused, is_guess).await;
     if request.at.is_none() && request.justified_epoch.is_none() {
         let outcome = Outcome::OnlyHolders(NOT_STALLED.to_owned());
         let mut checked = Checked::after(outcome, holders.enforce_floor(bounds).await);
@@ -86,7 +109,7 @@ pub async fn resume(
         });
     }
 
-    let check = tell_holders(client, &holders, request, bounds).await;
+    let check = tell_holders(client, &holders, order, bounds).await;
     let doubt = check.err().map(|error| {
         format!(
             "a holder keeps its floors until the command is repeated: {}",
@@ -94,8 +117,11 @@ pub async fn resume(
         )
     });
     let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
-    if doubt.is_none() && request.at.is_none() {
+    if doubt.is_none() && stated.at.is_none() {
         doubt = longer_wait(client, logged_floor(client).await).await;
+    }
+    if doubt.is_none() && is_guess {
+        doubt = refused_source(client, &holders, bounds).await;
     }
     if let (Outcome::Resumed(resumed), Some(floor), None) =
         (&mut outcome, bounds.at_least, request.justified_epoch)
@@ -130,6 +156,20 @@ pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Optio
     Some(format!(
         "the holders sign only from epoch {epoch} on, as an earlier `cluster resume` has told them. If no \
          operator has resumed the cluster since, one host may have. --at-epoch sets the epoch for all"
+    ))
+}
+
+async fn refused_source(
+    client: &ClusterClient,
+    holders: &Holders<'_>,
+    bounds: Bounds,
+) -> Option<String> {
+    let logged = logged_floor(client).await?;
+    let census = holders.census([]).await;
+    let source = bounds.refused_source(logged, census.keys.values().map(Vec::as_slice))?;
+    Some(format!(
+        "the holders sign no votes with source epoch {source}, because a pause may have outdated it. If the \
+         chain is still stalled, repeat the command with --beacon-url or --justified-epoch"
     ))
 }
 
@@ -168,17 +208,13 @@ async fn bounds_for_holders(
     let reports = holders.resume_floors().await;
     let raised = Bounds::of_resume(&reports, epoch, is_paused, logged);
     let kept = raised.without_raise(&reports);
-    let Some(floor) = raised.at_least.filter(|_| is_guess && raised != kept) else {
+    let Some(floor) = raised
+        .at_least
+        .filter(|_| is_guess && !is_paused && raised != kept)
+    else {
         return Checked::sure(raised);
     };
 
-    if let Some(source) = raised.overridden_source(&reports) {
-        let doubt = format!(
-            "the holders no longer sign votes with source epoch {source}, because a pause may have outdated \
-             it. If the chain is still stalled, repeat the command with --beacon-url or --justified-epoch"
-        );
-        return Checked::doubted(raised, Some(doubt));
-    }
     let census = holders.census([]).await;
     if census
         .keys
@@ -194,9 +230,10 @@ async fn bounds_for_holders(
 async fn tell_holders(
     client: &ClusterClient,
     holders: &Holders<'_>,
-    request: &Resume,
+    order: &Order,
     bounds: Bounds,
 ) -> Result<(), CallError> {
+    let request = &order.for_log();
     // An honest node checks the justified epoch before any holder lowers a floor to it.
     holders
         .confirm(async |node| resume_at(node, request).await.map(|_| true))
@@ -213,6 +250,37 @@ async fn tell_holders(
 
     // In this order, no key is without the floor for a moment, and a new floor gets the justified epoch.
     let enforced = holders.enforce_floor(bounds).await;
-    let corrected = holders.correct_floors(request.justified_epoch).await;
+    let corrected = holders.correct_floors(order.stated.justified_epoch).await;
     enforced.and_then(|()| corrected.all().map(drop))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_implies_todays_source_only_for_the_earliest_epoch() {
+        let for_log = |at, source_after_pause| {
+            let stated = Resume {
+                at,
+                allow_future: false,
+                justified_epoch: None,
+                allow_lower_source: false,
+            };
+            let request = Order {
+                stated,
+                has_asked_chain: true,
+                source_after_pause,
+            }
+            .for_log();
+            (request.at, request.justified_epoch)
+        };
+        let now = || Some(Number::Text("now".to_owned()));
+        let later = || Some(Number::Whole(120));
+
+        assert_eq!(for_log(None, None), (None, None));
+        assert_eq!(for_log(None, Some(100)), (now(), Some(100)));
+        assert_eq!(for_log(now(), Some(100)), (now(), Some(100)));
+        assert_eq!(for_log(later(), Some(100)), (later(), None));
+    }
 }

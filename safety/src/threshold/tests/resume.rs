@@ -209,18 +209,25 @@ fn holders_are_said_to_wait_only_beyond_the_log_and_beyond_a_resume_now() {
 }
 
 #[test]
-fn a_raise_is_doubted_only_over_the_source_of_a_stall_in_a_floor_that_lasts() {
-    let overridden = |target, source| {
-        let mut reports = keeping([None; 4]);
-        for report in reports.iter_mut().flatten() {
-            report.record.floor = corrected(floor(target), Some(source));
+fn a_refused_source_of_the_log_is_doubted_until_votes_pass_the_floor() {
+    let refused = |source, target, voters| {
+        let mut reports = dealt(4);
+        for report in reports.iter_mut().flatten().take(voters) {
+            report
+                .watermarks
+                .judge(&vote(98, 99), &Root([1; 32]), None)
+                .unwrap();
         }
-        Bounds::of_resume(&reports, Some(0), false, None).overridden_source(&reports)
+        let logged = Floor {
+            source,
+            ..end_of(target)
+        };
+        at_least(98).refused_source(logged, [&reports[..]].into_iter())
     };
-    assert_eq!(overridden(120, 97), Some(97));
-    assert_eq!(overridden(100, 7), Some(7));
+    assert_eq!(refused(96, 98, 0), Some(96));
+    assert_eq!(refused(7, 90, 1), Some(7));
     assert_eq!(
-        [overridden(120, 98), overridden(120, 119), overridden(99, 7)],
+        [refused(7, 90, 2), refused(97, 98, 0), refused(89, 90, 0)],
         [None; 3]
     );
 }
