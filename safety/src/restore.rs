@@ -69,14 +69,14 @@ pub fn may_restore(
     !was_resumed && ids_in_use.all(|it| it != new)
 }
 
-/// How the lost cluster's directory lets a new host call the old nodes.
+/// How the allowlists of the old nodes, as far as they are known, let a new host call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Admission {
     /// Its address is not on the allowlist, or is unknown.
     None,
     /// `init` adds an address with each host, but the nodes may never have got that change.
     ByAddress,
-    /// Only the first `init` writes networks.
+    /// Also by the list of the first `init`, which every node has had.
     ByNetwork,
 }
 

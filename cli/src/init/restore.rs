@@ -183,7 +183,9 @@ fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
     let configs = members
         .iter()
         .flat_map(|it| batch::read(&dir.join(format!("node{}/consigner.yaml", it.node))));
-    let allowlists = configs.filter_map(|it| peer_allowlist(&it)).collect();
+    // The nodes may never have got a list that the shared settings have put in the place of the plan's.
+    let allowlists = configs.filter_map(|it| peer_allowlist(&it));
+    let allowlists = allowlists.chain([old.allow.clone()]).collect();
     let mut record = Record::after(dir, cluster, members, left, allowlists)?;
     record.told.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
@@ -197,8 +199,8 @@ fn warn_if_shut_out(record: &Record, old: &Plan, new: &Plan) -> Result<()> {
     if addresses.all(|it| it.is_some_and(is_refused)) {
         output::stderr_line(
             "warning: the old nodes' allowlist admits none of these hosts, so the new cluster cannot \
-             tell an old node to stop. Resume it only once the old hosts that you cannot reach have \
-             been off for an hour; they then pause by themselves",
+             tell an old node to stop. Resume it only once the old hosts that you cannot reach are \
+             erased, or are sure to stay off",
         );
     }
     Ok(())

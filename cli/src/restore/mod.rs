@@ -154,9 +154,7 @@ impl RestoreArgs {
         let goal = directory.goal_of_restore()?;
         if !self.dry_run {
             // Before anything can fail, because the next run may not be told again.
-            Record::update(&self.dir, |it| {
-                it.told.deleted.extend(&self.lasting.deleted)
-            })?;
+            Record::add_deleted(&self.dir, &self.lasting.deleted)?;
         }
         self.check_flags(directory.has_threshold_keys())?;
 

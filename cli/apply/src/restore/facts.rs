@@ -59,6 +59,8 @@ pub(super) struct Folder {
     pub path: String,
     /// The node that its configuration names.
     pub node: Option<NodeName>,
+    /// From where that configuration takes the calls of other nodes.
+    pub allowlist: Option<Vec<String>>,
     pub disk: Option<Disk>,
     /// The cluster for whose sake it was moved away.
     pub successor: Option<ClusterId>,
@@ -144,6 +146,7 @@ impl Folder {
         });
         Self {
             node,
+            allowlist: node.and_then(|_| crate::settings::peer_allowlist(config)),
             disk,
             ..Self::default()
         }

@@ -5,6 +5,7 @@ use super::job::{Backup, Job};
 use super::record::{Stage, Told};
 use super::step::{Action, RESUME, Step};
 use crate::remote::lacks_password;
+use crate::settings::admission_by_all;
 use consigner_base::error::{Error, Result};
 use consigner_base::output::shell_path;
 use consigner_base::{bail, host};
@@ -588,10 +589,16 @@ impl Planner<'_> {
         let members = members.filter(|it| it.cluster == cluster);
         let hosts = BTreeSet::from_iter(members.map(|it| host::of(&it.peer_addr)));
 
+        // An outdated directory may show a wider list than the nodes have.
+        let folders = facts.reached().flat_map(|(_, host)| host.folders());
+        let folders = folders.filter(|it| it.node.is_some_and(|it| it.cluster == cluster));
+        let installed = folders.flat_map(|it| &it.allowlist);
+        let allowlists = Vec::from_iter(job.record.allowlists(cluster).chain(installed));
+
         can_be_fenced(job.goal.nodes.iter().map(|node| {
             let addresses = facts.addresses.get(&node.id).map_or(&[][..], Vec::as_slice);
             (
-                job.record.admission(cluster, addresses),
+                admission_by_all(allowlists.iter().copied(), addresses),
                 hosts.contains(host::of(&node.peer_addr)),
             )
         }))
@@ -600,15 +607,16 @@ impl Planner<'_> {
     fn reason_to_wait(&self) -> Option<String> {
         let job = self.job;
         let mut unstopped = self.facts.missing_members(job);
-        unstopped.retain(|it| !self.can_fence(it.cluster));
+        let taken_over = Vec::from_iter(job.goal.nodes.iter().map(|it| &it.peer_addr));
+        unstopped.retain(|it| !taken_over.contains(&&it.peer_addr) && !self.can_fence(it.cluster));
         if unstopped.is_empty() {
             return None;
         }
         let addresses = Vec::from_iter(unstopped.into_iter().map(|it| it.peer_addr));
         Some(format!(
             "The old nodes at {} may admit none of the new hosts, and then cannot be told to stop if they \
-             come back. Once they are erased, or have been off for an hour and so pause by themselves, run \
-             `consigner {RESUME} --dir {}`, and then repeat this command",
+             come back. Once they are erased, or are sure to stay off, run `consigner {RESUME} --dir {}`, and \
+             then repeat this command (docs/reference/recovery.md#limits)",
             addresses.join(", "),
             shell_path(&job.goal.dir)
         ))

@@ -1,6 +1,6 @@
 //! What a restore has been told and has learnt. `consigner init restore` hands it on to the next one.
 
-use crate::settings::admission;
+use crate::settings::admission_by_all;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Result};
 use consigner_node::batch;
@@ -33,6 +33,8 @@ pub struct Record {
     pub(super) backup: Option<String>,
     /// The hosts whose disks were read for that.
     pub(super) used_disks: BTreeSet<String>,
+    /// The deleted keys that were named once the new cluster could sign. Its backups may still have them.
+    pub(super) deleted_later: BTreeSet<PublicKey>,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub(super) members: BTreeSet<OldMember>,
     /// The directories before this one, the latest first.
@@ -148,9 +150,11 @@ impl Record {
             deleted: BTreeSet::new(),
         };
         record.used_disks.clear();
+        let deleted_later = std::mem::take(&mut record.deleted_later);
         if is_complete {
-            // That cluster knows by itself what has become of those keys since.
+            // That cluster knows by itself what has become of the other keys since.
             let told = std::mem::take(&mut record.told);
+            record.told.deleted = &told.deleted & &deleted_later;
             earlier.deleted = told.deleted;
             record.told.former_clusters = told.former_clusters;
         }
@@ -164,8 +168,18 @@ impl Record {
         self.stage == Stage::Complete || dir.join(FINISHED).exists()
     }
 
+    /// Notes deleted keys in the directory's record.
+    pub fn add_deleted(dir: &Path, keys: &[PublicKey]) -> Result<()> {
+        Self::update(dir, |record| {
+            record.told.deleted.extend(keys);
+            if record.stage >= Stage::Resumed || record.is_complete(dir) {
+                record.deleted_later.extend(keys);
+            }
+        })
+    }
+
     /// Changes the directory's record, and writes it if it differs.
-    pub fn update(dir: &Path, change: impl FnOnce(&mut Self)) -> Result<()> {
+    pub(super) fn update(dir: &Path, change: impl FnOnce(&mut Self)) -> Result<()> {
         let before = Self::read(dir)?;
         let mut record = before.clone();
         change(&mut record);
@@ -182,21 +196,12 @@ impl Record {
     /// Whether a node of an earlier cluster is known to take no call from this address.
     #[must_use]
     pub fn shuts_out(&self, cluster: ClusterId, address: IpAddr) -> bool {
-        self.admission(cluster, &[address]) == Admission::None
+        admission_by_all(self.allowlists(cluster), &[address]) == Admission::None
     }
 
-    /// How all nodes of an earlier cluster admit a host with these addresses.
-    pub(super) fn admission(&self, cluster: ClusterId, addresses: &[IpAddr]) -> Admission {
-        let of_list = |list: &Vec<String>| {
-            if list.is_empty() {
-                return Admission::ByNetwork;
-            }
-            let each = addresses.iter().map(|it| admission(list, *it));
-            each.min().unwrap_or(Admission::None)
-        };
-        let directories = self.earlier.iter().filter(|it| it.cluster == cluster);
-        let each = directories.flat_map(|it| &it.allowlists).map(of_list);
-        each.min().unwrap_or(Admission::ByNetwork)
+    pub(super) fn allowlists(&self, cluster: ClusterId) -> impl Iterator<Item = &Vec<String>> {
+        let directories = self.earlier.iter().filter(move |it| it.cluster == cluster);
+        directories.flat_map(|it| &it.allowlists)
     }
 
     /// The keys that the operator has named since this cluster was lost.
@@ -236,5 +241,9 @@ mod tests {
         write_file(&dir.join(FINISHED), "").unwrap();
         assert_eq!(next().deleted_since(lost), [key].into());
         assert_eq!(next().deleted_since(restored), [].into());
+
+        let later = PublicKey([8; 48]);
+        Record::add_deleted(dir, &[later]).unwrap();
+        assert_eq!(next().deleted_since(restored), [later].into());
     }
 }

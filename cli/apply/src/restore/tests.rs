@@ -565,7 +565,9 @@ fn job_after(directories: &[(ClusterId, &str)], peer_addr: &str) -> Job {
 fn the_operator_resumes_unless_the_lost_nodes_surely_admit_a_new_host() {
     // The sources name `a` as a member, and not `d`.
     for (directories, peer_addr, addresses, waits) in [
-        (&[(OLD, "")][..], "d:1", "", false),
+        (&[(OLD, "")][..], "d:1", "10.0.0.4", false),
+        (&[], "a:1", "10.0.0.4", false),
+        (&[], "d:1", "10.0.0.4", true),
         (&[(OLD, "10.0.0.0/8")], "d:1", "10.0.0.4", false),
         (&[(OLD, "10.0.0.4/32")], "d:1", "10.0.0.4", false),
         (&[(OLD, "10.0.0.4")], "a:1", "10.0.0.4", false),
@@ -593,6 +595,16 @@ fn the_operator_resumes_unless_the_lost_nodes_surely_admit_a_new_host() {
             facts.addresses
         );
     }
+}
+
+#[test]
+fn the_allowlist_on_a_surviving_host_outweighs_a_wider_one_of_the_directory() {
+    let job = job_after(&[(OLD, "10.0.0.0/8")], "d:1");
+    let mut survivor = host(OLD, 1);
+    survivor.installed.allowlist = Some(vec!["10.0.0.0/30".to_owned()]);
+    let mut facts = facts(survivor, None);
+    facts.addresses.insert(1, vec![[10, 0, 0, 4].into()]);
+    assert!(plan::plan(&job, &facts).unwrap().reason_to_wait.is_some());
 }
 
 #[test]

@@ -51,7 +51,19 @@ pub fn peer_allowlist(text: &str) -> Option<Vec<String>> {
     Some(config::settings_in(Path::new(""), tree).texts("peer.ip-allowlist"))
 }
 
-pub(crate) fn admission(allowlist: &[String], address: IpAddr) -> Admission {
+/// How each of these lists admits a host with these addresses. An unknown list may have the members.
+pub(crate) fn admission_by_all<'a>(
+    allowlists: impl Iterator<Item = &'a Vec<String>>,
+    addresses: &[IpAddr],
+) -> Admission {
+    let by_one = |list: &Vec<String>| {
+        let each = addresses.iter().map(|it| admission(list, *it));
+        each.min().unwrap_or(Admission::None)
+    };
+    allowlists.map(by_one).min().unwrap_or(Admission::ByAddress)
+}
+
+fn admission(allowlist: &[String], address: IpAddr) -> Admission {
     let allows =
         |entries: &[String]| IpAllowlist::parse(entries).is_ok_and(|it| it.allows(address));
     let mut networks = allowlist.to_vec();
