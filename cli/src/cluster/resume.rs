@@ -73,6 +73,12 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         ..
     } = &order.stated;
     if at.is_none() && justified_epoch.is_none() && !was_paused && !client.has_threshold_keys() {
+        if !signs(&client).await? {
+            return Err(failed(
+                "nothing was changed: the cluster does not sign, and may pause once it has a quorum. See \
+                 `consigner cluster status`, and then repeat this command",
+            ));
+        }
         if !args.access.print_if_json(&json!({"raised": 0})) {
             output::line(&format!("nothing was changed: {NOT_STALLED}"));
         }
@@ -92,6 +98,16 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
 
     let resumed = match outcome {
         Outcome::Resumed(resumed) => resumed,
+        Outcome::Lowered(limit) => {
+            if !args.access.print_if_json(&limit) {
+                output::line(&format!(
+                    "the cluster signs from epoch {} on at the latest. It has no new floor, so keys may \
+                     sign before that",
+                    limit.epoch
+                ));
+            }
+            return Ok(exit);
+        }
         Outcome::OnlyHolders(reason) => {
             if !args.access.print_if_json(&json!({"raised": 0})) {
                 output::line(&format!("the cluster's floors are unchanged: {reason}"));
@@ -153,6 +169,14 @@ async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<
     })
 }
 
+async fn signs(client: &ClusterClient) -> CommandResult<bool> {
+    let is_ready = |status: &ClusterStatus| ClusterHealth::of(status).ready_count() > 0;
+    Ok(together::fact(client, is_ready)
+        .await?
+        .certain()
+        .unwrap_or(false))
+}
+
 /// Looks at what the holders' corrections have achieved.
 async fn check_holders(client: &ClusterClient) -> Result<(), String> {
     let view = View::take(client, &[]).await.map_err(|it| one_line(&it))?;
@@ -195,12 +219,8 @@ async fn check_live_keys(
     );
     let live = beacons.live_keys(&held).await;
     // A cluster that is only starting may pause before the request reaches it.
-    let signs = together::fact(client, |status: &ClusterStatus| {
-        ClusterHealth::of(status).ready_count() > 0
-    })
-    .await?;
-    let is_paused =
-        was_paused || is_awaited(client).await?.value || !signs.certain().unwrap_or(false);
+    let signs = signs(client).await?;
+    let is_paused = was_paused || is_awaited(client).await?.value || !signs;
     let live = match live {
         Err(error) if !is_paused => {
             output::stderr_line(&format!(

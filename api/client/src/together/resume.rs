@@ -1,7 +1,7 @@
 //! Sets or corrects the floors of the log and of the holders.
 
 use super::{Checked, fact, holders_to_tell};
-use crate::holders::Holders;
+use crate::holders::{Census, Holders};
 use crate::{CallError, ClusterClient};
 use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
 use consigner_base::error::one_line;
@@ -27,7 +27,7 @@ pub struct Order {
 impl Order {
     /// The request for the log, which also has what a pause implies. The holders get none of that, because
     /// any member can forge a pause.
-    fn for_log(&self) -> Resume {
+    fn for_log(&self, has_holders: bool) -> Resume {
         let stated = &self.stated;
         // Today's source would let a vote surround what another signer signs before a later epoch.
         let is_later = matches!(stated.at, Some(Number::Whole(_)));
@@ -35,7 +35,8 @@ impl Order {
         let now = source.map(|_| Number::Text("now".to_owned()));
         Resume {
             at: stated.at.clone().or(now),
-            justified_epoch: stated.justified_epoch.max(source),
+            // A source below the holders' would pass for that of a stall.
+            justified_epoch: stated.justified_epoch.max(source.filter(|_| !has_holders)),
             ..*stated
         }
     }
@@ -43,6 +44,8 @@ impl Order {
 
 pub enum Outcome {
     Resumed(Resumed),
+    /// No floor lasts longer than this one, but the hosts do not confirm that all keys have it.
+    Lowered(Resumed),
     /// The log had no floor to correct, for this reason. The holders have floors of their own.
     OnlyHolders(String),
 }
@@ -58,7 +61,7 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
 
 /// With threshold keys, an empty request only has the holders catch up with the log.
 pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Outcome>, CallError> {
-    let (stated, request) = (&order.stated, &order.for_log());
+    let (stated, request) = (&order.stated, &order.for_log(client.has_threshold_keys()));
     let Some(holders) = client.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
         return match (client.post(path::RESUME, request).await, check) {
@@ -98,7 +101,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         let _judged_below = holders.bound_floor(raised).await;
     }
 
-    let mut outcome = resume_at(client, request).await?;
+    let outcome = resume_at(client, request).await?;
     if let Outcome::OnlyHolders(reason) = &outcome
         && is_awaited(client).await?.value
     {
@@ -117,22 +120,35 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         )
     });
     let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
+    let logged = logged_floor(client).await;
     if doubt.is_none() && stated.at.is_none() {
-        doubt = longer_wait(client, logged_floor(client).await).await;
+        doubt = longer_wait(client, logged).await;
     }
-    if doubt.is_none() && is_guess {
-        doubt = refused_source(client, &holders, bounds).await;
+    if doubt.is_none() && doubts.is_empty() && is_guess {
+        // A repeated command finds the holders' source raised already.
+        doubt = refused_source(&holders.census([]).await, bounds, logged);
     }
-    if let (Outcome::Resumed(resumed), Some(floor), None) =
-        (&mut outcome, bounds.at_least, request.justified_epoch)
-    {
+    Ok(Checked {
+        value: confirmed(outcome, stated, bounds, logged),
+        doubts: doubts.into_iter().chain(doubt).collect(),
+    })
+}
+
+/// One node's account of the floor, as far as the holders and the log bear it out.
+fn confirmed(outcome: Outcome, stated: &Resume, bounds: Bounds, logged: Option<Floor>) -> Outcome {
+    let Outcome::Resumed(mut resumed) = outcome else {
+        return outcome;
+    };
+    let mut floors = bounds.at_least.into_iter().chain(logged);
+    if !floors.any(|it| it.target >= resumed.floor.target_epoch) && resumed.epoch > 0 {
+        return Outcome::Lowered(resumed);
+    }
+
+    if let (Some(floor), None) = (bounds.at_least, stated.justified_epoch) {
         // The log keeps the source of an earlier resume, and the holders do not.
         resumed.floor.source_epoch = resumed.floor.source_epoch.max(floor.source);
     }
-    Ok(Checked {
-        value: outcome,
-        doubts: doubts.into_iter().chain(doubt).collect(),
-    })
+    Outcome::Resumed(resumed)
 }
 
 /// An epoch can only lower the floors of a cluster that runs.
@@ -159,18 +175,15 @@ pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Optio
     ))
 }
 
-async fn refused_source(
-    client: &ClusterClient,
-    holders: &Holders<'_>,
-    bounds: Bounds,
-) -> Option<String> {
-    let logged = logged_floor(client).await?;
-    let census = holders.census([]).await;
-    let source = bounds.refused_source(logged, census.keys.values().map(Vec::as_slice))?;
-    Some(format!(
-        "the holders sign no votes with source epoch {source}, because a pause may have outdated it. If the \
-         chain is still stalled, repeat the command with --beacon-url or --justified-epoch"
-    ))
+/// Says so if the bounds refuse the source of a stalled chain that this floor has. The source is not named,
+/// because a member may have chosen it, and the operator could copy it.
+fn refused_source(census: &Census, bounds: Bounds, floor: Option<Floor>) -> Option<String> {
+    bounds.refused_source(floor?, census.keys.values().map(Vec::as_slice))?;
+    Some(
+        "the holders sign no votes with the old source epoch of an earlier resume, because a pause may have \
+         outdated it. If the chain is still stalled, repeat the command with --beacon-url or --justified-epoch"
+            .to_owned(),
+    )
 }
 
 async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
@@ -224,7 +237,7 @@ async fn bounds_for_holders(
         let is_behind = kept.first_epoch() < raised.first_epoch();
         return Checked::doubted(kept, is_behind.then(|| SEEMS_STALLED.to_owned()));
     }
-    Checked::sure(raised)
+    Checked::doubted(raised, refused_source(&census, raised, kept.at_least))
 }
 
 async fn tell_holders(
@@ -233,7 +246,7 @@ async fn tell_holders(
     order: &Order,
     bounds: Bounds,
 ) -> Result<(), CallError> {
-    let request = &order.for_log();
+    let request = &order.for_log(true);
     // An honest node checks the justified epoch before any holder lowers a floor to it.
     holders
         .confirm(async |node| resume_at(node, request).await.map(|_| true))
@@ -257,30 +270,65 @@ async fn tell_holders(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_api::wire::ResumeFloor;
+
+    fn request(at: Option<Number>) -> Resume {
+        Resume {
+            at,
+            allow_future: false,
+            justified_epoch: None,
+            allow_lower_source: false,
+        }
+    }
 
     #[test]
-    fn a_pause_implies_todays_source_only_for_the_earliest_epoch() {
-        let for_log = |at, source_after_pause| {
-            let stated = Resume {
-                at,
-                allow_future: false,
-                justified_epoch: None,
-                allow_lower_source: false,
-            };
-            let request = Order {
-                stated,
+    fn a_pause_implies_todays_source_only_for_whole_keys_and_the_earliest_epoch() {
+        let for_log = |at, source_after_pause, has_holders| {
+            let order = Order {
+                stated: request(at),
                 has_asked_chain: true,
                 source_after_pause,
-            }
-            .for_log();
+            };
+            let request = order.for_log(has_holders);
             (request.at, request.justified_epoch)
         };
         let now = || Some(Number::Text("now".to_owned()));
         let later = || Some(Number::Whole(120));
 
-        assert_eq!(for_log(None, None), (None, None));
-        assert_eq!(for_log(None, Some(100)), (now(), Some(100)));
-        assert_eq!(for_log(now(), Some(100)), (now(), Some(100)));
-        assert_eq!(for_log(later(), Some(100)), (later(), None));
+        assert_eq!(for_log(None, None, false), (None, None));
+        assert_eq!(for_log(None, Some(100), false), (now(), Some(100)));
+        assert_eq!(for_log(now(), Some(100), false), (now(), Some(100)));
+        assert_eq!(for_log(later(), Some(100), false), (later(), None));
+        assert_eq!(for_log(None, Some(100), true), (now(), None));
+    }
+
+    #[test]
+    fn a_floor_that_only_one_node_reports_is_not_said_to_be_set() {
+        let floor = |target| Floor {
+            slot: 0,
+            source: 0,
+            target,
+        };
+        let is_set = |at_holders: Option<u64>, logged: Option<u64>| {
+            let claim = Outcome::Resumed(Resumed {
+                epoch: 102,
+                floor: ResumeFloor {
+                    slot: 0,
+                    source_epoch: 100,
+                    target_epoch: 101,
+                },
+                raised: 1,
+                wait: None,
+                ahead: Vec::new(),
+            });
+            let bounds = Bounds {
+                at_least: at_holders.map(floor),
+                at_most: None,
+            };
+            let outcome = confirmed(claim, &request(None), bounds, logged.map(floor));
+            matches!(outcome, Outcome::Resumed(_))
+        };
+        assert!(is_set(Some(101), None) && is_set(Some(100), Some(101)));
+        assert!(!is_set(Some(100), Some(100)) && !is_set(None, None));
     }
 }

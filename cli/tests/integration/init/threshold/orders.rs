@@ -309,12 +309,10 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
 
     // The votes above are no reason to keep the source, since a host could have hidden a pause since.
     let shorten = "cluster resume --dir cluster --at-epoch now";
-    for _repeated in [false, true] {
-        assert_says(
-            &cluster.site.ends(3, shorten),
-            &["If the chain is still stalled"],
-        );
-    }
+    assert_says(
+        &cluster.site.ends(3, shorten),
+        &["If the chain is still stalled"],
+    );
     assert!(targets().await.iter().all(|target| *target < later));
     assert!(sources().await.iter().all(|source| *source > justified));
 
