@@ -93,7 +93,7 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     }
     derive::regenerate_files(None, &plan, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
-    let record = next_record(&old, dir)?;
+    let record = next_record(&old, &plan, dir)?;
     batch.create(RECORD_FILE, record.to_json()?, PUBLIC);
     batch.write()?;
 
@@ -163,7 +163,7 @@ fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     Ok(FormerCluster { ids, hosts })
 }
 
-fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
+fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
     let cluster = old.cluster_id.parse()?;
     let mut nodes = nodes_of_folders(dir)?;
     nodes.extend(old.nodes.iter().map(|it| (it.id, Some(it.host.clone()))));
@@ -180,6 +180,14 @@ fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
             None => drop(left.insert(node)),
         }
     }
+    members.extend(old.nodes.iter().filter_map(|node| {
+        Some(OldMember {
+            cluster,
+            node: node.id,
+            peer_addr: left_behind(&node.host, new)?.peer_addr(),
+        })
+    }));
+
     let configs = members
         .iter()
         .flat_map(|it| batch::read(&dir.join(format!("node{}/consigner.yaml", it.node))));
@@ -189,6 +197,18 @@ fn next_record(old: &Plan, dir: &Path) -> Result<Record> {
     let mut record = Record::after(dir, cluster, members, left, allowlists)?;
     record.told.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
+}
+
+/// The machine of an old node by its address, if the new plan gives its name to another one.
+fn left_behind(host: &Host, new: &Plan) -> Option<Host> {
+    let address = host.source_ip().filter(|it| !it.is_unspecified())?;
+    let mut namesakes = new.nodes.iter().filter(|it| it.host.name == host.name);
+    namesakes
+        .any(|it| it.host.source_ip() != Some(address))
+        .then(|| Host {
+            name: address.to_string(),
+            ..host.clone()
+        })
 }
 
 /// `consigner restore` judges this better, but a restore by hand has nothing else.

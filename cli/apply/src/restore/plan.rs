@@ -13,7 +13,7 @@ use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_si
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
 use consigner_safety::restore::{Clearance, can_be_fenced, has_majority, may_restore};
-use consigner_storage::backup::Superseded;
+use consigner_storage::backup::{OldMember, Superseded, UNKNOWN_NODE};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -606,17 +606,26 @@ impl Planner<'_> {
 
     fn reason_to_wait(&self) -> Option<String> {
         let job = self.job;
-        let mut unstopped = self.facts.missing_members(job);
-        let taken_over = Vec::from_iter(job.goal.nodes.iter().map(|it| &it.peer_addr));
-        unstopped.retain(|it| !taken_over.contains(&&it.peer_addr) && !self.can_fence(it.cluster));
+        let new_hosts = Vec::from_iter(job.goal.nodes.iter().map(|it| host::of(&it.peer_addr)));
+        let (taken_over, mut unstopped): (Vec<_>, Vec<_>) = self
+            .facts
+            .missing_members(job)
+            .into_iter()
+            .partition(|it| new_hosts.contains(&host::of(&it.peer_addr)));
+        // The fence calls a node by its name, and so misses one whose name has gone to another machine.
+        let has_lost_name = |member: &OldMember| {
+            let mut namesakes = taken_over.iter().filter(|it| it.node != UNKNOWN_NODE);
+            namesakes.any(|it| (it.cluster, it.node) == (member.cluster, member.node))
+        };
+        unstopped.retain(|it| has_lost_name(it) || !self.can_fence(it.cluster));
         if unstopped.is_empty() {
             return None;
         }
         let addresses = Vec::from_iter(unstopped.into_iter().map(|it| it.peer_addr));
         Some(format!(
-            "The old nodes at {} may admit none of the new hosts, and then cannot be told to stop if they \
-             come back. Once they are erased, or are sure to stay off, run `consigner {RESUME} --dir {}`, and \
-             then repeat this command (docs/reference/recovery.md#limits)",
+            "The old nodes at {} cannot be told to stop if they come back: they may admit none of the new \
+             hosts, or have lost their names to those. Once they are erased, or are sure to stay off, run \
+             `consigner {RESUME} --dir {}`, and then repeat this command (docs/reference/recovery.md#limits)",
             addresses.join(", "),
             shell_path(&job.goal.dir)
         ))

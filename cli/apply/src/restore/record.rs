@@ -33,7 +33,7 @@ pub struct Record {
     pub(super) backup: Option<String>,
     /// The hosts whose disks were read for that.
     pub(super) used_disks: BTreeSet<String>,
-    /// The deleted keys that were named once the new cluster could sign. Its backups may still have them.
+    /// The deleted keys that were named once the first node was restored. Its backups may still have them.
     pub(super) deleted_later: BTreeSet<PublicKey>,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub(super) members: BTreeSet<OldMember>,
@@ -171,9 +171,13 @@ impl Record {
     /// Notes deleted keys in the directory's record.
     pub fn add_deleted(dir: &Path, keys: &[PublicKey]) -> Result<()> {
         Self::update(dir, |record| {
-            record.told.deleted.extend(keys);
-            if record.stage >= Stage::Resumed || record.is_complete(dir) {
-                record.deleted_later.extend(keys);
+            let is_complete = record.is_complete(dir);
+            for key in keys {
+                // An attempt that is only repeated names the keys that the first node has never had.
+                let is_new = record.told.deleted.insert(*key);
+                if is_complete || (is_new && dir.join(STARTED).exists()) {
+                    record.deleted_later.insert(*key);
+                }
             }
         })
     }
@@ -238,12 +242,13 @@ mod tests {
         assert_eq!(next().told.policy, Some("/it's".into()));
         assert_eq!(Vec::from_iter(next().told.ignored_disks), ["a", "b"]);
 
-        write_file(&dir.join(FINISHED), "").unwrap();
-        assert_eq!(next().deleted_since(lost), [key].into());
-        assert_eq!(next().deleted_since(restored), [].into());
-
         let later = PublicKey([8; 48]);
-        Record::add_deleted(dir, &[later]).unwrap();
+        Record::add_deleted(dir, &[key, later]).unwrap();
+        write_file(&dir.join(FINISHED), "").unwrap();
+        assert_eq!(next().deleted_since(lost), [key, later].into());
         assert_eq!(next().deleted_since(restored), [later].into());
+
+        Record::add_deleted(dir, &[key]).unwrap();
+        assert_eq!(next().deleted_since(restored), [key, later].into());
     }
 }

@@ -608,6 +608,22 @@ fn the_allowlist_on_a_surviving_host_outweighs_a_wider_one_of_the_directory() {
 }
 
 #[test]
+fn the_operator_resumes_if_a_lost_node_has_left_its_name_to_another_machine() {
+    let mut job = job_after(&[(OLD, "10.0.0.0/8")], "c:1");
+    let mut facts = facts(host(OLD, 1), None);
+    facts.addresses.insert(1, vec![[10, 0, 0, 4].into()]);
+    assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
+
+    job.record.members.insert(OldMember {
+        cluster: OLD,
+        node: 3,
+        peer_addr: "10.0.0.3:1".to_owned(),
+    });
+    let reason = plan::plan(&job, &facts).unwrap().reason_to_wait.unwrap();
+    assert!(reason.contains("at 10.0.0.3:1 cannot"), "{reason}");
+}
+
+#[test]
 fn the_allowlist_of_nodes_that_the_restore_stops_does_not_matter() {
     let mut job = job_after(&[(OLD, "10.0.0.1")], "d:1");
     job.switched_off.clear();

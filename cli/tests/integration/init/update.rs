@@ -457,6 +457,27 @@ in restored: restore.sh
 }
 
 #[test]
+fn a_restore_remembers_the_address_of_a_host_whose_name_goes_to_a_spare() {
+    let site = Site::new();
+    site.ends(
+        0,
+        "init --network hoodi --to cluster --host a=10.0.0.1,b=10.0.0.2,c",
+    );
+    site.ends(
+        0,
+        "init restore --dir cluster --to restored --host a=10.0.0.4,b,c",
+    );
+
+    let record: serde_json::Value =
+        serde_json::from_str(&site.read("restored/restore.json")).unwrap();
+    let members = record["members"].as_array().unwrap().iter();
+    assert_eq!(
+        Vec::from_iter(members.map(|it| it["peer_addr"].as_str().unwrap())),
+        ["10.0.0.1:9001", "a:9001", "b:9001", "c:9001"]
+    );
+}
+
+#[test]
 fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() {
     let site = initialised();
     let new_key = format!("{UPDATE} --new-master-key");
