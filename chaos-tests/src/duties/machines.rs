@@ -55,13 +55,17 @@ impl Machines {
         }
 
         let network = Network::new(0, dirs.iter().map(|(id, dir)| (*id, dir.as_path()))).await?;
-        network.set(&intact_links(has_sites));
         Ok(Self {
             hosts,
             has_sites,
             disks,
             network,
         })
+    }
+
+    /// Until the next repair, there is no distance between the hosts.
+    pub fn gather(&self) {
+        self.network.set(&intact_links(false));
     }
 
     /// Changes both directions of the links between this host and the others.

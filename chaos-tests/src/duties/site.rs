@@ -75,10 +75,13 @@ impl<'m> Site<'m> {
 
         let setup = setup.with_settings(&settings);
         let fleet = Fleet::on_hosts(binary, setup, machines.hosts.clone()).await?;
+        // Across sites, an import of thousands of threshold keys takes longer than a command may.
+        machines.gather();
         for id in fleet.founders() {
             fleet.start(&fleet.node_config(id))?;
         }
         fleet.form().await?;
+        machines.repair()?;
         if !machines.can_delay_writes()? {
             return Err(Error::Skipped(
                 "slow disks need a dynamically linked consigner".to_owned(),
