@@ -16,7 +16,7 @@ use crate::output;
 use clap::Args;
 use consigner_apply::goal::NO_MEMBER;
 use consigner_apply::restore::{RECORD_FILE, Record};
-use consigner_apply::settings::peer_allowlist;
+use consigner_apply::settings::{admits, peer_allowlist};
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
@@ -97,7 +97,7 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     batch.create(RECORD_FILE, record.to_json()?, PUBLIC);
     batch.write()?;
 
-    warn_if_shut_out(&record, &old, &plan)?;
+    warn_if_shut_out(&allowlists(&old, dir), &plan);
     warn_of_edits(&generated, &source);
     let steps = Steps {
         plan: &plan,
@@ -188,15 +188,24 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
         })
     }));
 
-    let configs = members
-        .iter()
-        .flat_map(|it| batch::read(&dir.join(format!("node{}/consigner.yaml", it.node))));
-    // The nodes may never have got a list that the shared settings have put in the place of the plan's.
-    let allowlists = configs.filter_map(|it| peer_allowlist(&it));
-    let allowlists = allowlists.chain([old.allow.clone()]).collect();
+    // While a change waits for `apply`, the directory does not show what the nodes have.
+    let mut allowlists = allowlists(old, dir);
+    if dir.join(pending::RESTART).exists() {
+        allowlists.clear();
+    }
     let mut record = Record::after(dir, cluster, members, left, allowlists)?;
     record.told.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
+}
+
+/// The nodes' lists, and the plan's, in whose place the shared settings may have put another.
+fn allowlists(plan: &Plan, dir: &Path) -> BTreeSet<Vec<String>> {
+    let files = plan
+        .nodes
+        .iter()
+        .map(|it| dir.join(it.name()).join("consigner.yaml"));
+    let lists = files.filter_map(|file| peer_allowlist(&batch::read(&file).ok()?));
+    lists.chain([plan.allow.clone()]).collect()
 }
 
 /// The machine of an old node by its address, if the new plan gives its name to another one.
@@ -212,9 +221,8 @@ fn left_behind(host: &Host, new: &Plan) -> Option<Host> {
 }
 
 /// `consigner restore` judges this better, but a restore by hand has nothing else.
-fn warn_if_shut_out(record: &Record, old: &Plan, new: &Plan) -> Result<()> {
-    let cluster = old.cluster_id.parse()?;
-    let is_refused = |address| record.shuts_out(cluster, address);
+fn warn_if_shut_out(allowlists: &BTreeSet<Vec<String>>, new: &Plan) {
+    let is_refused = |address| allowlists.iter().any(|it| !admits(it, address));
     let mut addresses = new.nodes.iter().map(|it| it.host.source_ip());
     if addresses.all(|it| it.is_some_and(is_refused)) {
         output::stderr_line(
@@ -223,7 +231,6 @@ fn warn_if_shut_out(record: &Record, old: &Plan, new: &Plan) -> Result<()> {
              erased, or are sure to stay off",
         );
     }
-    Ok(())
 }
 
 /// The host of each node that has a folder, or `None` if it has left the cluster. A node that was

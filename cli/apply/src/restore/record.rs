@@ -1,16 +1,13 @@
 //! What a restore has been told and has learnt. `consigner init restore` hands it on to the next one.
 
-use crate::settings::admission_by_all;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Result};
 use consigner_node::batch;
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
-use consigner_safety::restore::Admission;
 use consigner_storage::backup::OldMember;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 pub const RECORD_FILE: &str = "restore.json";
@@ -69,7 +66,7 @@ pub(super) struct Earlier {
     pub dir: PathBuf,
     /// The nodes that were seen to leave it.
     pub left: BTreeSet<u64>,
-    /// From where its nodes take the calls of other nodes, according to the directory.
+    /// From where its nodes take the calls of other nodes, according to the directory. Empty if that is unknown.
     #[serde(default)]
     pub allowlists: BTreeSet<Vec<String>>,
     /// As in its own record, if it was restored too.
@@ -195,12 +192,6 @@ impl Record {
 
     pub fn to_json(&self) -> Result<String> {
         Ok(serde_json::to_string_pretty(self)? + "\n")
-    }
-
-    /// Whether a node of an earlier cluster is known to take no call from this address.
-    #[must_use]
-    pub fn shuts_out(&self, cluster: ClusterId, address: IpAddr) -> bool {
-        admission_by_all(self.allowlists(cluster), &[address]) == Admission::None
     }
 
     pub(super) fn allowlists(&self, cluster: ClusterId) -> impl Iterator<Item = &Vec<String>> {

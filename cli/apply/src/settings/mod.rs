@@ -41,7 +41,12 @@ pub fn identity(text: &str) -> Option<(String, u64)> {
 
 /// Whether a node with this configuration lets another node call from `address`.
 pub(crate) fn admits_peer(text: &str, address: IpAddr) -> bool {
-    peer_allowlist(text).is_some_and(|it| admission(&it, address) != Admission::None)
+    peer_allowlist(text).is_some_and(|it| admits(&it, address))
+}
+
+#[must_use]
+pub fn admits(allowlist: &[String], address: IpAddr) -> bool {
+    admission(allowlist, address) != Admission::None
 }
 
 /// An empty list admits all.
