@@ -3,7 +3,7 @@
 use super::{Checked, fact, holders_to_tell};
 use crate::holders::{Census, Holders};
 use crate::{CallError, ClusterClient};
-use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed, path};
+use consigner_api::wire::{ClusterStatus, Number, Resume, ResumeFloor, Resumed, path};
 use consigner_base::error::one_line;
 use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
@@ -139,15 +139,23 @@ fn confirmed(outcome: Outcome, stated: &Resume, bounds: Bounds, logged: Option<F
     let Outcome::Resumed(mut resumed) = outcome else {
         return outcome;
     };
-    let mut floors = bounds.at_least.into_iter().chain(logged);
-    if !floors.any(|it| it.target >= resumed.floor.target_epoch) && resumed.epoch > 0 {
+    // If both end together, the holders' counts: the log keeps the source of an earlier resume.
+    let floors = logged.into_iter().chain(bounds.at_least);
+    let Some(floor) = floors.max_by_key(|it| it.target) else {
+        return Outcome::Lowered(resumed);
+    };
+    let epoch = floor.target.saturating_add(1);
+    if resumed.epoch > epoch {
         return Outcome::Lowered(resumed);
     }
 
-    if let (Some(floor), None) = (bounds.at_least, stated.justified_epoch) {
-        // The log keeps the source of an earlier resume, and the holders do not.
-        resumed.floor.source_epoch = resumed.floor.source_epoch.max(floor.source);
-    }
+    resumed.wait = resumed.wait.filter(|_| resumed.epoch == epoch);
+    resumed.epoch = epoch;
+    resumed.floor = ResumeFloor {
+        slot: floor.slot,
+        source_epoch: stated.justified_epoch.unwrap_or(floor.source),
+        target_epoch: floor.target,
+    };
     Outcome::Resumed(resumed)
 }
 
@@ -270,7 +278,6 @@ async fn tell_holders(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire::ResumeFloor;
 
     fn request(at: Option<Number>) -> Resume {
         Resume {
@@ -326,9 +333,13 @@ mod tests {
                 at_most: None,
             };
             let outcome = confirmed(claim, &request(None), bounds, logged.map(floor));
-            matches!(outcome, Outcome::Resumed(_))
+            matches!(outcome, Outcome::Resumed(it) if it.floor.source_epoch == 0)
         };
         assert!(is_set(Some(101), None) && is_set(Some(100), Some(101)));
         assert!(!is_set(Some(100), Some(100)) && !is_set(None, None));
+        assert!(
+            is_set(Some(120), None),
+            "the holders' floor takes the place of a lower claim"
+        );
     }
 }
