@@ -25,6 +25,7 @@ use consigner_node::serve::sources::register;
 use consigner_raft::VOTERS_MAX;
 use consigner_storage::backup::OldMember;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -171,29 +172,22 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
     let mut members = Vec::new();
     let mut left = BTreeSet::new();
     for (node, host) in nodes {
-        match host {
-            Some(host) => members.push(OldMember {
-                cluster,
-                node,
-                peer_addr: host.peer_addr(),
-            }),
-            None => drop(left.insert(node)),
-        }
-    }
-    members.extend(old.nodes.iter().filter_map(|node| {
-        Some(OldMember {
+        let Some(host) = host else {
+            left.insert(node);
+            continue;
+        };
+        let hosts = left_behind(&host, new).into_iter().chain([host]);
+        members.extend(hosts.map(|it| OldMember {
             cluster,
-            node: node.id,
-            peer_addr: left_behind(&node.host, new)?.peer_addr(),
-        })
-    }));
-
-    // While a change waits for `apply`, the directory does not show what the nodes have.
-    let mut allowlists = allowlists(old, dir);
-    if dir.join(pending::RESTART).exists() {
-        allowlists.clear();
+            node,
+            peer_addr: it.peer_addr(),
+        }));
     }
-    let mut record = Record::after(dir, cluster, members, left, allowlists)?;
+
+    let mut record = Record::after(dir, cluster, members, left, allowlists(old, dir))?;
+    if dir.join(pending::RESTART).exists() {
+        record.mark_pending();
+    }
     record.told.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
 }
@@ -246,12 +240,13 @@ fn nodes_of_folders(dir: &Path) -> Result<BTreeMap<u64, Option<Host>>> {
         if folder.join(NO_MEMBER).exists() {
             nodes.insert(id, None);
         } else if file.exists() {
-            let urls = config::gather(&file, [], &[]).texts("api.advertise-url");
-            nodes.extend(
-                urls.iter()
-                    .flat_map(|url| Host::parse(url))
-                    .map(|host| (id, Some(host))),
-            );
+            let settings = config::gather(&file, [], &[]);
+            let listeners = settings.texts("api.listen");
+            let addresses = listeners.iter().flat_map(|it| it.parse::<SocketAddr>());
+            let listen = addresses.map(|it| it.ip()).find(|it| !it.is_unspecified());
+            let urls = settings.texts("api.advertise-url");
+            let hosts = urls.iter().flat_map(|url| Host::parse(url));
+            nodes.extend(hosts.map(|host| (id, Some(Host { listen, ..host }))));
         }
     }
     Ok(nodes)

@@ -12,7 +12,7 @@ use consigner_base::{bail, host};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Clearance, can_be_fenced, has_majority, may_restore};
+use consigner_safety::restore::{Admission, Clearance, can_be_fenced, has_majority, may_restore};
 use consigner_storage::backup::{OldMember, Superseded, UNKNOWN_NODE};
 use std::collections::BTreeSet;
 
@@ -595,10 +595,17 @@ impl Planner<'_> {
         let installed = folders.flat_map(|it| &it.allowlist);
         let allowlists = Vec::from_iter(job.record.allowlists(cluster).chain(installed));
 
+        let mut directories = job.record.earlier.iter();
+        let at_best = if directories.any(|it| it.cluster == cluster && it.is_pending) {
+            Admission::ByAddress
+        } else {
+            Admission::ByNetwork
+        };
+
         can_be_fenced(job.goal.nodes.iter().map(|node| {
             let addresses = facts.addresses.get(&node.id).map_or(&[][..], Vec::as_slice);
             (
-                admission_by_all(allowlists.iter().copied(), addresses),
+                admission_by_all(allowlists.iter().copied(), addresses).min(at_best),
                 hosts.contains(host::of(&node.peer_addr)),
             )
         }))

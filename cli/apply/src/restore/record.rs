@@ -66,9 +66,12 @@ pub(super) struct Earlier {
     pub dir: PathBuf,
     /// The nodes that were seen to leave it.
     pub left: BTreeSet<u64>,
-    /// From where its nodes take the calls of other nodes, according to the directory. Empty if that is unknown.
+    /// From where its nodes take the calls of other nodes, according to the directory.
     #[serde(default)]
     pub allowlists: BTreeSet<Vec<String>>,
+    /// Whether a change of settings was waiting for `apply`, so that some nodes may have other lists.
+    #[serde(default)]
+    pub is_pending: bool,
     /// As in its own record, if it was restored too.
     pub stage: Stage,
     pub backup: Option<String>,
@@ -142,6 +145,7 @@ impl Record {
             dir: dir.canonicalize()?,
             left,
             allowlists,
+            is_pending: false,
             stage: std::mem::take(&mut record.stage),
             backup: record.backup.take(),
             deleted: BTreeSet::new(),
@@ -192,6 +196,13 @@ impl Record {
 
     pub fn to_json(&self) -> Result<String> {
         Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    /// Notes that the nodes of the latest directory may lack its settings.
+    pub fn mark_pending(&mut self) {
+        if let Some(latest) = self.earlier.first_mut() {
+            latest.is_pending = true;
+        }
     }
 
     pub(super) fn allowlists(&self, cluster: ClusterId) -> impl Iterator<Item = &Vec<String>> {

@@ -624,6 +624,17 @@ fn the_operator_resumes_if_a_lost_node_has_left_its_name_to_another_machine() {
 }
 
 #[test]
+fn no_network_counts_while_a_change_of_settings_is_pending() {
+    let mut job = job_after(&[(OLD, "10.0.0.0/8")], "d:1");
+    job.record.mark_pending();
+    let mut survivor = host(OLD, 1);
+    survivor.installed.allowlist = Some(vec!["10.0.0.0/8".to_owned()]);
+    let mut facts = facts(survivor, None);
+    facts.addresses.insert(1, vec![[10, 0, 0, 4].into()]);
+    assert!(plan::plan(&job, &facts).unwrap().reason_to_wait.is_some());
+}
+
+#[test]
 fn the_allowlist_of_nodes_that_the_restore_stops_does_not_matter() {
     let mut job = job_after(&[(OLD, "10.0.0.1")], "d:1");
     job.switched_off.clear();

@@ -463,6 +463,7 @@ fn a_restore_remembers_the_address_of_a_host_whose_name_goes_to_a_spare() {
         0,
         "init --network hoodi --to cluster --host a=10.0.0.1,b=10.0.0.2,c",
     );
+    site.ends(0, "init node --dir cluster b=10.0.0.5 --replaces 2");
     site.ends(
         0,
         "init restore --dir cluster --to restored --host a=10.0.0.4,b,c",
@@ -473,27 +474,34 @@ fn a_restore_remembers_the_address_of_a_host_whose_name_goes_to_a_spare() {
     let members = record["members"].as_array().unwrap().iter();
     assert_eq!(
         Vec::from_iter(members.map(|it| it["peer_addr"].as_str().unwrap())),
-        ["10.0.0.1:9001", "a:9001", "b:9001", "c:9001"]
+        [
+            "10.0.0.1:9001",
+            "a:9001",
+            "10.0.0.2:9001",
+            "b:9001",
+            "c:9001",
+            "b:9001"
+        ]
     );
 }
 
 #[test]
 fn a_restore_trusts_no_allowlist_while_a_change_of_settings_is_not_applied() {
     let site = initialised();
-    let known_lists = |to: &str| {
+    let is_pending = |to: &str| {
         site.ends(0, &format!("init restore --dir cluster --to {to}"));
         let record = site.read(&format!("{to}/restore.json"));
         let record: serde_json::Value = serde_json::from_str(&record).unwrap();
-        record["earlier"][0]["allowlists"].as_array().unwrap().len()
+        record["earlier"][0]["is_pending"].as_bool().unwrap()
     };
-    assert_eq!(known_lists("first"), 1);
+    assert!(!is_pending("first"));
 
     site.write(
         "cluster/shared.yaml",
         "peer: {ip-allowlist: [10.0.0.0/8]}\n",
     );
     site.ends(0, UPDATE);
-    assert_eq!(known_lists("second"), 0);
+    assert!(is_pending("second"));
 }
 
 #[test]
