@@ -61,7 +61,8 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
 
 /// With threshold keys, an empty request only has the holders catch up with the log.
 pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Outcome>, CallError> {
-    let (stated, request) = (&order.stated, &order.for_log(client.has_threshold_keys()));
+    let stated = &order.stated;
+    let request = &order.for_log(client.has_threshold_keys());
     let Some(holders) = client.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
         return match (client.post(path::RESUME, request).await, check) {
