@@ -80,15 +80,27 @@ pub enum Admission {
     ByNetwork,
 }
 
-/// Whether a restore may leave a lost node to the fence, and resume by itself. A node that shuts out all
-/// new hosts never hears of its successor, and would sign again with its power. With each host comes
-/// whether the old cluster's log names it as a member.
-pub fn can_be_fenced(mut new_hosts: impl Iterator<Item = (Admission, bool)>) -> bool {
-    new_hosts.any(|(admission, was_member)| match admission {
-        Admission::None => false,
-        Admission::ByAddress => was_member,
-        Admission::ByNetwork => true,
-    })
+/// A node of an old cluster that the restore could not stop.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LostNode {
+    /// The fence calls a node by its name, and so misses one whose name has gone to another machine.
+    pub has_lost_name: bool,
+    /// Its directory had a change waiting for `apply`, so it may have another allowlist than is known.
+    pub may_lack_settings: bool,
+}
+
+impl LostNode {
+    /// Whether a restore may leave it to the fence, and resume by itself. A node that shuts out all new
+    /// hosts never hears of its successor, and would sign again with its power. With each host comes
+    /// whether the old cluster's log names it as a member.
+    pub fn can_be_fenced(self, mut new_hosts: impl Iterator<Item = (Admission, bool)>) -> bool {
+        !self.has_lost_name
+            && new_hosts.any(|(admission, was_member)| match admission {
+                Admission::None => false,
+                Admission::ByAddress => was_member,
+                Admission::ByNetwork => was_member || !self.may_lack_settings,
+            })
+    }
 }
 
 /// A machine on which a restore has put a node, or would have.
@@ -120,5 +132,32 @@ mod tests {
         assert!(knows_all_deletions(&members, &[1, 3].into(), 0));
         assert!(!knows_all_deletions(&members, &[1, 4].into(), 0));
         assert!(!knows_all_deletions(&members, &members, LONG_GAP_MS));
+    }
+
+    #[test]
+    fn a_lost_node_is_left_to_the_fence_only_if_it_surely_admits_a_new_host() {
+        use Admission::{ByAddress, ByNetwork, None};
+
+        for (admission, was_member, may_lack_settings, expected) in [
+            (None, true, false, false),
+            (ByAddress, false, false, false),
+            (ByAddress, true, true, true),
+            (ByNetwork, false, false, true),
+            (ByNetwork, false, true, false),
+            (ByNetwork, true, true, true),
+        ] {
+            let hosts = || [(None, false), (admission, was_member)].into_iter();
+            let mut node = LostNode {
+                has_lost_name: false,
+                may_lack_settings,
+            };
+            assert_eq!(
+                node.can_be_fenced(hosts()),
+                expected,
+                "{admission:?}, {node:?}"
+            );
+            node.has_lost_name = true;
+            assert!(!node.can_be_fenced(hosts()));
+        }
     }
 }

@@ -12,7 +12,7 @@ use consigner_base::{bail, host};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Admission, Clearance, can_be_fenced, has_majority, may_restore};
+use consigner_safety::restore::{Clearance, LostNode, has_majority, may_restore};
 use consigner_storage::backup::{OldMember, Superseded, UNKNOWN_NODE};
 use std::collections::BTreeSet;
 
@@ -583,7 +583,7 @@ impl Planner<'_> {
         self.plan.steps.extend(orders.into_iter().map(Step::order));
     }
 
-    fn can_fence(&self, cluster: ClusterId) -> bool {
+    fn can_fence(&self, cluster: ClusterId, has_lost_name: bool) -> bool {
         let Self { job, facts, .. } = *self;
         let members = facts.sources(job).flat_map(|it| &it.restored.old_members);
         let members = members.filter(|it| it.cluster == cluster);
@@ -596,16 +596,14 @@ impl Planner<'_> {
         let allowlists = Vec::from_iter(job.record.allowlists(cluster).chain(installed));
 
         let mut directories = job.record.earlier.iter();
-        let at_best = if directories.any(|it| it.cluster == cluster && it.is_pending) {
-            Admission::ByAddress
-        } else {
-            Admission::ByNetwork
+        let lost = LostNode {
+            has_lost_name,
+            may_lack_settings: directories.any(|it| it.cluster == cluster && it.is_pending),
         };
-
-        can_be_fenced(job.goal.nodes.iter().map(|node| {
+        lost.can_be_fenced(job.goal.nodes.iter().map(|node| {
             let addresses = facts.addresses.get(&node.id).map_or(&[][..], Vec::as_slice);
             (
-                admission_by_all(allowlists.iter().copied(), addresses).min(at_best),
+                admission_by_all(allowlists.iter().copied(), addresses),
                 hosts.contains(host::of(&node.peer_addr)),
             )
         }))
@@ -619,12 +617,11 @@ impl Planner<'_> {
             .missing_members(job)
             .into_iter()
             .partition(|it| new_hosts.contains(&host::of(&it.peer_addr)));
-        // The fence calls a node by its name, and so misses one whose name has gone to another machine.
         let has_lost_name = |member: &OldMember| {
             let mut namesakes = taken_over.iter().filter(|it| it.node != UNKNOWN_NODE);
             namesakes.any(|it| (it.cluster, it.node) == (member.cluster, member.node))
         };
-        unstopped.retain(|it| has_lost_name(it) || !self.can_fence(it.cluster));
+        unstopped.retain(|it| !self.can_fence(it.cluster, has_lost_name(it)));
         if unstopped.is_empty() {
             return None;
         }
