@@ -7,13 +7,14 @@ use crate::exit::{CommandResult, Exit, failed};
 use crate::{doubts, output};
 use clap::Args;
 use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::wire::{ClusterStatus, Number, Resume, Resumed};
+use consigner_api::wire::{ClusterStatus, Number, Resumed};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_client::ClusterClient;
 use consigner_client::together::resume::{NOT_STALLED, Order, Outcome, is_awaited, resume};
 use consigner_client::together::{self, Checked, View};
 use consigner_raft::restore::ResumeAt;
 use consigner_rules::threshold::view::KeyView;
+use consigner_rules::timeline::operator::Justified;
 use serde_json::json;
 
 /// How many keys that sign elsewhere are named.
@@ -67,12 +68,8 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         .await
         .context("nothing was changed")?;
 
-    let Resume {
-        at,
-        justified_epoch,
-        ..
-    } = &order.stated;
-    if at.is_none() && justified_epoch.is_none() && !was_paused && !client.has_threshold_keys() {
+    let names_nothing = order.at.is_none() && order.justified.for_all_floors().is_none();
+    if names_nothing && !was_paused && !client.has_threshold_keys() {
         if !signs(&client).await? {
             return Err(failed(
                 "nothing was changed: the cluster does not sign, and may pause once it has a quorum. See \
@@ -146,26 +143,26 @@ async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<
     // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one: otherwise it
     // could raise a floor that already lets votes pass.
     let stalled_at = beacons.stalled_at().await?;
-    let source_after_pause = if is_paused {
+    let in_pause = if is_paused {
         beacons.justified().await?
     } else {
         None
     };
-    let given = args.justified.justified_epoch;
 
     let at = args.at_epoch.map(|at| match at {
         ResumeAt::Now => Number::Text("now".to_owned()),
         ResumeAt::Epoch(epoch) => Number::Whole(epoch),
     });
     Ok(Order {
-        stated: Resume {
-            at,
-            allow_future: args.allow_future,
-            justified_epoch: given.and(given.max(source_after_pause)).max(stalled_at),
-            allow_lower_source: args.justified.allow_lower_source,
+        at,
+        justified: Justified {
+            given: args.justified.justified_epoch,
+            stalled_at,
+            in_pause,
         },
+        allow_future: args.allow_future,
+        allow_lower_source: args.justified.allow_lower_source,
         has_asked_chain: beacons.are_explicit(),
-        source_after_pause,
     })
 }
 

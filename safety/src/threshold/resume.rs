@@ -67,14 +67,16 @@ impl Bounds {
         }
     }
 
-    /// The source that the `logged` floor has for a stalled chain, if the holders refuse it under these bounds,
+    /// Whether the `logged` floor has the source of a stalled chain, the holders refuse it under these bounds,
     /// and no votes show that the stall has ended. Any member can choose it, so it only raises a doubt.
-    pub fn refused_source<'a>(
+    pub fn refuse_source<'a>(
         self,
         logged: Floor,
         mut validators: impl Iterator<Item = &'a [Option<Report>]>,
-    ) -> Option<Epoch> {
-        let floor = self.at_least?;
+    ) -> bool {
+        let Some(floor) = self.at_least else {
+            return false;
+        };
         let has_passed = |validator: &[Option<Report>]| {
             let votes = validator
                 .iter()
@@ -85,7 +87,7 @@ impl Bounds {
             passed.count() >= WITNESSES
         };
         let is_refused = logged.source < floor.source.min(logged.target.saturating_sub(1));
-        (is_refused && !validators.any(has_passed)).then_some(logged.source)
+        is_refused && !validators.any(has_passed)
     }
 
     /// What a holder has to be told before it gets a share, because it is new or has missed a resume.

@@ -67,6 +67,34 @@ pub fn earliest_resumption(clock: SlotClock, now_ms: u64) -> Epoch {
     }
 }
 
+/// What `cluster resume` has learnt about the justified epoch, which becomes the source of the floors.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Justified {
+    /// The operator's word.
+    pub given: Option<Epoch>,
+    /// The beacon nodes' word, if the chain has stalled.
+    pub stalled_at: Option<Epoch>,
+    /// Their word, if they were asked during a pause. Any member can forge a pause.
+    pub in_pause: Option<Epoch>,
+}
+
+impl Justified {
+    /// The source of every floor, if the operator or a stall asks for one. The highest counts, because
+    /// a low source allows a surround vote.
+    pub fn for_all_floors(self) -> Option<Epoch> {
+        let given = self.given.map(|it| it.max(self.in_pause.unwrap_or(0)));
+        given.max(self.stalled_at)
+    }
+
+    /// The source for the log, where the end of a pause also needs one for its new floor.
+    pub fn for_log(self, names_an_epoch: bool, has_holders: bool) -> Option<Epoch> {
+        // Today's source would let a vote surround what another signer signs before a later epoch. And
+        // one below the holders' would pass for that of a stall.
+        let implied = self.in_pause.filter(|_| !names_an_epoch && !has_holders);
+        self.for_all_floors().max(implied)
+    }
+}
+
 /// Why an epoch is not the highest one that the chain has justified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotJustified {
@@ -165,6 +193,41 @@ mod tests {
 
         let short_epochs = SlotClock::new(0, 1_000, 1).unwrap();
         assert_eq!(earliest_resumption(short_epochs, 100_000), 113);
+    }
+
+    #[test]
+    fn a_pause_implies_todays_source_only_for_whole_keys_and_the_earliest_epoch() {
+        let paused = Justified {
+            in_pause: Some(100),
+            ..Justified::default()
+        };
+        assert_eq!(paused.for_all_floors(), None);
+        assert_eq!(paused.for_log(false, false), Some(100));
+        assert_eq!(paused.for_log(true, false), None);
+        assert_eq!(paused.for_log(false, true), None);
+    }
+
+    #[test]
+    fn the_operators_source_is_never_below_the_chains() {
+        for (given, stalled_at, in_pause, expected) in [
+            (Some(7), None, None, 7),
+            (Some(7), None, Some(9), 9),
+            (Some(9), Some(7), Some(7), 9),
+            (Some(7), Some(8), None, 8),
+            (None, Some(8), Some(8), 8),
+        ] {
+            let justified = Justified {
+                given,
+                stalled_at,
+                in_pause,
+            };
+            assert_eq!(justified.for_all_floors(), Some(expected), "{justified:?}");
+            assert_eq!(
+                justified.for_log(true, true),
+                Some(expected),
+                "{justified:?}"
+            );
+        }
     }
 
     #[test]

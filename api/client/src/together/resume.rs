@@ -8,6 +8,7 @@ use consigner_base::error::one_line;
 use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::resume::{Bounds, awaited_epoch, would_stop_votes};
+use consigner_rules::timeline::operator::Justified;
 use http::StatusCode;
 
 pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
@@ -16,28 +17,28 @@ const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because
      stalled chain. Repeat the command with --beacon-url or --justified-epoch instead of --at-epoch";
 
 pub struct Order {
-    /// What the operator has said, and the justified epoch of a stalled chain.
-    pub stated: Resume,
-    /// With this, a request without a justified epoch means that the chain has not stalled.
+    pub at: Option<Number>,
+    pub justified: Justified,
+    pub allow_future: bool,
+    pub allow_lower_source: bool,
+    /// With this, an order without a justified epoch means that the chain has not stalled.
     pub has_asked_chain: bool,
-    /// The source for a floor that is set now, if the chain was asked during a pause.
-    pub source_after_pause: Option<Epoch>,
 }
 
 impl Order {
     /// The request for the log, which also has what a pause implies. The holders get none of that, because
     /// any member can forge a pause.
     fn for_log(&self, has_holders: bool) -> Resume {
-        let stated = &self.stated;
-        // Today's source would let a vote surround what another signer signs before a later epoch.
-        let is_later = matches!(stated.at, Some(Number::Whole(_)));
-        let source = self.source_after_pause.filter(|_| !is_later);
-        let now = source.map(|_| Number::Text("now".to_owned()));
+        let names_an_epoch = matches!(self.at, Some(Number::Whole(_)));
+        let now = self
+            .justified
+            .in_pause
+            .map(|_| Number::Text("now".to_owned()));
         Resume {
-            at: stated.at.clone().or(now),
-            // A source below the holders' would pass for that of a stall.
-            justified_epoch: stated.justified_epoch.max(source.filter(|_| !has_holders)),
-            ..*stated
+            at: self.at.clone().or(now),
+            allow_future: self.allow_future,
+            justified_epoch: self.justified.for_log(names_an_epoch, has_holders),
+            allow_lower_source: self.allow_lower_source,
         }
     }
 }
@@ -61,7 +62,7 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
 
 /// With threshold keys, an empty request only has the holders catch up with the log.
 pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Outcome>, CallError> {
-    let stated = &order.stated;
+    let source = order.justified.for_all_floors();
     let request = &order.for_log(client.has_threshold_keys());
     let Some(holders) = client.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
@@ -78,11 +79,11 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
     };
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
-    let is_guess = !order.has_asked_chain && stated.justified_epoch.is_none();
+    let is_guess = !order.has_asked_chain && source.is_none();
     let Checked {
         value: bounds,
         doubts,
-    } = bounds_for_holders(client, &holders, stated, is_paused, is_guess).await;
+    } = bounds_for_holders(client, &holders, order, is_paused, is_guess).await;
     if request.at.is_none() && request.justified_epoch.is_none() {
         let outcome = Outcome::OnlyHolders(NOT_STALLED.to_owned());
         let mut checked = Checked::after(outcome, holders.enforce_floor(bounds).await);
@@ -122,7 +123,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
     });
     let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
     let logged = logged_floor(client).await;
-    if doubt.is_none() && stated.at.is_none() {
+    if doubt.is_none() && order.at.is_none() {
         doubt = longer_wait(client, logged).await;
     }
     if doubt.is_none() && doubts.is_empty() && is_guess {
@@ -130,13 +131,18 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         doubt = refused_source(&holders.census([]).await, bounds, logged);
     }
     Ok(Checked {
-        value: confirmed(outcome, stated, bounds, logged),
+        value: confirmed(outcome, source, bounds, logged),
         doubts: doubts.into_iter().chain(doubt).collect(),
     })
 }
 
 /// One node's account of the floor, as far as the holders and the log bear it out.
-fn confirmed(outcome: Outcome, stated: &Resume, bounds: Bounds, logged: Option<Floor>) -> Outcome {
+fn confirmed(
+    outcome: Outcome,
+    source: Option<Epoch>,
+    bounds: Bounds,
+    logged: Option<Floor>,
+) -> Outcome {
     let Outcome::Resumed(mut resumed) = outcome else {
         return outcome;
     };
@@ -154,7 +160,7 @@ fn confirmed(outcome: Outcome, stated: &Resume, bounds: Bounds, logged: Option<F
     resumed.epoch = epoch;
     resumed.floor = ResumeFloor {
         slot: floor.slot,
-        source_epoch: stated.justified_epoch.unwrap_or(floor.source),
+        source_epoch: source.unwrap_or(floor.source),
         target_epoch: floor.target,
     };
     Outcome::Resumed(resumed)
@@ -187,12 +193,12 @@ pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Optio
 /// Says so if the bounds refuse the source of a stalled chain that this floor has. The source is not named,
 /// because a member may have chosen it, and the operator could copy it.
 fn refused_source(census: &Census, bounds: Bounds, floor: Option<Floor>) -> Option<String> {
-    bounds.refused_source(floor?, census.keys.values().map(Vec::as_slice))?;
-    Some(
+    let validators = census.keys.values().map(Vec::as_slice);
+    bounds.refuse_source(floor?, validators).then(|| {
         "the holders sign no votes with the old source epoch of an earlier resume, because a pause may have \
          outdated it. If the chain is still stalled, repeat the command with --beacon-url or --justified-epoch"
-            .to_owned(),
-    )
+            .to_owned()
+    })
 }
 
 async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
@@ -218,11 +224,11 @@ async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, Ca
 async fn bounds_for_holders(
     client: &ClusterClient,
     holders: &Holders<'_>,
-    request: &Resume,
+    order: &Order,
     is_paused: bool,
     is_guess: bool,
 ) -> Checked<Bounds> {
-    let epoch = request.at.as_ref().map(|at| match at {
+    let epoch = order.at.as_ref().map(|at| match at {
         Number::Whole(epoch) => *epoch,
         Number::Text(_) => 0,
     });
@@ -272,43 +278,15 @@ async fn tell_holders(
 
     // In this order, no key is without the floor for a moment, and a new floor gets the justified epoch.
     let enforced = holders.enforce_floor(bounds).await;
-    let corrected = holders.correct_floors(order.stated.justified_epoch).await;
+    let corrected = holders
+        .correct_floors(order.justified.for_all_floors())
+        .await;
     enforced.and_then(|()| corrected.all().map(drop))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn request(at: Option<Number>) -> Resume {
-        Resume {
-            at,
-            allow_future: false,
-            justified_epoch: None,
-            allow_lower_source: false,
-        }
-    }
-
-    #[test]
-    fn a_pause_implies_todays_source_only_for_whole_keys_and_the_earliest_epoch() {
-        let for_log = |at, source_after_pause, has_holders| {
-            let order = Order {
-                stated: request(at),
-                has_asked_chain: true,
-                source_after_pause,
-            };
-            let request = order.for_log(has_holders);
-            (request.at, request.justified_epoch)
-        };
-        let now = || Some(Number::Text("now".to_owned()));
-        let later = || Some(Number::Whole(120));
-
-        assert_eq!(for_log(None, None, false), (None, None));
-        assert_eq!(for_log(None, Some(100), false), (now(), Some(100)));
-        assert_eq!(for_log(now(), Some(100), false), (now(), Some(100)));
-        assert_eq!(for_log(later(), Some(100), false), (later(), None));
-        assert_eq!(for_log(None, Some(100), true), (now(), None));
-    }
 
     #[test]
     fn a_floor_that_only_one_node_reports_is_not_said_to_be_set() {
@@ -317,7 +295,7 @@ mod tests {
             source: 0,
             target,
         };
-        let is_set = |at_holders: Option<u64>, logged: Option<u64>| {
+        let printed = |at_holders: Option<u64>, logged: Option<u64>| {
             let claim = Outcome::Resumed(Resumed {
                 epoch: 102,
                 floor: ResumeFloor {
@@ -333,14 +311,15 @@ mod tests {
                 at_least: at_holders.map(floor),
                 at_most: None,
             };
-            let outcome = confirmed(claim, &request(None), bounds, logged.map(floor));
-            matches!(outcome, Outcome::Resumed(it) if it.floor.source_epoch == 0)
+            match confirmed(claim, None, bounds, logged.map(floor)) {
+                Outcome::Resumed(it) => Some((it.floor.source_epoch, it.epoch)),
+                Outcome::Lowered(_) | Outcome::OnlyHolders(_) => None,
+            }
         };
-        assert!(is_set(Some(101), None) && is_set(Some(100), Some(101)));
-        assert!(!is_set(Some(100), Some(100)) && !is_set(None, None));
-        assert!(
-            is_set(Some(120), None),
-            "the holders' floor takes the place of a lower claim"
-        );
+        assert_eq!(printed(Some(101), None), Some((0, 102)));
+        assert_eq!(printed(Some(100), Some(101)), Some((0, 102)));
+        assert_eq!(printed(Some(120), None), Some((0, 121)));
+        assert_eq!(printed(Some(100), Some(100)), None);
+        assert_eq!(printed(None, None), None);
     }
 }

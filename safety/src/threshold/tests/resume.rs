@@ -222,12 +222,11 @@ fn a_refused_source_of_the_log_is_doubted_until_votes_pass_the_floor() {
             source,
             ..end_of(target)
         };
-        at_least(98).refused_source(logged, [&reports[..]].into_iter())
+        at_least(98).refuse_source(logged, [&reports[..]].into_iter())
     };
-    assert_eq!(refused(96, 98, 0), Some(96));
-    assert_eq!(refused(7, 90, 1), Some(7));
+    assert!(refused(96, 98, 0) && refused(7, 90, 1));
     assert_eq!(
         [refused(7, 90, 2), refused(97, 98, 0), refused(89, 90, 0)],
-        [None; 3]
+        [false; 3]
     );
 }
