@@ -123,8 +123,14 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         wait,
         ahead,
     } = resumed;
+    // The holders have confirmed the floor. The count and the warnings are one node's word.
+    let (count, source) = if client.has_threshold_keys() {
+        ("Its".to_owned(), "one node says that ")
+    } else {
+        (raised.to_string(), "")
+    };
     output::line(&format!(
-        "the cluster signs from epoch {epoch} on. {raised} validators now have a floor at slot \
+        "the cluster signs from epoch {epoch} on. {count} validators now have a floor at slot \
          {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
     ));
@@ -133,7 +139,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         output::line(&format!("epoch {epoch} is {wait}"));
     }
     for validator in ahead {
-        output::line(&format!("warning: {validator}"));
+        output::line(&format!("warning: {source}{validator}"));
     }
 
     Ok(exit)
