@@ -8,7 +8,7 @@
 # Before you take it out again, run `./ethd keys delete all`, or the keys stay in its volume.
 
 x-consigner: &consigner
-  image: consigner:0.4.0
+  image: consigner:0.5.0
   pull_policy: never
   read_only: true
   cap_drop: [ALL]
