@@ -60,11 +60,12 @@ impl<S: Site> Restorer<'_, S> {
                 tools.promote(&job.goal, &learners).await
             }
             Action::Resume => self.resume(plan).await,
+            Action::Delete => self.delete(plan).await,
             Action::Clients => {
                 self.update_clients().await;
                 Ok(())
             }
-            Action::Repair => self.repair(plan).await,
+            Action::Repair => self.repair().await,
             Action::Withdraw => self.site.set_aside(host, None).await,
             Action::PutBack => self.put_back(host).await,
         }
@@ -73,14 +74,24 @@ impl<S: Site> Restorer<'_, S> {
     /// A key that is named too late must not look as if it were left out.
     pub async fn check_are_absent(&self, deleted: &BTreeSet<PublicKey>) -> Result<()> {
         // The steps that are left delete it from the holders and from the log.
-        let is_yet_to_repair = self.job.has_shares && self.job.goal.is_restore_unfinished;
-        if deleted.is_empty() || is_yet_to_repair {
+        if self.job.is_yet_to_repair() {
+            return Ok(());
+        }
+        self.check_none_is(KeyView::may_sign_here, deleted).await
+    }
+
+    async fn check_none_is(
+        &self,
+        is_here: fn(&KeyView) -> bool,
+        deleted: &BTreeSet<PublicKey>,
+    ) -> Result<()> {
+        if deleted.is_empty() {
             return Ok(());
         }
         let is_resumed = self.await_leader().await?.is_resumed;
         let view = View::take(&self.client(), &[]).await?;
         view.require_holders(view.hosts().len())?;
-        let Some(key) = (&view.select(KeyView::may_sign_here) & deleted).pop_first() else {
+        let Some(key) = (&view.select(is_here) & deleted).pop_first() else {
             return Ok(());
         };
 
@@ -156,6 +167,10 @@ impl<S: Site> Restorer<'_, S> {
             return Ok(());
         }
 
+        if self.job.is_yet_to_repair() {
+            // A key that was not yet split signs without the holders.
+            self.check_none_is(KeyView::is_whole, &plan.deleted).await?;
+        }
         // The holders' kept records would make such a key pass for the cluster's.
         keys::stop_holders(&self.client(), &Vec::from_iter(plan.deleted.clone())).await?;
         if let Some(reason) = &plan.reason_to_wait {
@@ -181,28 +196,27 @@ impl<S: Site> Restorer<'_, S> {
     }
 
     /// The holders have kept their records, and so would vouch for a key that only the log has lost.
-    async fn repair(&mut self, plan: &Plan<'_>) -> Result<()> {
-        let Self { tools, job, .. } = *self;
+    async fn delete(&self, plan: &Plan<'_>) -> Result<()> {
         let deleted = Vec::from_iter(plan.deleted.iter().copied());
-        if !deleted.is_empty() {
-            for (key, answer) in deleted
-                .iter()
-                .zip(keys::delete(&self.client(), &deleted).await?.data)
-            {
-                if !matches!(
-                    answer.status.as_str(),
-                    "deleted" | "not_active" | "not_found"
-                ) {
-                    bail!(
-                        "the holders have not deleted {key}: {}",
-                        answer.message.unwrap_or_default()
-                    );
-                }
+        let answers = keys::delete(&self.client(), &deleted).await?.data;
+        for (key, answer) in deleted.iter().zip(answers) {
+            if !matches!(
+                answer.status.as_str(),
+                "deleted" | "not_active" | "not_found"
+            ) {
+                bail!(
+                    "the holders have not deleted {key}: {}",
+                    answer.message.unwrap_or_default()
+                );
             }
         }
+        Ok(())
+    }
+
+    async fn repair(&mut self) -> Result<()> {
+        let Self { tools, job, .. } = *self;
         for file in &job.histories {
-            // The log has taken them already, also those that end in the future.
-            history::import(&self.client(), file.to_json().into(), true)
+            history::import(&self.client(), file.to_json().into(), job.allow_future)
                 .await?
                 .certain()?;
         }

@@ -40,6 +40,11 @@ pub struct Backup {
 }
 
 impl Job {
+    /// Whether the restore has yet to give the holders their shares.
+    pub(super) fn is_yet_to_repair(&self) -> bool {
+        self.has_shares && self.goal.is_restore_unfinished && self.record.stage < Stage::Complete
+    }
+
     pub(super) fn first(&self) -> &Node {
         &self.goal.nodes[0]
     }

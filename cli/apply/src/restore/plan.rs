@@ -459,6 +459,12 @@ impl Planner<'_> {
                 .deleted
                 .extend(deleted_since(&content.state, &State::default()));
         }
+        // With threshold keys, it is the repair that starts a key.
+        if job.is_yet_to_repair() {
+            let sources = former_disks(job, self.facts).filter_map(|(.., disk)| disk.source());
+            let deleted = sources.flat_map(|it| deleted_since(&it.state, &State::default()));
+            self.plan.deleted.extend(deleted);
+        }
         self.compare_with_former_hosts();
         self.name_unreadable_disks();
         Ok(())
@@ -578,6 +584,8 @@ impl Planner<'_> {
             orders.push(Action::Resume);
             self.plan.reason_to_wait = self.reason_to_wait();
         }
+        let deletes = job.is_yet_to_repair() && !self.plan.deleted.is_empty();
+        orders.extend(deletes.then_some(Action::Delete));
         orders.extend((!job.is_trial).then_some(Action::Clients));
         orders.extend(job.has_shares.then_some(Action::Repair));
         self.plan.steps.extend(orders.into_iter().map(Step::order));

@@ -19,6 +19,7 @@ pub(super) enum Action {
     Add(u64),
     Promote,
     Resume,
+    Delete,
     Clients,
     Repair,
     /// Moves a node of the restore away.
@@ -56,6 +57,7 @@ impl fmt::Display for Step {
                 formatter,
                 "set the floor, and sign above it; there is no way back from here"
             ),
+            Action::Delete => write!(formatter, "tell all hosts of the deleted keys"),
             Action::Clients => write!(formatter, "restart the sidecars, and update HAProxy"),
             Action::Repair => write!(formatter, "give all hosts new shares"),
             Action::Withdraw => write!(formatter, "stop the new node, and move its files away"),

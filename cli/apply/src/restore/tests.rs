@@ -387,6 +387,37 @@ fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_
 }
 
 #[test]
+fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
+    let key = PublicKey([9; 48]);
+    let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let mut facts = facts(running(host(NEW, 1)), Some(returned));
+    facts.keys = Some([key].into());
+    facts.progress = Some(Progress {
+        voters: vec![1],
+        is_resumed: true,
+        ..Progress::default()
+    });
+    let mut job = job();
+    job.has_shares = true;
+    let outcome = |job: &Job| {
+        let plan = plan::plan(job, &facts).unwrap();
+        let actions = plan.steps.into_iter().map(|it| it.action);
+        let actions = Vec::from_iter(actions.filter(|it| *it != Action::SetAside));
+        (actions, plan.deleted, plan.left.len())
+    };
+
+    let actions = vec![Action::Delete, Action::Clients, Action::Repair];
+    assert_eq!(outcome(&job), (actions, [key].into(), 0));
+
+    // The key may have been imported again since.
+    job.record.stage = Stage::Complete;
+    let actions = vec![Action::Clients, Action::Repair];
+    assert_eq!(outcome(&job), (actions.clone(), [].into(), 1));
+    job.record.told.deleted.insert(key);
+    assert_eq!(outcome(&job).0, actions);
+}
+
+#[test]
 fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_deletions() {
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
