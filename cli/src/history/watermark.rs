@@ -8,6 +8,7 @@ use super::watermark_report::{
 use crate::access::AccessArgs;
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, usage};
+use crate::records::escaped;
 use crate::{doubts, output};
 use clap::{Args, Subcommand};
 use consigner_api::wire::{HighMark, Marks, Raised};
@@ -165,7 +166,12 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
     let mut result =
         history::raise(&client, &new_marks, &selection, true, args.allow_future).await?;
     if !args.confirm.dry_run {
-        confirm_raise(&result, &new_marks, args.confirm.yes)?;
+        confirm_raise(
+            &result,
+            &new_marks,
+            client.has_threshold_keys(),
+            args.confirm.yes,
+        )?;
         result = history::raise(&client, &new_marks, &selection, false, args.allow_future).await?;
     }
 
@@ -180,16 +186,19 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
 }
 
 /// Asks the operator to confirm `plan`, the result of a dry run, unless it raises nothing.
-fn confirm_raise(plan: &Checked<Raised>, new_marks: &Marks, yes: bool) -> CommandResult<()> {
+fn confirm_raise(
+    plan: &Checked<Raised>,
+    new_marks: &Marks,
+    has_holders: bool,
+    yes: bool,
+) -> CommandResult<()> {
     let Checked {
         value: plan,
         doubts,
     } = plan;
-    let affected = plan
-        .data
-        .iter()
-        .filter(|validator| validator.status == "raised")
-        .count();
+    // The holders may lack what the log has already.
+    let rises = |status: &str| status == "raised" || (has_holders && status == "unchanged");
+    let affected = plan.data.iter().filter(|it| rises(&it.status)).count();
     if affected == 0 && doubts.is_empty() {
         return Ok(());
     }
@@ -200,7 +209,7 @@ fn confirm_raise(plan: &Checked<Raised>, new_marks: &Marks, yes: bool) -> Comman
         validator.message.get(start..)
     });
     if let Some(warning) = future_warning {
-        output::stderr_line(warning);
+        output::stderr_line(&escaped(warning));
     }
 
     let [slot, source, target] = mark_cells(new_marks);

@@ -3,10 +3,11 @@
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
 use super::agreement::WITNESSES;
-use super::command::{Obstacle, Report, check_deletion, has_witnesses, is_timely};
+use super::command::{Obstacle, Report, check_deletion, is_timely};
 use super::resume::has_floor;
 use super::threshold;
 use crate::slashing::{Floor, History, HistoryImport};
+use crate::timeline::operator::AHEAD_MAX;
 
 /// Whether these watermarks reach all of the history.
 pub fn covers(watermarks: &History, history: &HistoryImport) -> bool {
@@ -53,13 +54,37 @@ pub fn is_plausible(reports: &[Option<Report>], history: &HistoryImport) -> bool
     is_timely(reports, history) || covering.count() >= WITNESSES
 }
 
+/// Whether the holders may be given a history without `--allow-future`: by the word of two, it is at most
+/// [`AHEAD_MAX`] epochs ahead, or nothing new. A node checks only what raises the log, which any member can
+/// raise first.
+pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
+    let vouches = |report: &&Report| {
+        let is_near = report.holder.clock.is_none_or(|clock| {
+            let [slot, source, target] = marks(history);
+            let last = slot
+                .map(|it| it / clock.slots_per_epoch())
+                .max(source)
+                .max(target);
+            last <= Some(
+                clock
+                    .epoch_at(report.holder.now_ms)
+                    .saturating_add(AHEAD_MAX),
+            )
+        });
+        is_near || covers(&report.watermarks, history)
+    };
+    reports.iter().flatten().filter(vouches).count() >= WITNESSES
+}
+
 /// The history of a key that goes on signing: the log's, raised to what a deletion would export.
 pub fn export(
     reports: &[Option<Report>],
     logged: &HistoryImport,
     are_others_stopped: bool,
 ) -> Result<HistoryImport, Obstacle> {
-    if !has_witnesses(reports) {
+    // Only a share brings a floor. That stays when an import undoes a deletion, and then fails.
+    let had_share = |it: &&Report| it.record.accepted_as.is_some() || it.record.floor.is_some();
+    if reports.iter().flatten().filter(had_share).count() < WITNESSES {
         return Ok(logged.clone());
     }
 

@@ -6,43 +6,59 @@ use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_rules::threshold::agreement::WITNESSES;
 use consigner_rules::threshold::command::Report;
-use consigner_rules::threshold::protection::{is_floor_enforced, is_history_enforced};
+use consigner_rules::threshold::protection::{is_floor_enforced, is_history_enforced, may_raise};
 use consigner_rules::threshold::resume::{ALL_KEYS, Bounds};
 use consigner_rules::{Epoch, HistoryImport};
 
 impl Holders<'_> {
     /// Raises the holders' watermarks. No key stops for this. A failure does not hold up other keys.
-    pub(crate) async fn raise(&self, histories: &[HistoryImport]) -> Result<(), CallError> {
+    pub(crate) async fn raise(
+        &self,
+        histories: &[HistoryImport],
+        allow_future: bool,
+    ) -> Result<(), CallError> {
         let mut result = Ok(());
         for batch in histories.chunks(ORDER_KEYS_MAX) {
-            result = result.and(self.raise_batch(batch).await);
+            result = result.and(self.raise_batch(batch, allow_future).await);
         }
         result
     }
 
-    async fn raise_batch(&self, histories: &[HistoryImport]) -> Result<(), CallError> {
+    async fn raise_batch(
+        &self,
+        histories: &[HistoryImport],
+        allow_future: bool,
+    ) -> Result<(), CallError> {
+        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
+        let before = self.inspect(&keys, false).await;
+        let is_allowed =
+            |index| allow_future || may_raise(&before.reports(index), &histories[index]);
+        let allowed = (0..histories.len()).filter(|it| is_allowed(*it));
+
         // A holder of 0.4.0 refuses this order, but may have no need of it. One that took it alone would
         // look as if it lied about the time.
-        let raise = |histories: &[HistoryImport]| {
-            self.order_all(Order::Raise {
-                histories: histories.to_vec(),
-            })
-        };
-        let mut raised = raise(&[]).await;
+        let raise = |histories| self.order_all(Order::Raise { histories });
+        let mut raised = raise(Vec::new()).await;
         if raised.at_least(WITNESSES).is_ok() {
-            raised = raise(histories).await;
+            raised = raise(allowed.map(|it| histories[it].clone()).collect()).await;
         }
 
-        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
         let answers = self.inspect(&keys, false).await;
-        let mut numbered = histories.iter().enumerate();
-        match numbered.find(|(index, it)| !is_history_enforced(&answers.reports(*index), it)) {
-            Some((_, history)) => Err(not_enforced(
-                &format!("the history of {}", history.public_key),
-                &raised,
-            )),
-            None => Ok(()),
+        let is_missing = |index: &usize| {
+            !is_allowed(*index)
+                || !is_history_enforced(&answers.reports(*index), &histories[*index])
+        };
+        let Some(index) = (0..histories.len()).find(is_missing) else {
+            return Ok(());
+        };
+        let what = format!("the history of {}", keys[index]);
+        if is_allowed(index) || before.enough().is_err() {
+            return Err(not_enforced(&what, &raised));
         }
+        Err(refusal(format!(
+            "the holders were not given {what}, because it ends far in the future, and they would never sign \
+             before then. The log has it, perhaps from a faulty host. If it is intended, add --allow-future"
+        )))
     }
 
     /// Corrects the floors of the holders' keys, as `cluster resume` corrects the cluster's.

@@ -189,7 +189,7 @@ pub async fn import(
         let Some(holders) = holders_to_tell(client).await? else {
             return Ok(());
         };
-        // Holders never lower a watermark, so an honest node must have checked the chain and the time.
+        // Holders never lower a watermark, so an honest node must have checked the chain.
         holders
             .confirm(async |node| Ok(is_repetition(&report.data, &merge(node).await?.data)))
             .await?;
@@ -198,7 +198,7 @@ pub async fn import(
         let merged: BTreeSet<PublicKey> = merged.flat_map(|it| it.pubkey.parse()).collect();
         let mut histories = parse_history(&file)?.reduce();
         histories.retain(|it| merged.contains(&it.public_key));
-        holders.raise(&histories).await
+        holders.raise(&histories, allow_future).await
     };
     let check = tell_holders.await;
     Ok(Checked::after(report, check))
@@ -255,11 +255,8 @@ pub async fn raise(
                 census.keys.into_keys().collect()
             }
         };
-        holders
-            .raise(&Vec::from_iter(
-                keys.into_iter().map(|key| as_history(key, marks)),
-            ))
-            .await?;
+        let histories = Vec::from_iter(keys.into_iter().map(|key| as_history(key, marks)));
+        holders.raise(&histories, allow_future).await?;
         match only_logged {
             Some(key) => Err(CallError::Holders {
                 reason: format!(

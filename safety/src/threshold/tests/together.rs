@@ -4,7 +4,7 @@ use super::*;
 use crate::threshold::agreement::Agreement;
 use crate::threshold::census::doubts_listing;
 use crate::threshold::command::{confirmed_marks, has_enough_holders};
-use crate::threshold::protection::{export, is_history_enforced, is_plausible};
+use crate::threshold::protection::{export, is_history_enforced, is_plausible, may_raise};
 use crate::threshold::view::{Dispute, KeyView, Listing, is_undisputed};
 use std::collections::BTreeMap;
 
@@ -67,6 +67,52 @@ fn an_export_has_the_holders_records_and_only_the_root_that_was_signed() {
     assert_eq!(exported([1, 1, 1, 2], signed(1)), Some(1));
     assert_eq!(exported([2, 1, 1, 2], signed(2)), None);
     assert_eq!(exported([1; 4], History::default()), None);
+}
+
+#[test]
+fn a_failed_return_of_a_deleted_key_does_not_shorten_its_export() {
+    let mut reports = dealt(4);
+    for report in reports.iter_mut().flatten() {
+        follow(report, &deletion(NOW_MS + 1), &nothing());
+        let waivers = Waivers {
+            deleted_at_ms: Some(NOW_MS + 1),
+            are_others_stopped: false,
+        };
+        let order = import(NOW_MS + 2, 0..4);
+        report.record.stop(&report.holder, &order, waivers).unwrap();
+        report.watermarks.merge(&end_of(101).as_import(KEY));
+    }
+    let logged = end_of(99).as_import(KEY);
+    assert_eq!(
+        export(&reports, &logged, false),
+        Ok(end_of(101).as_import(KEY))
+    );
+
+    for number in 1..4 {
+        reports[usize::from(number)] = Some(new_report(holder(number)));
+    }
+    assert_eq!(export(&reports, &logged, false), Ok(logged));
+}
+
+#[test]
+fn one_holder_does_not_vouch_for_a_history_in_the_far_future() {
+    let mut reports = dealt(4);
+    let far = end_of(326).as_import(KEY);
+    assert!(may_raise(&reports, &end_of(325).as_import(KEY)));
+    for part in [
+        HistoryImport { block: None, ..far },
+        HistoryImport {
+            attestation: None,
+            ..far
+        },
+    ] {
+        assert!(!may_raise(&reports, &part));
+    }
+
+    edit(&mut reports, 0).holder.now_ms = 200 * EPOCH_MS;
+    assert!(!may_raise(&reports, &far));
+    edit(&mut reports, 1).watermarks.merge(&far);
+    assert!(may_raise(&reports, &far));
 }
 
 #[test]

@@ -3,10 +3,12 @@
 use super::cluster::{Cluster, IMPORT};
 use crate::common::{START, patiently};
 use crate::init::site::{assert_says, history_until};
-use consigner_api::wire::{HolderList, THRESHOLD_MARK, path};
+use consigner_api::wire::{HolderList, Marks, THRESHOLD_MARK, path};
 use consigner_base::time::now_ms;
 use consigner_client::ClusterClient;
+use consigner_client::records::KeySelection;
 use consigner_dev::signing::{Duty, Vote};
+use consigner_keys::development::interop_secret;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order};
 use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_node::certs::{Authority, Key, Subject, Validity};
@@ -22,6 +24,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 const LIST: &str = "cluster/admin/holders.json";
+const FAR_SLOT: u64 = 1 << 40;
 
 /// What each holder keeps for this key.
 async fn records(cluster: &Cluster, key: PublicKey) -> Vec<Record> {
@@ -147,6 +150,42 @@ fn harmful_imports_are_refused(cluster: &Cluster) {
     site.write("ahead.json", &history.to_string());
     let import = format!("{IMPORT} --fresh-shares --slashing-protection ahead.json");
     assert_says(&site.ends(3, &import), &["0 imported", "future"]);
+}
+
+/// Any member can write such a record into the log, and the nodes then have no objection to it.
+pub async fn the_log_does_not_excuse_a_raise_into_the_far_future(cluster: &Cluster) {
+    let (site, admin) = (&cluster.site, cluster.admin());
+    let stranger = interop_secret(77).public_key();
+    let marks = Marks {
+        slot: Some(FAR_SLOT.to_string()),
+        source_epoch: None,
+        target_epoch: None,
+    };
+    let selection = KeySelection::These(vec![stranger]);
+    consigner_client::records::raise(&admin, &marks, &selection, false, true)
+        .await
+        .unwrap();
+
+    let holders = admin.holders().unwrap().unwrap();
+    let slots = async || {
+        let reports = holders.inspect(&[stranger], false).await.reports(0);
+        Vec::from_iter(
+            reports
+                .into_iter()
+                .map(|it| Some(it?.watermarks.block?.max_slot)),
+        )
+    };
+    let raise =
+        format!("history watermark raise --dir cluster --pubkey {stranger} --slot {FAR_SLOT}");
+    assert_says(&site.ends(2, &raise), &["--yes"]);
+    assert_says(
+        &site.ends(3, &format!("{raise} --yes")),
+        &["add --allow-future"],
+    );
+    assert_eq!(slots().await, [None; 4]);
+
+    site.ends(0, &format!("{raise} --yes --allow-future"));
+    assert_eq!(slots().await, [Some(FAR_SLOT); 4]);
 }
 
 pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
