@@ -98,8 +98,8 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         Outcome::Lowered(limit) => {
             if !args.access.print_if_json(&limit) {
                 output::line(&format!(
-                    "the cluster signs from epoch {} on at the latest. It has no new floor, so keys may \
-                     sign before that",
+                    "the cluster signs from epoch {} on at the latest. The holders have no floor that lasts \
+                     as long, so keys may sign before that",
                     limit.epoch
                 ));
             }

@@ -138,6 +138,12 @@ impl Bounds {
         (0..reports.len()).filter(exceeds).collect()
     }
 
+    /// Whether the `logged` floor outlasts the lower bound, and not only because an epoch has begun during
+    /// the command. Any member can choose that floor, and can get signatures under it.
+    pub fn fall_short_of(self, logged: Floor) -> bool {
+        self.at_least.is_some() && logged.target > self.first_epoch()
+    }
+
     /// The first epoch that the lower bound lets the holders sign for.
     pub fn first_epoch(self) -> Epoch {
         self.at_least.map_or(0, |it| it.target.saturating_add(1))

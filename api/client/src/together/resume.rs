@@ -114,7 +114,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         });
     }
 
-    let check = tell_holders(client, &holders, order, bounds).await;
+    let check = tell_holders(client, &holders, order, bounds, &outcome).await;
     let doubt = check.err().map(|error| {
         format!(
             "a holder keeps its floors until the command is repeated: {}",
@@ -123,6 +123,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
     });
     let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
     let logged = logged_floor(client).await;
+    doubt = doubt.or_else(|| shorter_wait(bounds, logged));
     if doubt.is_none() && order.at.is_none() {
         doubt = longer_wait(client, logged).await;
     }
@@ -136,7 +137,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
     })
 }
 
-/// One node's account of the floor, as far as the holders and the log bear it out.
+/// One node's account of the floor, as far as the holders bear it out.
 fn confirmed(
     outcome: Outcome,
     source: Option<Epoch>,
@@ -146,15 +147,14 @@ fn confirmed(
     let Outcome::Resumed(mut resumed) = outcome else {
         return outcome;
     };
-    // If both end together, the holders' counts: the log keeps the source of an earlier resume.
-    let floors = logged.into_iter().chain(bounds.at_least);
-    let Some(floor) = floors.max_by_key(|it| it.target) else {
+    let latest = resumed
+        .epoch
+        .max(logged.map_or(0, |it| it.target.saturating_add(1)));
+    let epoch = bounds.first_epoch();
+    let Some(floor) = bounds.at_least.filter(|_| latest <= epoch) else {
+        resumed.epoch = latest;
         return Outcome::Lowered(resumed);
     };
-    let epoch = floor.target.saturating_add(1);
-    if resumed.epoch > epoch {
-        return Outcome::Lowered(resumed);
-    }
 
     resumed.wait = resumed.wait.filter(|_| resumed.epoch == epoch);
     resumed.epoch = epoch;
@@ -177,6 +177,17 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
              host may have. `consigner history watermark raise` holds keys back in a cluster that runs"
         )
     })
+}
+
+/// Says so if only the log waits for a later epoch.
+fn shorter_wait(bounds: Bounds, logged: Option<Floor>) -> Option<String> {
+    let logged = logged.filter(|it| bounds.fall_short_of(*it))?;
+    Some(format!(
+        "the holders sign from epoch {} on, and only the log's floor lasts through epoch {}. If no operator has \
+         chosen that, one host may have. --at-epoch sets the epoch for all",
+        bounds.first_epoch(),
+        logged.target
+    ))
 }
 
 /// Says so if the holders wait beyond the log's floor. A member, or a command of 0.4.0, can shorten
@@ -260,12 +271,16 @@ async fn tell_holders(
     holders: &Holders<'_>,
     order: &Order,
     bounds: Bounds,
+    outcome: &Outcome,
 ) -> Result<(), CallError> {
     let request = &order.for_log(true);
+    let is_unchanged = |it: &Outcome| matches!(it, Outcome::OnlyHolders(_));
+    let agrees = async |node: &ClusterClient| {
+        let again = resume_at(node, request).await?;
+        Ok(is_unchanged(&again) || !is_unchanged(outcome))
+    };
     // An honest node checks the justified epoch before any holder lowers a floor to it.
-    holders
-        .confirm(async |node| resume_at(node, request).await.map(|_| true))
-        .await?;
+    holders.confirm(agrees).await?;
     if is_awaited(client).await?.certain()? {
         return Err(CallError::Holders {
             reason: format!(
@@ -317,9 +332,10 @@ mod tests {
             }
         };
         assert_eq!(printed(Some(101), None), Some((0, 102)));
-        assert_eq!(printed(Some(100), Some(101)), Some((0, 102)));
+        assert_eq!(printed(Some(101), Some(101)), Some((0, 102)));
         assert_eq!(printed(Some(120), None), Some((0, 121)));
         assert_eq!(printed(Some(100), Some(100)), None);
+        assert_eq!(printed(Some(101), Some(199)), None);
         assert_eq!(printed(None, None), None);
     }
 }

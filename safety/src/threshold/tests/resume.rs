@@ -230,3 +230,10 @@ fn a_refused_source_of_the_log_is_doubted_until_votes_pass_the_floor() {
         [false; 3]
     );
 }
+
+#[test]
+fn a_floor_that_only_the_log_has_is_noticed() {
+    assert!(!at_least(101).fall_short_of(end_of(102)));
+    assert!(at_least(101).fall_short_of(end_of(103)));
+    assert!(!Bounds::default().fall_short_of(end_of(103)));
+}
