@@ -18,6 +18,7 @@ use consigner_api::wire::{HOLDER_LIST_FILE, THRESHOLD_MARK, path};
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
 use consigner_net::{ClientError, ClientTls, HttpsClient, PeerCertificate, Response, TlsError};
+use consigner_rules::primitives::HolderId;
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -65,6 +66,8 @@ pub struct ClusterClient {
     last_endpoint: Arc<Mutex<String>>,
     /// The file with the list of holders, if the certificate is marked for threshold keys.
     holder_list: Option<PathBuf>,
+    /// The holders as the first import has found them.
+    holder_ids: Arc<OnceLock<Vec<HolderId>>>,
     are_old_holders_stopped: bool,
 }
 
@@ -173,6 +176,7 @@ impl ClusterClient {
             contact: Arc::default(),
             last_endpoint: Arc::default(),
             holder_list: is_marked.then(|| tls.cert.with_file_name(HOLDER_LIST_FILE)),
+            holder_ids: Arc::default(),
             are_old_holders_stopped: false,
         })
     }

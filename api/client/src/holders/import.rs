@@ -1,7 +1,7 @@
 //! Imports threshold keys: asks what the holders would answer, stops them, gives them new shares,
 //! and records the keys in the log. This is the only place where shares are made.
 
-use super::{Answers, Holders, key_error, parse_history};
+use super::{Answers, Holders, key_error, parse_history, refusal};
 use crate::keys::{self, ImportTerms};
 use crate::{CallError, RETRY_TIMEOUT, retry};
 use consigner_api::wire::KeyStatus;
@@ -131,7 +131,7 @@ impl Holders<'_> {
             .await;
         let holders = answers.all().map_err(|error| CallError::Holders {
             reason: format!("these keys may not sign until the command is repeated: {error}"),
-            is_transient: error.is_transient() && !are_sets_piling_up(&answers),
+            is_transient: error.is_transient(),
         })?;
         let dealt = self
             .deal(&stop, &holders, &stopped, terms.justified_epoch)
@@ -171,6 +171,8 @@ impl Holders<'_> {
         let mut listed = Vec::new();
         for (key, status) in keys.iter().zip(&mut statuses) {
             if is_listed(status) {
+                // Whatever the node calls it, the key has new shares.
+                "imported".clone_into(&mut status.status);
                 listed.push(*key);
             } else {
                 let reason = status.message.take().unwrap_or_default();
@@ -280,6 +282,7 @@ impl Holders<'_> {
             at_ms,
             ..answers.new_import_stop()?
         };
+        self.check_same_ids(&answers)?;
 
         let mut ready = BTreeMap::new();
         let mut pause = None;
@@ -305,6 +308,19 @@ impl Holders<'_> {
             ready,
             failures,
         })
+    }
+
+    /// A holder that took a new id for each attempt would fill the others' records with sets.
+    fn check_same_ids(&self, answers: &Answers) -> Result<(), CallError> {
+        let ids = Vec::from_iter(answers.received().map(|it| it.holder.id));
+        let first = self.cluster.holder_ids.get_or_init(|| ids.clone());
+        match self.names().zip(&ids).find(|(_, id)| !first.contains(id)) {
+            Some((name, _)) => Err(refusal(format!(
+                "holder {name} has changed its id during this command. Repeat the command if that host was \
+                 replaced meanwhile, and otherwise replace it"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Runs the holders' own rules on their reports, so that no key is stopped in vain.
@@ -451,12 +467,6 @@ impl Holders<'_> {
         }
         Ok(failures)
     }
-}
-
-/// A holder that answers each attempt under a new id would fill the others' records with sets.
-fn are_sets_piling_up(answers: &Answers) -> bool {
-    let mut reports = answers.received().flat_map(|it| &it.keys).flatten();
-    reports.any(|it| it.record.sets.len() > 2)
 }
 
 /// The rest of this epoch, if an import's floor would already cover the next one. Waiting that long

@@ -108,6 +108,7 @@ impl Judge<'_> {
             );
         }
         let is_true = match self.status(role) {
+            "duplicate" if after.dealing(role) != self.before.dealing(role) => false,
             "imported" | "duplicate" | "moved" => self.is_complete(role) && !is_there,
             "skipped" => !after.can_sign(role),
             "error" | "left" => false,
