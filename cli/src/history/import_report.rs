@@ -2,6 +2,7 @@
 
 use crate::exit::Exit;
 use crate::output::{self, cell};
+use crate::records::escaped;
 use consigner_api::wire::{Data, ImportedHistory};
 
 pub(super) fn print_import_report(report: &Data<ImportedHistory>) {
@@ -12,7 +13,7 @@ pub(super) fn print_import_report(report: &Data<ImportedHistory>) {
             cell(validator.slot.as_ref()),
             cell(validator.source_epoch.as_ref()),
             cell(validator.target_epoch.as_ref()),
-            validator.message.clone(),
+            escaped(&validator.message),
         ]
     };
     output::print_table(

@@ -1,6 +1,7 @@
 //! Prints watermarks and floors.
 
 use crate::output;
+use crate::records::escaped;
 use consigner_api::wire::{
     HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
 };
@@ -101,7 +102,7 @@ pub(super) fn print_raised(result: &Raised) {
                 format!("{before}->{after}")
             });
         }
-        row.push(validator.message.clone());
+        row.push(escaped(&validator.message));
         row
     };
 

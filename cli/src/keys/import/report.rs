@@ -3,6 +3,7 @@
 use crate::enclave::Encryption;
 use crate::exit::Exit;
 use crate::output;
+use crate::records::print_escaped;
 use consigner_rules::PublicKey;
 use serde::Serialize;
 
@@ -103,7 +104,7 @@ impl KeyOutcome {
             .as_deref()
             .map(|reason| format!(": {reason}"))
             .unwrap_or_default();
-        output::line(&format!(
+        print_escaped(&format!(
             "{:<9}  {key}  {}{reason}",
             self.status, self.origin
         ));

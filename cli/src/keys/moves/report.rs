@@ -5,6 +5,7 @@ use crate::enclave::Encryption;
 use crate::exit::Exit;
 use crate::keys::import::BATCH;
 use crate::output;
+use crate::records::print_escaped;
 use consigner_rules::PublicKey;
 use serde::Serialize;
 use std::time::Duration;
@@ -91,7 +92,7 @@ impl MoveOutcome {
             .as_deref()
             .map(|reason| format!("  {reason}"))
             .unwrap_or_default();
-        output::line(&format!("{:<9}  {key}{gap}{reason}", self.status));
+        print_escaped(&format!("{:<9}  {key}{gap}{reason}", self.status));
     }
 }
 
