@@ -18,9 +18,33 @@ pub fn json(value: &impl serde::Serialize) {
     }
 }
 
-/// Prints a table.
+/// Prints a table, whose cells may hold text from a node or a file.
 pub fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
+    let rows = rows
+        .into_iter()
+        .map(|row| row.iter().map(|it| escaped(it)).collect());
     line(&table(head, &Vec::from_iter(rows)));
+}
+
+/// Escapes the characters that could control a terminal or mislead a reader.
+pub fn escaped(text: &str) -> String {
+    text.chars()
+        .map(|c| {
+            if is_invisible(c) {
+                c.escape_unicode().to_string()
+            } else {
+                c.to_string()
+            }
+        })
+        .collect()
+}
+
+/// Control characters, direction marks (UAX #9), line separators and zero-width characters. All are
+/// below U+10000.
+pub fn is_invisible(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
+        || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// A table cell: the value, or a dash.

@@ -1,7 +1,7 @@
 //! Helpers of `consigner audit` and `consigner archive`: time flags, progress, and printing
 //! untrusted text.
 
-use crate::output;
+use crate::output::{self, escaped, is_invisible};
 use crate::progress::Progress;
 use consigner_base::time;
 use serde::Serialize;
@@ -27,19 +27,6 @@ pub(crate) fn print_json(text: serde_json::Result<String>) {
     }
 }
 
-/// Escapes the characters that could control a terminal or mislead a reader.
-pub(crate) fn escaped(text: &str) -> String {
-    text.chars()
-        .map(|c| {
-            if is_invisible(c) {
-                c.escape_unicode().to_string()
-            } else {
-                c.to_string()
-            }
-        })
-        .collect()
-}
-
 /// Like [`escaped`], but for JSON text. It uses `\uXXXX` escapes, so the decoded value is
 /// unchanged.
 pub(crate) fn escaped_json(text: &str) -> String {
@@ -53,14 +40,6 @@ pub(crate) fn escaped_json(text: &str) -> String {
             }
         })
         .collect()
-}
-
-/// Control characters, direction marks (UAX #9), line separators and zero-width characters. All are
-/// below U+10000.
-fn is_invisible(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
-        || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// A callback that shows the progress of a verification. Counts are divided by `size` and labelled

@@ -1,6 +1,6 @@
 //! A row as `archive show` prints it.
 
-use crate::records::escaped;
+use crate::output::escaped;
 use consigner_postgres::archive::project::{Marks, Projection, unescape};
 use consigner_rules::AgreedDuty;
 use consigner_rules::archive::ArchiveRow;

@@ -2,7 +2,8 @@
 
 use super::source::SourceArgs;
 use crate::exit::{CommandResult, failed, usage};
-use crate::records::{escaped, escaped_json, keep_newest, parse_time_or_age};
+use crate::output::escaped;
+use crate::records::{escaped_json, keep_newest, parse_time_or_age};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_storage::audit::{AuditError, read_lines};

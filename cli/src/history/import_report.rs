@@ -2,7 +2,6 @@
 
 use crate::exit::Exit;
 use crate::output::{self, cell};
-use crate::records::escaped;
 use consigner_api::wire::{Data, ImportedHistory};
 
 pub(super) fn print_import_report(report: &Data<ImportedHistory>) {
@@ -13,7 +12,7 @@ pub(super) fn print_import_report(report: &Data<ImportedHistory>) {
             cell(validator.slot.as_ref()),
             cell(validator.source_epoch.as_ref()),
             cell(validator.target_epoch.as_ref()),
-            escaped(&validator.message),
+            validator.message.clone(),
         ]
     };
     output::print_table(

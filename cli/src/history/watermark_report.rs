@@ -1,7 +1,6 @@
 //! Prints watermarks and floors.
 
 use crate::output;
-use crate::records::escaped;
 use consigner_api::wire::{
     HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
 };
@@ -102,7 +101,7 @@ pub(super) fn print_raised(result: &Raised) {
                 format!("{before}->{after}")
             });
         }
-        row.push(escaped(&validator.message));
+        row.push(validator.message.clone());
         row
     };
 

@@ -5,7 +5,6 @@ use super::old_holders::OldHoldersArgs;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
-use crate::records::escaped;
 use clap::Args;
 use consigner_api::wire::{Deletion, KeyStatus};
 use consigner_base::durable;
@@ -108,7 +107,7 @@ fn print_deletion(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Delet
         vec![
             key.to_string(),
             result.status.clone(),
-            escaped(result.message.as_deref().unwrap_or_default()),
+            result.message.clone().unwrap_or_default(),
         ]
     });
     output::print_table(&["VALIDATOR", "STATUS", "MESSAGE"], rows);
