@@ -3,7 +3,8 @@
 pub use consigner_raft::MembershipChange;
 
 use super::history::Number;
-use consigner_raft::restore::{Ahead, Wait};
+use consigner_raft::restore::Ahead;
+pub use consigner_raft::restore::Wait;
 use consigner_raft::{NodeStatus, Role, Unavailable};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -283,7 +284,7 @@ pub struct Resume {
 }
 
 /// The response to [`Resume`].
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Resumed {
     /// The first epoch for which the cluster signs.
     pub epoch: u64,
@@ -299,7 +300,7 @@ pub struct Resumed {
 }
 
 /// The low watermarks that [`Resume`] gives every validator.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ResumeFloor {
     /// Block slot.
     pub slot: u64,

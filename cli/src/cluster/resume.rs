@@ -4,18 +4,21 @@ use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Beacons, FormerSigner, JustifiedArgs};
 use crate::confirm::confirm_at_terminal;
 use crate::exit::{CommandResult, Exit, failed};
+use crate::records::print_escaped;
 use crate::{doubts, output};
 use clap::Args;
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::{ClusterStatus, Number, Resumed};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_client::ClusterClient;
-use consigner_client::together::resume::{NOT_STALLED, Order, Outcome, is_awaited, resume};
+use consigner_client::together::resume::{Order, Outcome, is_awaited, resume};
 use consigner_client::together::{self, Checked, View};
 use consigner_raft::restore::ResumeAt;
 use consigner_rules::threshold::view::KeyView;
 use consigner_rules::timeline::operator::Justified;
 use serde_json::json;
+
+const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
 
 /// How many keys that sign elsewhere are named.
 const NAMED_MAX: usize = 20;
@@ -105,9 +108,9 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
             }
             return Ok(exit);
         }
-        Outcome::OnlyHolders(reason) => {
+        Outcome::NotStalled => {
             if !args.access.print_if_json(&json!({"raised": 0})) {
-                output::line(&format!("the cluster's floors are unchanged: {reason}"));
+                output::line(&format!("the log's floors are unchanged: {NOT_STALLED}"));
             }
             return Ok(exit);
         }
@@ -139,7 +142,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         output::line(&format!("epoch {epoch} is {wait}"));
     }
     for validator in ahead {
-        output::line(&format!("warning: {source}{validator}"));
+        print_escaped(&format!("warning: {source}{validator}"));
     }
 
     Ok(exit)

@@ -1,6 +1,8 @@
 //! What the operator is told about the floor of a restored cluster, and about records in the
 //! future.
 
+use consigner_base::time::format_ms;
+use consigner_rules::clock::SlotClock;
 use consigner_rules::{Epoch, PublicKey};
 use consigner_safety::timeline::operator::{AHEAD_MAX, RESUME_MARGIN};
 use serde::{Deserialize, Serialize};
@@ -71,6 +73,21 @@ pub struct Wait {
     pub seconds: u64,
     /// When the awaited epoch begins.
     pub until: String,
+}
+
+impl Wait {
+    /// `None` if the epoch has begun.
+    #[must_use]
+    pub fn for_epoch(epoch: Epoch, clock: SlotClock, now_ms: u64) -> Option<Self> {
+        let begins_ms = clock.epoch_start_ms(epoch);
+        let current_epoch = clock.epoch_at(now_ms);
+        (epoch > current_epoch).then(|| Self {
+            current_epoch,
+            epochs: epoch - current_epoch,
+            seconds: begins_ms.saturating_sub(now_ms) / 1000,
+            until: format_ms(begins_ms),
+        })
+    }
 }
 
 impl std::fmt::Display for Wait {

@@ -144,6 +144,13 @@ impl Bounds {
         self.at_least.is_some() && logged.target > self.first_epoch()
     }
 
+    /// No floor lasts longer than this one after a resume with these bounds, in the log or at the holders.
+    pub fn latest_floor(self, reports: &[Option<Report>], logged: Option<Floor>) -> Option<Floor> {
+        let limit = self.at_most.or_else(|| floor_before(reports, 0));
+        let floors = [logged, limit, self.at_least].into_iter().flatten();
+        floors.max_by_key(|it| it.target)
+    }
+
     /// The first epoch that the lower bound lets the holders sign for.
     pub fn first_epoch(self) -> Epoch {
         self.at_least.map_or(0, |it| it.target.saturating_add(1))
@@ -209,7 +216,8 @@ fn floor_before(reports: &[Option<Report>], epoch: Epoch) -> Option<Floor> {
         .filter(|_| epoch.saturating_sub(earliest) <= AHEAD_MAX)
 }
 
-fn confirmed_time(reports: &[Option<Report>]) -> Option<(SlotClock, u64)> {
+/// The chain's clock and the time, by the word of two holders.
+pub fn confirmed_time(reports: &[Option<Report>]) -> Option<(SlotClock, u64)> {
     let holders = reports.iter().flatten().map(|it| it.holder);
     let clock = confirmed(&Vec::from_iter(holders.clone().filter_map(|it| it.clock)))?;
     Some((clock, reached(WITNESSES, holders.map(|it| it.now_ms))?))

@@ -3,15 +3,14 @@
 use super::{Checked, fact, holders_to_tell};
 use crate::holders::{Census, Holders};
 use crate::{CallError, ClusterClient};
-use consigner_api::wire::{ClusterStatus, Number, Resume, ResumeFloor, Resumed, path};
+use consigner_api::wire::{ClusterStatus, Number, Resume, ResumeFloor, Resumed, Wait, path};
 use consigner_base::error::one_line;
 use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
-use consigner_rules::threshold::resume::{Bounds, awaited_epoch, would_stop_votes};
+use consigner_rules::threshold::command::Report;
+use consigner_rules::threshold::resume::{Bounds, awaited_epoch, confirmed_time, would_stop_votes};
 use consigner_rules::timeline::operator::Justified;
 use http::StatusCode;
-
-pub const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
 
 const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because it would refuse the votes of a \
      stalled chain. Repeat the command with --beacon-url or --justified-epoch instead of --at-epoch";
@@ -47,8 +46,8 @@ pub enum Outcome {
     Resumed(Resumed),
     /// No floor lasts longer than this one, but the hosts do not confirm that all keys have it.
     Lowered(Resumed),
-    /// The log had no floor to correct, for this reason. The holders have floors of their own.
-    OnlyHolders(String),
+    /// The order has asked nothing of the log. The holders have caught up with it.
+    NotStalled,
 }
 
 /// Whether the cluster signs nothing until it is resumed.
@@ -85,11 +84,10 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         doubts,
     } = bounds_for_holders(client, &holders, order, is_paused, is_guess).await;
     if request.at.is_none() && request.justified_epoch.is_none() {
-        let outcome = Outcome::OnlyHolders(NOT_STALLED.to_owned());
-        let mut checked = Checked::after(outcome, holders.enforce_floor(bounds).await);
-        checked
-            .doubts
-            .extend(longer_wait(client, logged_floor(client).await).await);
+        let mut checked = Checked::after(Outcome::NotStalled, holders.enforce_floor(bounds).await);
+        let logged = logged_floor(client).await;
+        checked.doubts.extend(shorter_wait(bounds, logged));
+        checked.doubts.extend(longer_wait(client, logged).await);
         return Ok(checked);
     }
 
@@ -103,8 +101,8 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         let _judged_below = holders.bound_floor(raised).await;
     }
 
-    let outcome = resume_at(client, request).await?;
-    if let Outcome::OnlyHolders(reason) = &outcome
+    let answer = resume_at(client, request).await?;
+    if let Err(reason) = &answer
         && is_awaited(client).await?.value
     {
         return Err(CallError::Status {
@@ -114,7 +112,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         });
     }
 
-    let check = tell_holders(client, &holders, order, bounds, &outcome).await;
+    let check = tell_holders(client, &holders, order, bounds).await;
     let doubt = check.err().map(|error| {
         format!(
             "a holder keeps its floors until the command is repeated: {}",
@@ -131,39 +129,40 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
         // A repeated command finds the holders' source raised already.
         doubt = refused_source(&holders.census([]).await, bounds, logged);
     }
+    let reports = holders.resume_floors().await;
     Ok(Checked {
-        value: confirmed(outcome, source, bounds, logged),
+        value: confirmed(answer.unwrap_or_default(), source, bounds, logged, &reports),
         doubts: doubts.into_iter().chain(doubt).collect(),
     })
 }
 
-/// One node's account of the floor, as far as the holders bear it out.
+/// Replaces the floor in one node's account. That node chooses only which of two true things is said.
 fn confirmed(
-    outcome: Outcome,
+    mut resumed: Resumed,
     source: Option<Epoch>,
     bounds: Bounds,
     logged: Option<Floor>,
+    reports: &[Option<Report>],
 ) -> Outcome {
-    let Outcome::Resumed(mut resumed) = outcome else {
-        return outcome;
+    let is_last = |floor: &Floor| {
+        resumed.epoch <= bounds.first_epoch() && logged.is_none_or(|it| it.target <= floor.target)
     };
-    let latest = resumed
-        .epoch
-        .max(logged.map_or(0, |it| it.target.saturating_add(1)));
-    let epoch = bounds.first_epoch();
-    let Some(floor) = bounds.at_least.filter(|_| latest <= epoch) else {
-        resumed.epoch = latest;
-        return Outcome::Lowered(resumed);
-    };
+    let kept = bounds.at_least.filter(is_last);
+    let floor = kept.or_else(|| bounds.latest_floor(reports, logged));
 
-    resumed.wait = resumed.wait.filter(|_| resumed.epoch == epoch);
-    resumed.epoch = epoch;
+    resumed.epoch = floor.map_or(0, |it| it.target.saturating_add(1));
+    resumed.wait = confirmed_time(reports)
+        .and_then(|(clock, now_ms)| Wait::for_epoch(resumed.epoch, clock, now_ms));
+    let floor = floor.unwrap_or_default();
     resumed.floor = ResumeFloor {
         slot: floor.slot,
         source_epoch: source.unwrap_or(floor.source),
         target_epoch: floor.target,
     };
-    Outcome::Resumed(resumed)
+    match kept {
+        Some(_) => Outcome::Resumed(resumed),
+        None => Outcome::Lowered(resumed),
+    }
 }
 
 /// An epoch can only lower the floors of a cluster that runs.
@@ -221,14 +220,18 @@ async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
     fact(client, read).await.ok()?.value
 }
 
-async fn resume_at(node: &ClusterClient, request: &Resume) -> Result<Outcome, CallError> {
+/// The inner error is the node's reason why the log has no floor to correct.
+async fn resume_at(
+    node: &ClusterClient,
+    request: &Resume,
+) -> Result<Result<Resumed, String>, CallError> {
     match node.post(path::RESUME, request).await {
         Err(CallError::Status {
             status: StatusCode::CONFLICT,
             message,
             ..
-        }) => Ok(Outcome::OnlyHolders(message)),
-        result => result.map(Outcome::Resumed),
+        }) => Ok(Err(message)),
+        result => result.map(Ok),
     }
 }
 
@@ -271,16 +274,12 @@ async fn tell_holders(
     holders: &Holders<'_>,
     order: &Order,
     bounds: Bounds,
-    outcome: &Outcome,
 ) -> Result<(), CallError> {
     let request = &order.for_log(true);
-    let is_unchanged = |it: &Outcome| matches!(it, Outcome::OnlyHolders(_));
-    let agrees = async |node: &ClusterClient| {
-        let again = resume_at(node, request).await?;
-        Ok(is_unchanged(&again) || !is_unchanged(outcome))
-    };
     // An honest node checks the justified epoch before any holder lowers a floor to it.
-    holders.confirm(agrees).await?;
+    holders
+        .confirm(async |node| resume_at(node, request).await.map(|_| true))
+        .await?;
     if is_awaited(client).await?.certain()? {
         return Err(CallError::Holders {
             reason: format!(
@@ -311,31 +310,26 @@ mod tests {
             target,
         };
         let printed = |at_holders: Option<u64>, logged: Option<u64>| {
-            let claim = Outcome::Resumed(Resumed {
+            let mut claim = Resumed {
                 epoch: 102,
-                floor: ResumeFloor {
-                    slot: 0,
-                    source_epoch: 100,
-                    target_epoch: 101,
-                },
-                raised: 1,
-                wait: None,
-                ahead: Vec::new(),
-            });
+                ..Resumed::default()
+            };
+            claim.floor.source_epoch = 100;
             let bounds = Bounds {
                 at_least: at_holders.map(floor),
                 at_most: None,
             };
-            match confirmed(claim, None, bounds, logged.map(floor)) {
-                Outcome::Resumed(it) => Some((it.floor.source_epoch, it.epoch)),
-                Outcome::Lowered(_) | Outcome::OnlyHolders(_) => None,
+            match confirmed(claim, None, bounds, logged.map(floor), &[]) {
+                Outcome::Resumed(it) => (true, it.floor.source_epoch, it.epoch),
+                Outcome::Lowered(it) => (false, it.floor.source_epoch, it.epoch),
+                Outcome::NotStalled => unreachable!(),
             }
         };
-        assert_eq!(printed(Some(101), None), Some((0, 102)));
-        assert_eq!(printed(Some(101), Some(101)), Some((0, 102)));
-        assert_eq!(printed(Some(120), None), Some((0, 121)));
-        assert_eq!(printed(Some(100), Some(100)), None);
-        assert_eq!(printed(Some(101), Some(199)), None);
-        assert_eq!(printed(None, None), None);
+        assert_eq!(printed(Some(101), None), (true, 0, 102));
+        assert_eq!(printed(Some(101), Some(101)), (true, 0, 102));
+        assert_eq!(printed(Some(120), None), (true, 0, 121));
+        assert_eq!(printed(Some(100), Some(100)), (false, 0, 101));
+        assert_eq!(printed(Some(101), Some(199)), (false, 0, 200));
+        assert_eq!(printed(None, None), (false, 0, 0));
     }
 }

@@ -237,3 +237,17 @@ fn a_floor_that_only_the_log_has_is_noticed() {
     assert!(at_least(101).fall_short_of(end_of(103)));
     assert!(!Bounds::default().fall_short_of(end_of(103)));
 }
+
+#[test]
+fn the_latest_floor_is_the_holders_the_logs_or_the_earliest_new_one() {
+    let latest = |kept, logged| {
+        at_least(kept)
+            .latest_floor(&dealt(4), Some(end_of(logged)))
+            .unwrap()
+            .target
+    };
+    assert_eq!(
+        [latest(90, 95), latest(110, 95), latest(110, 120)],
+        [101, 110, 120]
+    );
+}
