@@ -8,7 +8,7 @@ use super::watermark_report::{
 use crate::access::AccessArgs;
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, usage};
-use crate::records::escaped;
+use crate::output::escaped;
 use crate::{doubts, output};
 use clap::{Args, Subcommand};
 use consigner_api::wire::{HighMark, Marks, Raised};
@@ -197,9 +197,12 @@ fn confirm_raise(
         doubts,
     } = plan;
     // The holders may lack what the log has already.
-    let rises = |status: &str| status == "raised" || (has_holders && status == "unchanged");
-    let affected = plan.data.iter().filter(|it| rises(&it.status)).count();
-    if affected == 0 && doubts.is_empty() {
+    let rising = plan
+        .data
+        .iter()
+        .filter(|it| has_holders || it.status == "raised");
+    let affected = rising.count();
+    if affected == 0 && !has_holders && doubts.is_empty() {
         return Ok(());
     }
 

@@ -76,15 +76,32 @@ pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     reports.iter().flatten().filter(vouches).count() >= WITNESSES
 }
 
+/// Whether two holders have had a share of the key, even if it was deleted since.
+pub fn was_dealt(reports: &[Option<Report>]) -> bool {
+    reports.iter().flatten().filter(|it| had_share(it)).count() >= WITNESSES
+}
+
+/// The same, if the silent holders are among them.
+pub fn may_have_been_dealt(reports: &[Option<Report>]) -> bool {
+    reports
+        .iter()
+        .filter(|it| it.as_ref().is_none_or(had_share))
+        .count()
+        >= WITNESSES
+}
+
+/// Only a share brings a floor. That stays when an import undoes a deletion, and then fails.
+const fn had_share(report: &Report) -> bool {
+    report.record.accepted_as.is_some() || report.record.floor.is_some()
+}
+
 /// The history of a key that goes on signing: the log's, raised to what a deletion would export.
 pub fn export(
     reports: &[Option<Report>],
     logged: &HistoryImport,
     are_others_stopped: bool,
 ) -> Result<HistoryImport, Obstacle> {
-    // Only a share brings a floor. That stays when an import undoes a deletion, and then fails.
-    let had_share = |it: &&Report| it.record.accepted_as.is_some() || it.record.floor.is_some();
-    if reports.iter().flatten().filter(had_share).count() < WITNESSES {
+    if !may_have_been_dealt(reports) {
         return Ok(logged.clone());
     }
 

@@ -58,6 +58,11 @@ impl KeyView {
         self.listing != Listing::Absent || self.standing() == Standing::Stray
     }
 
+    /// Whether it signs without a further import or repair, at most after a resume.
+    pub fn is_started(&self) -> bool {
+        self.is_whole() || self.spare_holders(0).is_some()
+    }
+
     /// Whether the holders confirm it, whatever the log says.
     pub fn is_with_holders(&self) -> bool {
         Standing::of(&self.reports, true) == Standing::Held

@@ -57,7 +57,8 @@ impl Holders<'_> {
         }
         Err(refusal(format!(
             "the holders were not given {what}, because it ends far in the future, and they would never sign \
-             before then. The log has it, perhaps from a faulty host. If it is intended, add --allow-future"
+             before then. The log has it, perhaps from a faulty host. If it is intended, use \
+             `consigner history import` or `history watermark raise` with --allow-future"
         )))
     }
 

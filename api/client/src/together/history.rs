@@ -11,7 +11,7 @@ use consigner_api::wire::{
 };
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
-use consigner_rules::threshold::command::{confirmed_marks, has_witnesses};
+use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::threshold::protection;
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use serde_json::json;
@@ -240,27 +240,32 @@ pub async fn raise(
             return Ok(());
         }
 
-        let mut only_logged = None;
+        let mut unconfirmed = None;
         let keys: BTreeSet<PublicKey> = match selection {
             KeySelection::These(keys) => keys.iter().copied().collect(),
             KeySelection::All => {
                 let mut census = holders.census([]).await;
                 census.holders.enough()?;
-                census.keys.retain(|_, reports| has_witnesses(reports));
                 let logged = holders.logged_keys().await?.entries.into_values();
-                only_logged = logged
-                    .filter(|it| it.shared)
-                    .map(|it| it.pubkey)
-                    .find(|key| !census.keys.contains_key(key));
+                let mut known =
+                    BTreeSet::from_iter(logged.filter(|it| it.shared).map(|it| it.pubkey));
+                census
+                    .keys
+                    .retain(|_, reports| protection::may_have_been_dealt(reports));
+                known.extend(census.keys.keys());
+                census
+                    .keys
+                    .retain(|_, reports| protection::was_dealt(reports));
+                unconfirmed = known.into_iter().find(|key| !census.keys.contains_key(key));
                 census.keys.into_keys().collect()
             }
         };
         let histories = Vec::from_iter(keys.into_iter().map(|key| as_history(key, marks)));
         holders.raise(&histories, allow_future).await?;
-        match only_logged {
+        match unconfirmed {
             Some(key) => Err(CallError::Holders {
                 reason: format!(
-                    "the holders do not know {key}, so --all has raised only the log's record: name such keys with --pubkey"
+                    "too few holders know {key}, so --all has raised only the log's record: name such keys with --pubkey"
                 ),
                 is_transient: false,
             }),
@@ -278,7 +283,8 @@ fn is_same_raise(first: &Raised, again: &Raised, wanted: &Marks) -> bool {
         && first.data.len() == again.data.len()
         && rows.all(|(first, again)| {
             first.pubkey == again.pubkey
-                && (first.status == again.status || again.status == "unchanged")
+                && (first.status == again.status
+                    || (first.status == "raised" && again.status == "unchanged"))
                 && reaches(&again.after, &first.after)
                 && (reaches(&first.after, wanted) || first.status == "error")
         })

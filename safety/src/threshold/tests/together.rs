@@ -4,7 +4,9 @@ use super::*;
 use crate::threshold::agreement::Agreement;
 use crate::threshold::census::doubts_listing;
 use crate::threshold::command::{confirmed_marks, has_enough_holders};
-use crate::threshold::protection::{export, is_history_enforced, is_plausible, may_raise};
+use crate::threshold::protection::{
+    export, is_history_enforced, is_plausible, may_raise, was_dealt,
+};
 use crate::threshold::view::{Dispute, KeyView, Listing, is_undisputed};
 use std::collections::BTreeMap;
 
@@ -82,6 +84,7 @@ fn a_failed_return_of_a_deleted_key_does_not_shorten_its_export() {
         report.record.stop(&report.holder, &order, waivers).unwrap();
         report.watermarks.merge(&end_of(101).as_import(KEY));
     }
+    assert!(was_dealt(&reports));
     let logged = end_of(99).as_import(KEY);
     assert_eq!(
         export(&reports, &logged, false),
@@ -91,7 +94,12 @@ fn a_failed_return_of_a_deleted_key_does_not_shorten_its_export() {
     for number in 1..4 {
         reports[usize::from(number)] = Some(new_report(holder(number)));
     }
-    assert_eq!(export(&reports, &logged, false), Ok(logged));
+    assert!(!was_dealt(&reports));
+    assert_eq!(export(&reports, &logged, false), Ok(logged.clone()));
+
+    // The silent holder may be the second witness, and one of the others may lie.
+    reports[3] = None;
+    assert!(!was_dealt(&reports) && export(&reports, &logged, false).is_err());
 }
 
 #[test]
@@ -113,6 +121,16 @@ fn one_holder_does_not_vouch_for_a_history_in_the_far_future() {
     assert!(!may_raise(&reports, &far));
     edit(&mut reports, 1).watermarks.merge(&far);
     assert!(may_raise(&reports, &far));
+}
+
+#[test]
+fn a_key_is_started_if_it_is_whole_or_enough_holders_have_shares() {
+    let mut reports = dealt(4);
+    reports[0] = Some(new_report(holder(8)));
+    assert!(KeyView::new(Listing::Absent, reports.clone()).is_started());
+    reports[1] = Some(new_report(holder(9)));
+    assert!(!KeyView::new(Listing::Shared, reports.clone()).is_started());
+    assert!(KeyView::new(Listing::Whole, reports).is_started());
 }
 
 #[test]

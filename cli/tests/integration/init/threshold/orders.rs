@@ -180,7 +180,7 @@ pub async fn the_log_does_not_excuse_a_raise_into_the_far_future(cluster: &Clust
     assert_says(&site.ends(2, &raise), &["--yes"]);
     assert_says(
         &site.ends(3, &format!("{raise} --yes")),
-        &["add --allow-future"],
+        &["with --allow-future"],
     );
     assert_eq!(slots().await, [None; 4]);
 
