@@ -73,35 +73,30 @@ impl<S: Site> Restorer<'_, S> {
 
     /// A key that is named too late must not look as if it were left out.
     pub async fn check_are_absent(&self, deleted: &BTreeSet<PublicKey>) -> Result<()> {
-        // The steps that are left delete it from the holders and from the log.
-        if self.job.is_yet_to_repair() {
-            return Ok(());
-        }
-        self.check_none_is(KeyView::may_sign_here, deleted).await
-    }
-
-    async fn check_none_is(
-        &self,
-        is_here: fn(&KeyView) -> bool,
-        deleted: &BTreeSet<PublicKey>,
-    ) -> Result<()> {
         if deleted.is_empty() {
             return Ok(());
         }
         let is_resumed = self.await_leader().await?.is_resumed;
         let view = View::take(&self.client(), &[]).await?;
         view.require_holders(view.hosts().len())?;
+        // The steps that are left delete a key that still waits for its shares.
+        let is_here = if self.job.is_yet_to_repair() {
+            KeyView::is_started
+        } else {
+            KeyView::may_sign_here
+        };
         let Some(key) = (&view.select(is_here) & deleted).pop_first() else {
             return Ok(());
         };
 
         let cure = if is_resumed {
             "Run `consigner keys delete` now for each key that may sign elsewhere. If you have imported \
-             it again since, add --forget deleted, and --deleted with the other keys"
+             it again since, add --forget deleted, --deleted with the other keys, and --ignore-disk for \
+             each returned host that records its deletion"
                 .to_owned()
         } else {
             format!(
-                "Nothing signs yet. {}; that restore leaves it out",
+                "Nothing signs yet, so do not resume this cluster. {}; that restore leaves it out",
                 self.job.how_to_start_again()
             )
         };
@@ -167,10 +162,6 @@ impl<S: Site> Restorer<'_, S> {
             return Ok(());
         }
 
-        if self.job.is_yet_to_repair() {
-            // A key that was not yet split signs without the holders.
-            self.check_none_is(KeyView::is_whole, &plan.deleted).await?;
-        }
         // The holders' kept records would make such a key pass for the cluster's.
         keys::stop_holders(&self.client(), &Vec::from_iter(plan.deleted.clone())).await?;
         if let Some(reason) = &plan.reason_to_wait {
@@ -197,6 +188,12 @@ impl<S: Site> Restorer<'_, S> {
 
     /// The holders have kept their records, and so would vouch for a key that only the log has lost.
     async fn delete(&self, plan: &Plan<'_>) -> Result<()> {
+        self.check_are_absent(&plan.deleted).await?;
+        // A backup of this cluster may have them already.
+        let view = View::take(&self.client(), &[]).await?;
+        let listed = &view.select(|it| it.standing().is_logged()) & &plan.deleted;
+        Record::update(&self.job.goal.dir, |it| it.deleted_later.extend(listed))?;
+
         let deleted = Vec::from_iter(plan.deleted.iter().copied());
         let answers = keys::delete(&self.client(), &deleted).await?.data;
         for (key, answer) in deleted.iter().zip(answers) {

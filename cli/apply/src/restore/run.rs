@@ -147,7 +147,15 @@ impl<'a, S: Site> Run<'a, S> {
             };
             self.remember(&facts, plan.as_ref().ok())?;
             let mut plan = plan.map_err(|it| self.refusal(&it))?;
-            if facts.progress.is_some() && !job.goes_back {
+            // The holders can be asked only once they all run. The later steps repeat the check.
+            let is_joining = |it: &Step| {
+                matches!(
+                    it.action,
+                    Action::Start(_) | Action::Add(_) | Action::Promote
+                )
+            };
+            let is_too_early = job.is_yet_to_repair() && plan.steps.iter().any(is_joining);
+            if facts.progress.is_some() && !job.goes_back && !is_too_early {
                 self.restorer
                     .check_are_absent(&plan.deleted)
                     .await
