@@ -215,6 +215,12 @@ fn confirm_raise(
         output::stderr_line(&escaped(warning));
     }
 
+    for doubt in doubts {
+        output::stderr_line(&escaped(&format!(
+            "warning: the count below may be wrong: {doubt}"
+        )));
+    }
+
     let [slot, source, target] = mark_cells(new_marks);
     let question = format!(
         "{affected} of {} validators would never again sign a block at or below slot {slot}, nor an attestation \

@@ -11,7 +11,7 @@ use consigner_api::wire::{
 };
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
-use consigner_rules::threshold::command::confirmed_marks;
+use consigner_rules::threshold::command::{confirmed_marks, has_confirmed_history};
 use consigner_rules::threshold::protection;
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use serde_json::json;
@@ -244,18 +244,19 @@ pub async fn raise(
         let keys: BTreeSet<PublicKey> = match selection {
             KeySelection::These(keys) => keys.iter().copied().collect(),
             KeySelection::All => {
-                let mut census = holders.census([]).await;
-                census.holders.enough()?;
-                let logged = holders.logged_keys().await?.entries.into_values();
                 let mut known =
-                    BTreeSet::from_iter(logged.filter(|it| it.shared).map(|it| it.pubkey));
+                    BTreeSet::from_iter(raised.data.iter().flat_map(|it| it.pubkey.parse()));
+                let mut census = holders.census(known.iter().copied()).await;
+                census.holders.enough()?;
+                let doubtful = census
+                    .keys
+                    .iter()
+                    .filter(|(_, it)| protection::may_have_been_dealt(it));
+                known.extend(doubtful.map(|(key, _)| *key));
+                // Any member can add a key to the log's records.
                 census
                     .keys
-                    .retain(|_, reports| protection::may_have_been_dealt(reports));
-                known.extend(census.keys.keys());
-                census
-                    .keys
-                    .retain(|_, reports| protection::was_dealt(reports));
+                    .retain(|_, it| protection::was_dealt(it) || has_confirmed_history(it));
                 unconfirmed = known.into_iter().find(|key| !census.keys.contains_key(key));
                 census.keys.into_keys().collect()
             }
