@@ -99,7 +99,9 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let resumed = match outcome {
         Outcome::Resumed(resumed) => resumed,
         Outcome::Lowered(limit) => {
-            if !args.access.print_if_json(&limit) {
+            let mut answer = json!(limit);
+            answer["is_upper_bound"] = true.into();
+            if !args.access.print_if_json(&answer) {
                 output::line(&format!(
                     "the cluster signs from epoch {} on at the latest. The holders have no floor that lasts \
                      as long, so keys may sign before that",

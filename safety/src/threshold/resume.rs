@@ -167,6 +167,11 @@ pub fn awaited_epoch(reports: &[Option<Report>], logged: Option<Floor>) -> Optio
     (last > expected).then_some(last.saturating_add(1))
 }
 
+/// The floor for whose end the cluster waits, if the holders have one and the `logged` one ends no later.
+pub fn awaited_floor(reports: &[Option<Report>], logged: Option<Floor>) -> Option<Floor> {
+    lasting_floor(reports).filter(|floor| logged.is_none_or(|it| it.target <= floor.target))
+}
+
 /// A holder's floor after the order that corrects those of its keys.
 pub fn corrected(floor: Option<ActiveFloor>, justified: Option<Epoch>) -> Option<ActiveFloor> {
     floor.map(|it| it.corrected(it.marks, justified))

@@ -8,7 +8,9 @@ use consigner_base::error::one_line;
 use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
 use consigner_rules::threshold::command::Report;
-use consigner_rules::threshold::resume::{Bounds, awaited_epoch, confirmed_time, would_stop_votes};
+use consigner_rules::threshold::resume::{
+    Bounds, awaited_epoch, awaited_floor, confirmed_time, would_stop_votes,
+};
 use consigner_rules::timeline::operator::Justified;
 use http::StatusCode;
 
@@ -136,7 +138,7 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
     })
 }
 
-/// Replaces the floor in one node's account. That node chooses only which of two true things is said.
+/// Replaces the floor in one node's account. Only its count and its warnings stay.
 fn confirmed(
     mut resumed: Resumed,
     source: Option<Epoch>,
@@ -144,11 +146,12 @@ fn confirmed(
     logged: Option<Floor>,
     reports: &[Option<Report>],
 ) -> Outcome {
-    let is_last = |floor: &Floor| {
-        resumed.epoch <= bounds.first_epoch() && logged.is_none_or(|it| it.target <= floor.target)
-    };
-    let kept = bounds.at_least.filter(is_last);
-    let floor = kept.or_else(|| bounds.latest_floor(reports, logged));
+    let kept = awaited_floor(reports, logged);
+    let limit = bounds.latest_floor(reports, logged).map(|it| Floor {
+        source: source.unwrap_or(it.source).min(it.target),
+        ..it
+    });
+    let floor = kept.or(limit);
 
     resumed.epoch = floor.map_or(0, |it| it.target.saturating_add(1));
     resumed.wait = confirmed_time(reports)
@@ -156,7 +159,7 @@ fn confirmed(
     let floor = floor.unwrap_or_default();
     resumed.floor = ResumeFloor {
         slot: floor.slot,
-        source_epoch: source.unwrap_or(floor.source),
+        source_epoch: floor.source,
         target_epoch: floor.target,
     };
     match kept {
@@ -303,33 +306,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_floor_that_only_one_node_reports_is_not_said_to_be_set() {
-        let floor = |target| Floor {
+    fn a_floor_that_only_one_node_reports_is_not_printed() {
+        let mut claim = Resumed {
+            epoch: 500,
+            ..Resumed::default()
+        };
+        claim.floor.target_epoch = 499;
+        let logged = Floor {
             slot: 0,
-            source: 0,
-            target,
+            source: 98,
+            target: 99,
         };
-        let printed = |at_holders: Option<u64>, logged: Option<u64>| {
-            let mut claim = Resumed {
-                epoch: 102,
-                ..Resumed::default()
-            };
-            claim.floor.source_epoch = 100;
-            let bounds = Bounds {
-                at_least: at_holders.map(floor),
-                at_most: None,
-            };
-            match confirmed(claim, None, bounds, logged.map(floor), &[]) {
-                Outcome::Resumed(it) => (true, it.floor.source_epoch, it.epoch),
-                Outcome::Lowered(it) => (false, it.floor.source_epoch, it.epoch),
-                Outcome::NotStalled => unreachable!(),
-            }
+
+        let outcome = confirmed(claim, Some(200), Bounds::default(), Some(logged), &[]);
+        let Outcome::Lowered(Resumed { epoch, floor, .. }) = outcome else {
+            panic!("no holder has a floor");
         };
-        assert_eq!(printed(Some(101), None), (true, 0, 102));
-        assert_eq!(printed(Some(101), Some(101)), (true, 0, 102));
-        assert_eq!(printed(Some(120), None), (true, 0, 121));
-        assert_eq!(printed(Some(100), Some(100)), (false, 0, 101));
-        assert_eq!(printed(Some(101), Some(199)), (false, 0, 200));
-        assert_eq!(printed(None, None), (false, 0, 0));
+        assert_eq!(
+            (floor.source_epoch, floor.target_epoch, epoch),
+            (99, 99, 100)
+        );
     }
 }

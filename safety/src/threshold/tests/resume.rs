@@ -4,7 +4,7 @@ use super::*;
 use crate::slashing::ActiveFloor;
 use crate::threshold::census::is_floor_stuck;
 use crate::threshold::protection::is_floor_enforced;
-use crate::threshold::resume::{Bounds, awaited_epoch, corrected, would_stop_votes};
+use crate::threshold::resume::{Bounds, awaited_epoch, awaited_floor, corrected, would_stop_votes};
 
 fn at_least(epoch: Epoch) -> Bounds {
     Bounds {
@@ -250,4 +250,13 @@ fn the_latest_floor_is_the_holders_the_logs_or_the_earliest_new_one() {
         [latest(90, 95), latest(110, 95), latest(110, 120)],
         [101, 110, 120]
     );
+}
+
+#[test]
+fn a_floor_is_awaited_if_two_holders_have_it_and_it_has_not_passed() {
+    let awaited = |epochs, logged| awaited_floor(&keeping(epochs), Some(end_of(logged)));
+    assert_eq!(awaited([Some(101); 4], 101), Some(end_of(101)));
+    assert_eq!(awaited([Some(101); 4], 102), None);
+    assert_eq!(awaited([Some(99); 4], 99), None);
+    assert_eq!(awaited([Some(120), None, None, None], 101), None);
 }
