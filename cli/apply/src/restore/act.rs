@@ -4,7 +4,7 @@ use super::facts::{Facts, Host, Progress};
 use super::go_back::{folder_to_put_back, is_of_lost_cluster, marked_folders};
 use super::job::Job;
 use super::plan::Plan;
-use super::record::{Record, STARTED, Stage, write_file};
+use super::record::{RECORD_FILE, Record, STARTED, Stage, write_file};
 use super::site::Site;
 use super::step::{Action, RESUME, Step};
 use super::survey::progress;
@@ -25,10 +25,17 @@ use std::time::Duration;
 /// The new nodes take a moment to see that an old one has stopped calling.
 const FORGETTING_TIME: Duration = Duration::from_secs(30);
 
+/// A holder that was just started takes a moment to answer.
+const STARTING_TIME: Duration = Duration::from_secs(30);
+
+/// How many deleted keys a refusal names.
+const NAMED_MAX: usize = 20;
+
 pub(super) struct Restorer<'a, S> {
     pub site: S,
     pub tools: &'a Tools,
     pub job: &'a Job,
+    pub is_dry: bool,
     /// What `cluster restore` has printed.
     pub report: Option<String>,
     /// The commands that the operator must run before the restore can go on.
@@ -76,31 +83,50 @@ impl<S: Site> Restorer<'_, S> {
         if deleted.is_empty() {
             return Ok(());
         }
+        let Self { tools, job, .. } = *self;
         let is_resumed = self.await_leader().await?.is_resumed;
-        let view = View::take(&self.client(), &[]).await?;
-        view.require_holders(view.hosts().len())?;
+        let look = async || {
+            let view = View::take(&self.client(), &[]).await?;
+            view.require_holders(view.hosts().len()).map(|()| view)
+        };
+        let view = retry(STARTING_TIME.min(tools.wait), |_| true, look).await?;
+        if !self.is_dry && !job.record.is_complete(&job.goal.dir) {
+            // A backup of this cluster may have them, even if they are deleted from it now.
+            let listed = deleted.iter().filter(|it| view.entry(it).is_some());
+            Record::update(&job.goal.dir, |it| it.deleted_later.extend(listed))?;
+        }
+
         // The steps that are left delete a key that still waits for its shares.
-        let is_here = if self.job.is_yet_to_repair() {
+        let is_here = if job.is_yet_to_repair() {
             KeyView::is_started
         } else {
             KeyView::may_sign_here
         };
-        let Some(key) = (&view.select(is_here) & deleted).pop_first() else {
+        let found = &view.select(is_here) & deleted;
+        if found.is_empty() {
             return Ok(());
-        };
+        }
 
+        let mut names = Vec::from_iter(found.iter().take(NAMED_MAX).map(PublicKey::to_string));
+        names.extend(
+            (found.len() > NAMED_MAX).then(|| format!("and {} more", found.len() - NAMED_MAX)),
+        );
         let cure = if is_resumed {
-            "Run `consigner keys delete` now for each key that may sign elsewhere. If you have imported \
-             it again since, add --forget deleted, --deleted with the other keys, and --ignore-disk for \
-             each returned host that records its deletion"
-                .to_owned()
+            format!(
+                "Run `consigner keys delete` now for each key that may sign elsewhere, and repeat this command. \
+                 If you have imported one again since, add --forget deleted, --deleted with all other keys that \
+                 {RECORD_FILE} lists as deleted, and --ignore-disk for each returned host that records its deletion"
+            )
         } else {
             format!(
                 "Nothing signs yet, so do not resume this cluster. {}; that restore leaves it out",
-                self.job.how_to_start_again()
+                job.how_to_start_again()
             )
         };
-        bail!("The first node is already restored, and has the deleted key {key}. {cure}")
+        bail!(
+            "The first node is already restored, and has the deleted key {}. {cure}",
+            names.join(", ")
+        )
     }
 
     async fn restore(&mut self, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
@@ -189,11 +215,6 @@ impl<S: Site> Restorer<'_, S> {
     /// The holders have kept their records, and so would vouch for a key that only the log has lost.
     async fn delete(&self, plan: &Plan<'_>) -> Result<()> {
         self.check_are_absent(&plan.deleted).await?;
-        // A backup of this cluster may have them already.
-        let view = View::take(&self.client(), &[]).await?;
-        let listed = &view.select(|it| it.standing().is_logged()) & &plan.deleted;
-        Record::update(&self.job.goal.dir, |it| it.deleted_later.extend(listed))?;
-
         let deleted = Vec::from_iter(plan.deleted.iter().copied());
         let answers = keys::delete(&self.client(), &deleted).await?.data;
         for (key, answer) in deleted.iter().zip(answers) {

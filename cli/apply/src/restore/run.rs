@@ -63,7 +63,6 @@ pub async fn run(
 
 struct Run<'a, S> {
     restorer: Restorer<'a, S>,
-    is_dry: bool,
     done: Vec<Step>,
 }
 
@@ -73,13 +72,13 @@ impl<'a, S: Site> Run<'a, S> {
             site,
             tools,
             job,
+            is_dry,
             report: None,
             by_hand: Vec::new(),
             left: Vec::new(),
         };
         Self {
             restorer,
-            is_dry,
             done: Vec::new(),
         }
     }
@@ -88,18 +87,23 @@ impl<'a, S: Site> Run<'a, S> {
         let Restorer { tools, job, .. } = self.restorer;
         let dir = &job.goal.dir;
         if !job.goal.is_restore_unfinished && !job.goes_back {
-            self.restorer
+            let absence = self
+                .restorer
                 .check_are_absent(&job.record.told.deleted)
-                .await
-                .map_err(|it| self.refusal(&it))?;
+                .await;
             let facts = survey(&mut self.restorer.site, tools, job)
                 .await
                 .map_err(|it| self.refusal(&it))?;
             check_named_hosts(job, &facts)?;
-            if !self.is_dry {
+            let Plan { left, warnings, .. } = plan::review(job, &facts);
+            if let Err(error) = absence {
+                return Err(Stop::Refused(
+                    [vec![error.to_string()], left].concat().join("\n"),
+                ));
+            }
+            if !self.restorer.is_dry {
                 Record::update(dir, |it| it.told.clone_from(&job.record.told))?;
             }
-            let Plan { left, warnings, .. } = plan::review(job, &facts);
             if !left.is_empty() {
                 return Ok(End::Reopened([left, warnings].concat()));
             }
@@ -147,22 +151,14 @@ impl<'a, S: Site> Run<'a, S> {
             };
             self.remember(&facts, plan.as_ref().ok())?;
             let mut plan = plan.map_err(|it| self.refusal(&it))?;
-            // The holders can be asked only once they all run. The later steps repeat the check.
-            let is_joining = |it: &Step| {
-                matches!(
-                    it.action,
-                    Action::Start(_) | Action::Add(_) | Action::Promote
-                )
-            };
-            let is_too_early = job.is_yet_to_repair() && plan.steps.iter().any(is_joining);
-            if facts.progress.is_some() && !job.goes_back && !is_too_early {
+            plan.steps.retain(|step| !self.done.contains(step));
+            if facts.progress.is_some() && !job.goes_back && !must_act_first(job, &facts, &plan) {
                 self.restorer
                     .check_are_absent(&plan.deleted)
                     .await
                     .map_err(|it| self.refusal(&it))?;
             }
 
-            plan.steps.retain(|step| !self.done.contains(step));
             let is_approved =
                 approved.is_some_and(|it| plan.steps.iter().all(|step| it.contains(step)));
             if !is_approved && !operator.approves(&plan).await {
@@ -234,7 +230,7 @@ impl<'a, S: Site> Run<'a, S> {
     /// Even a run that is refused keeps what it was told, since the next may not be told again.
     fn remember(&self, facts: &Facts, plan: Option<&Plan<'_>>) -> Result<(), Error> {
         let job = self.restorer.job;
-        if self.is_dry {
+        if self.restorer.is_dry {
             return Ok(());
         }
 
@@ -265,6 +261,21 @@ impl<'a, S: Site> Run<'a, S> {
             Stop::Failed(error.to_string())
         }
     }
+}
+
+/// Whether the check for deleted keys waits for a later step, which repeats it. No refusal may keep an
+/// old node from being stopped, and the holders can be asked only once they all run.
+fn must_act_first(job: &Job, facts: &Facts, plan: &Plan<'_>) -> bool {
+    plan.steps.iter().any(|step| {
+        let has_node = facts
+            .host(&step.place)
+            .is_some_and(|it| it.installed.node.is_some());
+        let is_joining = matches!(
+            step.action,
+            Action::Start(_) | Action::Add(_) | Action::Promote
+        );
+        (step.action == Action::SetAside && has_node) || (is_joining && job.is_yet_to_repair())
+    })
 }
 
 /// A mistyped `--ignore-disk` would leave the real host's disk among the sources.
