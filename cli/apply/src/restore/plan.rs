@@ -41,17 +41,17 @@ pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
         facts,
         plan: Plan::default(),
     };
-    planner.check_for_rivals()?;
-    planner.clear_hosts()?;
-
-    planner.plan.deleted.clone_from(&job.record.told.deleted);
-    if planner.has_new_node(job.first().id) {
-        planner.go_on()?;
-    } else {
-        planner.restore_first_node()?;
+    let Err(refusal) = planner.make_steps() else {
+        return Ok(planner.plan);
+    };
+    if !facts.has_started {
+        return Err(refusal);
     }
-    planner.complete_cluster();
-    Ok(planner.plan)
+
+    // The new cluster may sign already, so this is more urgent than the reason for the refusal.
+    planner.plan.left = vec![refusal.to_string()];
+    planner.name_running_nodes();
+    bail!("{}", planner.plan.left.join("\n"))
 }
 
 /// What the hosts that have come back since a finished restore have to add. It has no steps.
@@ -78,6 +78,20 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    fn make_steps(&mut self) -> Result<()> {
+        self.check_for_rivals()?;
+        self.clear_hosts()?;
+
+        self.plan.deleted.clone_from(&self.job.record.told.deleted);
+        if self.has_new_node(self.job.first().id) {
+            self.go_on()?;
+        } else {
+            self.restore_first_node()?;
+        }
+        self.complete_cluster();
+        Ok(())
+    }
+
     fn clearance(&self, host: &Host) -> Clearance {
         host.traces(self.job)
             .clearance(self.job.cluster, &self.job.replaced())

@@ -152,7 +152,7 @@ impl<'a, S: Site> Run<'a, S> {
             self.remember(&facts, plan.as_ref().ok())?;
             let mut plan = plan.map_err(|it| self.refusal(&it))?;
             plan.steps.retain(|step| !self.done.contains(step));
-            if facts.progress.is_some() && !job.goes_back && !must_act_first(job, &facts, &plan) {
+            if facts.progress.is_some() && !job.goes_back && !self.must_act_first(&facts, &plan) {
                 self.restorer
                     .check_are_absent(&plan.deleted)
                     .await
@@ -184,6 +184,23 @@ impl<'a, S: Site> Run<'a, S> {
                 return Ok(());
             }
         }
+    }
+
+    /// Whether the check for deleted keys waits for a later step, which repeats it. It must not keep an
+    /// old node from being stopped, and the holders can be asked only once they all run.
+    fn must_act_first(&self, facts: &Facts, plan: &Plan<'_>) -> bool {
+        let Restorer { job, is_dry, .. } = self.restorer;
+        plan.steps.iter().any(|step| {
+            let has_node = facts
+                .host(&step.place)
+                .is_some_and(|it| it.installed.node.is_some());
+            let stops_node = step.action == Action::SetAside && has_node && !is_dry;
+            let is_joining = matches!(
+                step.action,
+                Action::Start(_) | Action::Add(_) | Action::Promote
+            );
+            stops_node || (is_joining && job.is_yet_to_repair())
+        })
     }
 
     /// Takes the first `count` steps, unless the operator must start a node before.
@@ -261,21 +278,6 @@ impl<'a, S: Site> Run<'a, S> {
             Stop::Failed(error.to_string())
         }
     }
-}
-
-/// Whether the check for deleted keys waits for a later step, which repeats it. No refusal may keep an
-/// old node from being stopped, and the holders can be asked only once they all run.
-fn must_act_first(job: &Job, facts: &Facts, plan: &Plan<'_>) -> bool {
-    plan.steps.iter().any(|step| {
-        let has_node = facts
-            .host(&step.place)
-            .is_some_and(|it| it.installed.node.is_some());
-        let is_joining = matches!(
-            step.action,
-            Action::Start(_) | Action::Add(_) | Action::Promote
-        );
-        (step.action == Action::SetAside && has_node) || (is_joining && job.is_yet_to_repair())
-    })
 }
 
 /// A mistyped `--ignore-disk` would leave the real host's disk among the sources.

@@ -387,6 +387,20 @@ fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_
 }
 
 #[test]
+fn a_refusal_names_the_old_nodes_that_run_beside_the_new_cluster() {
+    let mut facts = facts(running(host(NEW, 1)), Some(running(host(OLD, 2))));
+    facts
+        .hosts
+        .insert("c".to_owned(), Err(Error::new("no route")));
+    for words in [
+        "add --switched-off c",
+        "A node of the old cluster runs on b",
+    ] {
+        assert_refused(&job(), &facts, words);
+    }
+}
+
+#[test]
 fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     let key = PublicKey([9; 48]);
     let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
