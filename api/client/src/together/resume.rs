@@ -146,7 +146,14 @@ fn confirmed(
     logged: Option<Floor>,
     reports: &[Option<Report>],
 ) -> Outcome {
-    let kept = awaited_floor(reports, logged);
+    let is_enforced = |floor: &Floor| {
+        let bounds = Bounds {
+            at_least: Some(*floor),
+            at_most: None,
+        };
+        bounds.are_reached(reports)
+    };
+    let kept = awaited_floor(reports, logged).filter(is_enforced);
     let limit = bounds.latest_floor(reports, logged).map(|it| Floor {
         source: source.unwrap_or(it.source).min(it.target),
         ..it
