@@ -244,16 +244,18 @@ pub async fn raise(
         let keys: BTreeSet<PublicKey> = match selection {
             KeySelection::These(keys) => keys.iter().copied().collect(),
             KeySelection::All => {
+                let logged = holders.logged_keys().await?.entries.into_values();
                 let mut known =
-                    BTreeSet::from_iter(raised.data.iter().flat_map(|it| it.pubkey.parse()));
-                let mut census = holders.census(known.iter().copied()).await;
+                    BTreeSet::from_iter(logged.filter(|it| it.shared).map(|it| it.pubkey));
+                let printed = raised.data.iter().flat_map(|it| it.pubkey.parse());
+                let mut census = holders.census(printed).await;
                 census.holders.enough()?;
                 let doubtful = census
                     .keys
                     .iter()
                     .filter(|(_, it)| protection::may_have_been_dealt(it));
                 known.extend(doubtful.map(|(key, _)| *key));
-                // Any member can add a key to the log's records.
+                // A key that has only a history may get its shares later.
                 census
                     .keys
                     .retain(|_, it| protection::was_dealt(it) || has_confirmed_history(it));
