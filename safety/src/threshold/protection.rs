@@ -76,13 +76,37 @@ pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     reports.iter().flatten().filter(vouches).count() >= WITNESSES
 }
 
-/// Whether two holders have had a share of the key, even if it was deleted since.
-pub fn was_dealt(reports: &[Option<Report>]) -> bool {
-    reports.iter().flatten().filter(|it| had_share(it)).count() >= WITNESSES
+/// Whether a raise of all keys goes to the holders for one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Inclusion {
+    Included,
+    /// It may need the raise, but only the holder at this position knows it, or none does.
+    Doubtful(Option<usize>),
+    LeftOut,
 }
 
-/// The same, if the silent holders are among them.
-pub fn may_have_been_dealt(reports: &[Option<Report>]) -> bool {
+/// One holder or one member could make up any number of keys, so it takes two holders. A history counts,
+/// because its key may get shares later. `is_shared` is `None` for a key that the nodes do not list.
+pub fn inclusion(reports: &[Option<Report>], is_shared: Option<bool>) -> Inclusion {
+    let knows = |position: &usize| {
+        reports[*position]
+            .as_ref()
+            .is_some_and(|it| had_share(it) || it.watermarks != History::default())
+    };
+    let knowing = Vec::from_iter((0..reports.len()).filter(knows));
+    if knowing.len() >= WITNESSES {
+        return Inclusion::Included;
+    }
+
+    // A whole key has watermarks at each keyholder that has signed with it, often at only one.
+    if is_shared.unwrap_or(!knowing.is_empty()) || may_have_been_dealt(reports) {
+        return Inclusion::Doubtful(knowing.first().copied());
+    }
+    Inclusion::LeftOut
+}
+
+/// Whether two holders have had a share of the key, even if it was deleted since, or are silent.
+fn may_have_been_dealt(reports: &[Option<Report>]) -> bool {
     reports
         .iter()
         .filter(|it| it.as_ref().is_none_or(had_share))

@@ -11,8 +11,8 @@ use consigner_api::wire::{
 };
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
-use consigner_rules::threshold::command::{confirmed_marks, has_confirmed_history};
-use consigner_rules::threshold::protection;
+use consigner_rules::threshold::command::confirmed_marks;
+use consigner_rules::threshold::protection::{self, Inclusion};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -240,43 +240,47 @@ pub async fn raise(
             return Ok(());
         }
 
-        let mut unconfirmed = None;
-        let keys: BTreeSet<PublicKey> = match selection {
-            KeySelection::These(keys) => keys.iter().copied().collect(),
-            KeySelection::All => {
-                let logged = holders.logged_keys().await?.entries.into_values();
-                let mut known =
-                    BTreeSet::from_iter(logged.filter(|it| it.shared).map(|it| it.pubkey));
-                let printed = raised.data.iter().flat_map(|it| it.pubkey.parse());
-                let mut census = holders.census(printed).await;
-                census.holders.enough()?;
-                let doubtful = census
-                    .keys
-                    .iter()
-                    .filter(|(_, it)| protection::may_have_been_dealt(it));
-                known.extend(doubtful.map(|(key, _)| *key));
-                // A key that has only a history may get its shares later.
-                census
-                    .keys
-                    .retain(|_, it| protection::was_dealt(it) || has_confirmed_history(it));
-                unconfirmed = known.into_iter().find(|key| !census.keys.contains_key(key));
-                census.keys.into_keys().collect()
-            }
+        let keys = match selection {
+            KeySelection::These(keys) => Checked::doubted(keys.iter().copied().collect(), None),
+            KeySelection::All => all_keys(&holders, &raised).await?,
         };
-        let histories = Vec::from_iter(keys.into_iter().map(|key| as_history(key, marks)));
+        let histories = Vec::from_iter(keys.value.iter().map(|key| as_history(*key, marks)));
         holders.raise(&histories, allow_future).await?;
-        match unconfirmed {
-            Some(key) => Err(CallError::Holders {
-                reason: format!(
-                    "too few holders know {key}, so --all has raised only the log's record: name such keys with --pubkey"
-                ),
-                is_transient: false,
-            }),
-            None => Ok(()),
-        }
+        keys.certain().map(drop)
     };
     let check = tell_holders.await;
     Ok(Checked::after(raised, check))
+}
+
+/// The keys for which a raise of all keys goes to the holders.
+async fn all_keys(
+    holders: &Holders<'_>,
+    raised: &Raised,
+) -> Result<Checked<BTreeSet<PublicKey>>, CallError> {
+    let logged = holders.logged_keys().await?.entries;
+    let printed = raised.data.iter().flat_map(|it| it.pubkey.parse());
+    let census = holders.census(printed.chain(logged.keys().copied())).await;
+    census.holders.enough()?;
+
+    let mut keys = BTreeSet::new();
+    let mut doubt = None;
+    for (key, reports) in &census.keys {
+        let who = match protection::inclusion(reports, logged.get(key).map(|it| it.shared)) {
+            Inclusion::Included => {
+                keys.insert(*key);
+                continue;
+            }
+            Inclusion::LeftOut => continue,
+            Inclusion::Doubtful(None) => "no holder".to_owned(),
+            Inclusion::Doubtful(Some(position)) => {
+                format!("only holder {}", census.holders.names(&[position]))
+            }
+        };
+        doubt.get_or_insert(format!(
+            "{who} knows {key}, so --all has not raised it at the holders: name such keys with --pubkey"
+        ));
+    }
+    Ok(Checked::doubted(keys, doubt))
 }
 
 /// The validators go on signing, so the second answer may have higher watermarks.

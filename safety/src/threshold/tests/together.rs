@@ -5,7 +5,7 @@ use crate::threshold::agreement::Agreement;
 use crate::threshold::census::doubts_listing;
 use crate::threshold::command::{confirmed_marks, has_enough_holders};
 use crate::threshold::protection::{
-    export, is_history_enforced, is_plausible, may_raise, was_dealt,
+    Inclusion, export, inclusion, is_history_enforced, is_plausible, may_raise,
 };
 use crate::threshold::view::{Dispute, KeyView, Listing, is_undisputed};
 use std::collections::BTreeMap;
@@ -84,7 +84,7 @@ fn a_failed_return_of_a_deleted_key_does_not_shorten_its_export() {
         report.record.stop(&report.holder, &order, waivers).unwrap();
         report.watermarks.merge(&end_of(101).as_import(KEY));
     }
-    assert!(was_dealt(&reports));
+    assert_eq!(inclusion(&reports, None), Inclusion::Included);
     let logged = end_of(99).as_import(KEY);
     assert_eq!(
         export(&reports, &logged, false),
@@ -94,12 +94,38 @@ fn a_failed_return_of_a_deleted_key_does_not_shorten_its_export() {
     for number in 1..4 {
         reports[usize::from(number)] = Some(new_report(holder(number)));
     }
-    assert!(!was_dealt(&reports));
     assert_eq!(export(&reports, &logged, false), Ok(logged.clone()));
 
     // The silent holder may be the second witness, and one of the others may lie.
     reports[3] = None;
-    assert!(!was_dealt(&reports) && export(&reports, &logged, false).is_err());
+    assert!(export(&reports, &logged, false).is_err());
+}
+
+#[test]
+fn a_raise_of_all_keys_takes_those_that_two_holders_know_and_doubts_those_of_one() {
+    let mut reports = Vec::from_iter((0..4).map(|it| Some(new_report(holder(it)))));
+    reports[2] = None;
+    assert_eq!(inclusion(&reports, None), Inclusion::LeftOut);
+    assert_eq!(inclusion(&reports, Some(true)), Inclusion::Doubtful(None));
+
+    edit(&mut reports, 3)
+        .watermarks
+        .merge(&end_of(101).as_import(KEY));
+    assert_eq!(inclusion(&reports, None), Inclusion::Doubtful(Some(3)));
+    assert_eq!(inclusion(&reports, Some(false)), Inclusion::LeftOut);
+
+    edit(&mut reports, 0)
+        .watermarks
+        .merge(&end_of(99).as_import(KEY));
+    assert_eq!(inclusion(&reports, None), Inclusion::Included);
+
+    // The log's word that a key is whole does not outweigh a share.
+    reports[0] = Some(new_report(holder(0)));
+    reports[3] = dealt(4).remove(3);
+    assert_eq!(
+        inclusion(&reports, Some(false)),
+        Inclusion::Doubtful(Some(3))
+    );
 }
 
 #[test]

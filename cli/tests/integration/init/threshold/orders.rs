@@ -14,11 +14,11 @@ use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_node::certs::{Authority, Key, Subject, Validity};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::OrderId;
-use consigner_rules::slashing::Floor;
+use consigner_rules::slashing::{Floor, ImportedBlock};
 use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::holder::{Record, Waivers};
 use consigner_rules::threshold::resume::Bounds;
-use consigner_rules::{Epoch, PublicKey};
+use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use consigner_testkit::wait::until;
 use http::Method;
 use serde_json::{Value, json};
@@ -150,6 +150,41 @@ fn harmful_imports_are_refused(cluster: &Cluster) {
     site.write("ahead.json", &history.to_string());
     let import = format!("{IMPORT} --fresh-shares --slashing-protection ahead.json");
     assert_says(&site.ends(3, &import), &["0 imported", "future"]);
+}
+
+pub async fn a_raise_of_all_keys_doubts_a_history_that_one_holder_has(cluster: &Cluster) {
+    let site = &cluster.site;
+    let stranger = interop_secret(76).public_key();
+    let history = HistoryImport {
+        public_key: stranger,
+        block: Some(ImportedBlock {
+            slot: 1,
+            signing_root: None,
+        }),
+        attestation: None,
+    };
+    let marks = Marks {
+        slot: Some("1".to_owned()),
+        source_epoch: None,
+        target_epoch: None,
+    };
+    let selection = KeySelection::These(vec![stranger]);
+    consigner_client::records::raise(&cluster.admin(), &marks, &selection, false, false)
+        .await
+        .unwrap();
+    let order = Order::Raise {
+        histories: vec![history],
+    };
+    let one_holder = site.client("admin", &site.host(2));
+    assert_eq!(status_of(&one_holder, &order).await, 200);
+
+    let raise = "history watermark raise --dir cluster --slot 2 --yes";
+    assert_says(
+        &site.ends(3, &format!("{raise} --all")),
+        &["only holder", &stranger.to_string(), "with --pubkey"],
+    );
+    site.ends(0, &format!("{raise} --pubkey {stranger}"));
+    site.ends(0, &format!("{raise} --all"));
 }
 
 /// Any member can write such a record into the log, and the nodes then have no objection to it.

@@ -47,6 +47,7 @@ async fn three_of_four_shares_sign_from_import_to_deletion() {
     one_frozen_process_stops_nothing(&cluster).await;
     local_limits_hold_until_a_restart_changes_them(&mut cluster).await;
     orders::a_deletion_needs_three_holders(&mut cluster).await;
+    orders::a_raise_of_all_keys_doubts_a_history_that_one_holder_has(&cluster).await;
     orders::the_log_does_not_excuse_a_raise_into_the_far_future(&cluster).await;
 }
 
