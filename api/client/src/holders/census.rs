@@ -9,6 +9,7 @@ use consigner_rules::threshold::Stop;
 use consigner_rules::threshold::agreement::WITNESSES;
 use consigner_rules::threshold::command::Report;
 use consigner_rules::threshold::holder::Waivers;
+use consigner_rules::threshold::resume::ALL_KEYS;
 use consigner_rules::threshold::view::KeyView;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -40,7 +41,8 @@ impl Holders<'_> {
         let lists = join_all(self.listed.iter().map(HolderClient::list)).await;
         for (position, list) in lists.into_iter().enumerate() {
             match list {
-                Ok(list) => keys.extend(list),
+                // No honest holder lists that record, which is not a validator's.
+                Ok(list) => keys.extend(list.into_iter().filter(|it| *it != ALL_KEYS)),
                 Err(error) if error.is_unknown_path() => without_list.push(position),
                 Err(error) => census.record_failure(position, error),
             }
