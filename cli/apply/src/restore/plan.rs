@@ -36,32 +36,37 @@ pub struct Plan<'a> {
 }
 
 pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
-    let mut planner = Planner {
-        job,
-        facts,
-        plan: Plan::default(),
-    };
-    let Err(refusal) = planner.make_steps() else {
-        return Ok(planner.plan);
-    };
-    if !facts.has_started {
-        return Err(refusal);
+    let mut planner = Planner::new(job, facts);
+    planner.check_for_rivals()?;
+    planner.clear_hosts()?;
+    if planner.has_new_node(job.first().id) {
+        planner.go_on()?;
+    } else {
+        planner.restore_first_node()?;
+    }
+    planner.complete_cluster();
+    Ok(planner.plan)
+}
+
+/// What a refused run must still say and remember, because the new cluster may sign already, and a host
+/// that has come back may be off again at the next attempt. It has no steps.
+pub(super) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
+    let mut planner = Planner::new(job, facts);
+    if !facts.has_started || job.goes_back {
+        return planner.plan;
     }
 
-    // The new cluster may sign already, so this is more urgent than the reason for the refusal.
-    planner.plan.left = vec![refusal.to_string()];
     planner.name_running_nodes();
-    bail!("{}", planner.plan.left.join("\n"))
+    if planner.check_for_rivals().is_ok() {
+        planner.learn_deletions();
+    }
+    planner.compare_with_former_hosts();
+    planner.plan
 }
 
 /// What the hosts that have come back since a finished restore have to add. It has no steps.
 pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
-    let mut planner = Planner {
-        job,
-        facts,
-        plan: Plan::default(),
-    };
-    planner.plan.deleted.clone_from(&job.record.told.deleted);
+    let mut planner = Planner::new(job, facts);
     if let Err(rival) = planner.check_for_rivals() {
         planner.plan.left.push(rival.to_string());
     }
@@ -77,19 +82,13 @@ struct Planner<'a> {
     plan: Plan<'a>,
 }
 
-impl Planner<'_> {
-    fn make_steps(&mut self) -> Result<()> {
-        self.check_for_rivals()?;
-        self.clear_hosts()?;
-
-        self.plan.deleted.clone_from(&self.job.record.told.deleted);
-        if self.has_new_node(self.job.first().id) {
-            self.go_on()?;
-        } else {
-            self.restore_first_node()?;
-        }
-        self.complete_cluster();
-        Ok(())
+impl<'a> Planner<'a> {
+    fn new(job: &'a Job, facts: &'a Facts) -> Self {
+        let plan = Plan {
+            deleted: job.record.told.deleted.clone(),
+            ..Plan::default()
+        };
+        Self { job, facts, plan }
     }
 
     fn clearance(&self, host: &Host) -> Clearance {
@@ -465,7 +464,15 @@ impl Planner<'_> {
             );
         }
 
-        // A host that has come back meanwhile may know of further deletions.
+        self.learn_deletions();
+        self.compare_with_former_hosts();
+        self.name_unreadable_disks();
+        Ok(())
+    }
+
+    /// A host that has come back since the first node was restored may know of further deletions.
+    fn learn_deletions(&mut self) {
+        let job = self.job;
         let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
         if !is_resumed && let Ok((cluster, content)) = self.choose_sources() {
             self.warn_of_quorum(cluster, &content);
@@ -479,9 +486,6 @@ impl Planner<'_> {
             let deleted = sources.flat_map(|it| deleted_since(&it.state, &State::default()));
             self.plan.deleted.extend(deleted);
         }
-        self.compare_with_former_hosts();
-        self.name_unreadable_disks();
-        Ok(())
     }
 
     /// Those hosts may have been off when the first node was restored.

@@ -149,14 +149,14 @@ impl<'a, S: Site> Run<'a, S> {
             } else {
                 plan::plan(job, &facts)
             };
-            self.remember(&facts, plan.as_ref().ok())?;
-            let mut plan = plan.map_err(|it| self.refusal(&it))?;
+            let mut plan = plan.map_err(|it| self.refuse(&it, &facts))?;
+            self.remember(&facts, &plan)?;
             plan.steps.retain(|step| !self.done.contains(step));
             if facts.progress.is_some() && !job.goes_back && !self.must_act_first(&facts, &plan) {
                 self.restorer
                     .check_are_absent(&plan.deleted)
                     .await
-                    .map_err(|it| self.refusal(&it))?;
+                    .map_err(|it| self.refuse(&it, &facts))?;
             }
 
             let is_approved =
@@ -245,7 +245,7 @@ impl<'a, S: Site> Run<'a, S> {
     }
 
     /// Even a run that is refused keeps what it was told, since the next may not be told again.
-    fn remember(&self, facts: &Facts, plan: Option<&Plan<'_>>) -> Result<(), Error> {
+    fn remember(&self, facts: &Facts, plan: &Plan<'_>) -> Result<(), Error> {
         let job = self.restorer.job;
         if self.restorer.is_dry {
             return Ok(());
@@ -260,7 +260,7 @@ impl<'a, S: Site> Run<'a, S> {
                 ignored_disks: job.unused_ignored_disks(),
                 ..job.told_before.clone()
             };
-            told.deleted.extend(plan.iter().flat_map(|it| &it.deleted));
+            told.deleted.extend(&plan.deleted);
         }
         Record::update(&job.goal.dir, |record| {
             record.told = told;
@@ -269,6 +269,17 @@ impl<'a, S: Site> Run<'a, S> {
                 record.stage = record.stage.max(Stage::Resumed);
             }
         })
+    }
+
+    /// A refusal once the hosts have been looked at.
+    fn refuse(&self, error: &Error, facts: &Facts) -> Stop {
+        let seen = plan::despite_refusal(self.restorer.job, facts);
+        let unsaved = self.remember(facts, &seen).err();
+
+        let mut lines = vec![error.to_string()];
+        lines.extend(seen.left);
+        lines.extend(unsaved.map(|it| it.to_string()));
+        self.refusal(&Error::new(lines.join("\n")))
     }
 
     fn refusal(&self, error: &Error) -> Stop {

@@ -387,17 +387,31 @@ fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_
 }
 
 #[test]
-fn a_refusal_names_the_old_nodes_that_run_beside_the_new_cluster() {
-    let mut facts = facts(running(host(NEW, 1)), Some(running(host(OLD, 2))));
+fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks() {
+    let key = PublicKey([9; 48]);
+    let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let mut facts = facts(running(host(NEW, 1)), Some(running(returned)));
     facts
         .hosts
         .insert("c".to_owned(), Err(Error::new("no route")));
-    for words in [
-        "add --switched-off c",
-        "A node of the old cluster runs on b",
-    ] {
-        assert_refused(&job(), &facts, words);
-    }
+    facts.keys = Some([key].into());
+    facts.progress = Some(Progress {
+        is_resumed: true,
+        ..Progress::default()
+    });
+    let mut job = job();
+    assert_refused(&job, &facts, "add --switched-off c");
+
+    let left = plan::despite_refusal(&job, &facts).left;
+    assert!(left[0].starts_with("A node of the old cluster runs on b"));
+    assert!(left[1].contains("the disk on b records its deletion"));
+
+    job.has_shares = true;
+    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
+
+    // Going back starts the old nodes on purpose.
+    job.goes_back = true;
+    assert_eq!(plan::despite_refusal(&job, &facts).left, [""; 0]);
 }
 
 #[test]
