@@ -68,6 +68,12 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         if marked_folders(job, host).next().is_some() {
             plan.steps.push(Step::on(name, Action::PutBack));
         }
+        if folder_to_put_back(job, host).is_some_and(|it| it.was_disabled) {
+            plan.warnings.push(format!(
+                "The old node on {name} had been disabled, and is not started. If it is still a member, run \
+                 `systemctl enable --now consigner` there afterwards"
+            ));
+        }
     }
     plan.steps.sort_by_key(|it| it.action == Action::PutBack);
     plan.deleted.clone_from(&job.record.told.deleted);

@@ -309,6 +309,11 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
     by_script.set_aside[0].successor = None;
     assert_eq!(actions(by_script), [Action::Withdraw, Action::PutBack]);
 
+    let mut disabled = set_aside(host(OLD, 2), NEW);
+    disabled.set_aside[0].was_disabled = true;
+    let plan = go_back::plan(&job, &facts(unresumed(), Some(disabled))).unwrap();
+    assert!(plan.warnings[0].starts_with("The old node on b had been disabled"));
+
     let mut silent = facts(unresumed(), None);
     assert_eq!(go_back::plan(&job, &silent).err(), None);
     silent
