@@ -31,6 +31,8 @@ pub(super) struct Facts {
     pub progress: Option<Progress>,
     /// Whether this copy of the directory has restored the first node.
     pub has_started: bool,
+    /// What earlier surveys of this run have found. That disk may have been moved since, or be out of reach.
+    pub deleted: BTreeSet<PublicKey>,
 }
 
 /// What a sidecar was last given.

@@ -76,7 +76,7 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         }
     }
     plan.steps.sort_by_key(|it| it.action == Action::PutBack);
-    plan.deleted.clone_from(&job.record.told.deleted);
+    plan.deleted = &job.record.told.deleted | &facts.deleted;
     if facts
         .reached()
         .any(|(_, host)| marked_folders(job, host).any(|it| is_of_lost_cluster(job, it)))

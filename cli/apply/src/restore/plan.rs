@@ -85,7 +85,7 @@ struct Planner<'a> {
 impl<'a> Planner<'a> {
     fn new(job: &'a Job, facts: &'a Facts) -> Self {
         let plan = Plan {
-            deleted: job.record.told.deleted.clone(),
+            deleted: &job.record.told.deleted | &facts.deleted,
             ..Plan::default()
         };
         Self { job, facts, plan }
@@ -450,14 +450,9 @@ impl<'a> Planner<'a> {
         }
 
         let sources = |it: &Told| (it.policy.clone(), it.interchanges.clone(), it.archive);
-        let used_backup = job.record.backup.as_ref();
         if sources(&job.record.told) != sources(&job.told_before)
             || job.record.told.ignored_disks != job.unused_ignored_disks()
-            || job
-                .backup
-                .as_ref()
-                .zip(used_backup)
-                .is_some_and(|(given, used)| given.checksum != *used)
+            || job.has_other_backup()
         {
             bail!(
                 "The first node is already restored, and these options cannot change: leave out the new ones. {start_again}"
@@ -474,7 +469,10 @@ impl<'a> Planner<'a> {
     fn learn_deletions(&mut self) {
         let job = self.job;
         let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
-        if !is_resumed && let Ok((cluster, content)) = self.choose_sources() {
+        if !is_resumed
+            && !job.has_other_backup()
+            && let Ok((cluster, content)) = self.choose_sources()
+        {
             self.warn_of_quorum(cluster, &content);
             self.plan
                 .deleted

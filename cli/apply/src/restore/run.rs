@@ -14,6 +14,7 @@ use super::survey::survey;
 use crate::run::Stop;
 use crate::tools::Tools;
 use consigner_base::error::Error;
+use std::collections::BTreeSet;
 
 pub trait Operator {
     /// Shows a plan, and returns whether to carry it out.
@@ -139,10 +140,12 @@ impl<'a, S: Site> Run<'a, S> {
     async fn converge(&mut self, operator: &mut impl Operator) -> Result<(), Stop> {
         let Restorer { tools, job, .. } = self.restorer;
         let mut approved: Option<Vec<Step>> = None;
+        let mut deleted = BTreeSet::new();
         loop {
-            let facts = survey(&mut self.restorer.site, tools, job)
+            let mut facts = survey(&mut self.restorer.site, tools, job)
                 .await
                 .map_err(|it| self.refusal(&it))?;
+            facts.deleted.clone_from(&deleted);
             check_named_hosts(job, &facts)?;
             let plan = if job.goes_back {
                 go_back::plan(job, &facts)
@@ -151,6 +154,9 @@ impl<'a, S: Site> Run<'a, S> {
             };
             let mut plan = plan.map_err(|it| self.refuse(&it, &facts))?;
             self.remember(&facts, &plan)?;
+            if facts.has_started {
+                deleted.clone_from(&plan.deleted);
+            }
             plan.steps.retain(|step| !self.done.contains(step));
             if facts.progress.is_some() && !job.goes_back && !self.must_act_first(&facts, &plan) {
                 self.restorer

@@ -1,6 +1,7 @@
 //! The plans for a restore onto the host `a` of a cluster that had `a`, `b` and `c`.
 
 use super::facts::{Disk, Facts, Folder, Host, NodeName, Progress, Sidecar};
+use super::job::Backup;
 use super::record::Stage;
 use super::step::{Action, Step};
 use super::{Job, Record, Told, go_back, plan};
@@ -414,9 +415,41 @@ fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks(
     job.has_shares = true;
     assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
 
+    // That host is off again when the same run looks a second time.
+    facts
+        .hosts
+        .insert("b".to_owned(), Err(Error::new("no route")));
+    facts.deleted.insert(key);
+    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
+    job.switched_off = ["b", "c"].map(str::to_owned).into();
+    assert_eq!(plan::plan(&job, &facts).unwrap().deleted, [key].into());
+
     // Going back starts the old nodes on purpose.
+    facts
+        .hosts
+        .insert("b".to_owned(), Ok(running(host(OLD, 2))));
     job.goes_back = true;
     assert_eq!(plan::despite_refusal(&job, &facts).left, [""; 0]);
+}
+
+#[test]
+fn a_backup_that_is_refused_deletes_no_key() {
+    let key = PublicKey([9; 48]);
+    let older = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let mut job = job();
+    job.backup = Some(Backup {
+        file: "older".into(),
+        passphrase_file: "passphrase".into(),
+        checksum: "its checksum".to_owned(),
+        source: older.disks().find_map(Disk::source).unwrap().clone(),
+    });
+    job.switched_off.insert("b".to_owned());
+    let facts = facts(unresumed(), None);
+    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
+
+    job.record.backup = Some("another checksum".to_owned());
+    assert_refused(&job, &facts, "these options cannot change");
+    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [].into());
 }
 
 #[test]
