@@ -45,12 +45,6 @@ impl Job {
         self.has_shares && self.goal.is_restore_unfinished && self.record.stage < Stage::Complete
     }
 
-    /// Whether the first node was restored from another backup than the given one.
-    pub(super) fn has_other_backup(&self) -> bool {
-        let both = self.backup.as_ref().zip(self.record.backup.as_ref());
-        both.is_some_and(|(given, used)| given.checksum != *used)
-    }
-
     pub(super) fn first(&self) -> &Node {
         &self.goal.nodes[0]
     }

@@ -60,6 +60,14 @@ pub(super) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     if planner.check_for_rivals().is_ok() {
         planner.learn_deletions();
     }
+    // Even a backup that is refused counts, since it may be the newer one.
+    for key in &planner.plan.deleted - &job.record.told.deleted {
+        planner.plan.left.push(format!(
+            "A disk or the backup records the deletion of {key}, so it counts as deleted. If it was imported \
+             again since, leave out that source, and add --forget deleted, and --deleted with the other \
+             deleted keys"
+        ));
+    }
     planner.compare_with_former_hosts();
     planner.plan
 }
@@ -450,9 +458,14 @@ impl<'a> Planner<'a> {
         }
 
         let sources = |it: &Told| (it.policy.clone(), it.interchanges.clone(), it.archive);
+        let used_backup = job.record.backup.as_ref();
         if sources(&job.record.told) != sources(&job.told_before)
             || job.record.told.ignored_disks != job.unused_ignored_disks()
-            || job.has_other_backup()
+            || job
+                .backup
+                .as_ref()
+                .zip(used_backup)
+                .is_some_and(|(given, used)| given.checksum != *used)
         {
             bail!(
                 "The first node is already restored, and these options cannot change: leave out the new ones. {start_again}"
@@ -469,10 +482,7 @@ impl<'a> Planner<'a> {
     fn learn_deletions(&mut self) {
         let job = self.job;
         let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
-        if !is_resumed
-            && !job.has_other_backup()
-            && let Ok((cluster, content)) = self.choose_sources()
-        {
+        if !is_resumed && let Ok((cluster, content)) = self.choose_sources() {
             self.warn_of_quorum(cluster, &content);
             self.plan
                 .deleted

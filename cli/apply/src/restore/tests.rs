@@ -433,23 +433,24 @@ fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks(
 }
 
 #[test]
-fn a_backup_that_is_refused_deletes_no_key() {
+fn the_deletions_of_a_refused_backup_count_and_are_named() {
     let key = PublicKey([9; 48]);
-    let older = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let newer = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
     let mut job = job();
     job.backup = Some(Backup {
-        file: "older".into(),
+        file: "newer".into(),
         passphrase_file: "passphrase".into(),
         checksum: "its checksum".to_owned(),
-        source: older.disks().find_map(Disk::source).unwrap().clone(),
+        source: newer.disks().find_map(Disk::source).unwrap().clone(),
     });
     job.switched_off.insert("b".to_owned());
     let facts = facts(unresumed(), None);
-    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
-
     job.record.backup = Some("another checksum".to_owned());
     assert_refused(&job, &facts, "these options cannot change");
-    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [].into());
+
+    let seen = plan::despite_refusal(&job, &facts);
+    assert_eq!(seen.deleted, [key].into());
+    assert!(seen.left[0].contains(&format!("{key}, so it counts as deleted")));
 }
 
 #[test]
