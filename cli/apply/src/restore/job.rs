@@ -45,6 +45,12 @@ impl Job {
         self.has_shares && self.goal.is_restore_unfinished && self.record.stage < Stage::Complete
     }
 
+    /// The given backup, if the first node was restored without it.
+    pub(super) fn unused_backup(&self) -> Option<&Backup> {
+        let used = self.record.backup.as_ref()?;
+        self.backup.as_ref().filter(|it| it.checksum != *used)
+    }
+
     pub(super) fn first(&self) -> &Node {
         &self.goal.nodes[0]
     }

@@ -60,7 +60,6 @@ pub(super) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     if planner.check_for_rivals().is_ok() {
         planner.learn_deletions();
     }
-    // Even a backup that is refused counts, since it may be the newer one.
     for key in &planner.plan.deleted - &job.record.told.deleted {
         planner.plan.left.push(format!(
             "A disk or the backup records the deletion of {key}, so it counts as deleted. If it was imported \
@@ -68,7 +67,7 @@ pub(super) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
              deleted keys"
         ));
     }
-    planner.compare_with_former_hosts();
+    planner.compare_with_late_sources();
     planner.plan
 }
 
@@ -79,7 +78,7 @@ pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
         planner.plan.left.push(rival.to_string());
     }
     planner.name_running_nodes();
-    planner.compare_with_former_hosts();
+    planner.compare_with_late_sources();
     planner.name_unread_disks();
     planner.plan
 }
@@ -458,14 +457,9 @@ impl<'a> Planner<'a> {
         }
 
         let sources = |it: &Told| (it.policy.clone(), it.interchanges.clone(), it.archive);
-        let used_backup = job.record.backup.as_ref();
         if sources(&job.record.told) != sources(&job.told_before)
             || job.record.told.ignored_disks != job.unused_ignored_disks()
-            || job
-                .backup
-                .as_ref()
-                .zip(used_backup)
-                .is_some_and(|(given, used)| given.checksum != *used)
+            || job.unused_backup().is_some()
         {
             bail!(
                 "The first node is already restored, and these options cannot change: leave out the new ones. {start_again}"
@@ -473,12 +467,12 @@ impl<'a> Planner<'a> {
         }
 
         self.learn_deletions();
-        self.compare_with_former_hosts();
+        self.compare_with_late_sources();
         self.name_unreadable_disks();
         Ok(())
     }
 
-    /// A host that has come back since the first node was restored may know of further deletions.
+    /// A source that has turned up since the first node was restored may know of further deletions.
     fn learn_deletions(&mut self) {
         let job = self.job;
         let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
@@ -490,36 +484,37 @@ impl<'a> Planner<'a> {
         }
         // With threshold keys, it is the repair that starts a key.
         if job.is_yet_to_repair() {
-            let sources = former_disks(job, self.facts).filter_map(|(.., disk)| disk.source());
-            let deleted = sources.flat_map(|it| deleted_since(&it.state, &State::default()));
+            let sources = late_sources(job, self.facts);
+            let deleted = sources.flat_map(|it| deleted_since(it.state, &State::default()));
             self.plan.deleted.extend(deleted);
         }
     }
 
-    /// Those hosts may have been off when the first node was restored.
-    fn compare_with_former_hosts(&mut self) {
+    fn compare_with_late_sources(&mut self) {
         let Some(keys) = &self.facts.keys else {
             return;
         };
 
-        for (name, _, disk) in former_disks(self.job, self.facts) {
-            if let Some(Source { state, .. }) = disk.source() {
-                let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
-                for key in &(&deleted & keys) - &self.plan.deleted {
-                    self.plan.left.push(format!(
-                        "The new cluster signs with {key}, but the disk on {name} records its deletion. Run \
-                         `consigner keys delete` for it now. If you have imported it again since, add \
-                         --ignore-disk {name}"
-                    ));
-                }
+        for source in late_sources(self.job, self.facts) {
+            let LateSource {
+                name,
+                state,
+                how_to_ignore,
+            } = source;
+            let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
+            for key in &(&deleted & keys) - &self.plan.deleted {
+                self.plan.left.push(format!(
+                    "The new cluster signs with {key}, but {name} records its deletion. Run \
+                     `consigner keys delete` for it now. If you have imported it again since, {how_to_ignore}"
+                ));
+            }
 
-                let held = BTreeSet::from_iter(state.keys().map(|it| it.public_key));
-                for key in &(&held - keys) - &self.plan.deleted {
-                    self.plan.warnings.push(format!(
-                        "The new cluster lacks {key}, which the disk on {name} has. If it belongs here and \
-                         has no other signer, import it"
-                    ));
-                }
+            let held = BTreeSet::from_iter(state.keys().map(|it| it.public_key));
+            for key in &(&held - keys) - &self.plan.deleted {
+                self.plan.warnings.push(format!(
+                    "The new cluster lacks {key}, which {name} has. If it belongs here and has no other \
+                     signer, import it"
+                ));
             }
         }
     }
@@ -668,6 +663,32 @@ impl<'a> Planner<'a> {
             shell_path(&job.goal.dir)
         ))
     }
+}
+
+/// A disk or backup of an old cluster that has turned up since the first node was restored.
+struct LateSource<'a> {
+    name: String,
+    state: &'a State,
+    how_to_ignore: String,
+}
+
+fn late_sources<'a>(job: &'a Job, facts: &'a Facts) -> impl Iterator<Item = LateSource<'a>> {
+    let disks = former_disks(job, facts).filter_map(|(host, _, disk)| {
+        Some(LateSource {
+            name: format!("the disk on {host}"),
+            state: &disk.source()?.state,
+            how_to_ignore: format!("add --ignore-disk {host}"),
+        })
+    });
+    // The run refuses such a backup, but it may be the newer one.
+    let backup = job
+        .unused_backup()
+        .filter(|it| job.replaced().contains(&it.source.identity.cluster_id));
+    disks.chain(backup.map(|it| LateSource {
+        name: "this backup".to_owned(),
+        state: &it.source.state,
+        how_to_ignore: "leave out this backup".to_owned(),
+    }))
 }
 
 /// The old disks that the first node may not have been restored from. On the host of a new node, that is

@@ -444,13 +444,24 @@ fn the_deletions_of_a_refused_backup_count_and_are_named() {
         source: newer.disks().find_map(Disk::source).unwrap().clone(),
     });
     job.switched_off.insert("b".to_owned());
-    let facts = facts(unresumed(), None);
+    let mut facts = facts(unresumed(), None);
     job.record.backup = Some("another checksum".to_owned());
     assert_refused(&job, &facts, "these options cannot change");
 
     let seen = plan::despite_refusal(&job, &facts);
     assert_eq!(seen.deleted, [key].into());
     assert!(seen.left[0].contains(&format!("{key}, so it counts as deleted")));
+
+    facts.keys = Some([key].into());
+    facts.progress = Some(Progress {
+        is_resumed: true,
+        ..Progress::default()
+    });
+    let seen = plan::despite_refusal(&job, &facts);
+    assert!(seen.left[0].contains("this backup records its deletion"));
+
+    job.has_shares = true;
+    assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
 }
 
 #[test]
