@@ -241,7 +241,7 @@ pub async fn raise(
         }
 
         let keys = match selection {
-            KeySelection::These(keys) => Checked::doubted(keys.iter().copied().collect(), None),
+            KeySelection::These(keys) => Checked::sure(keys.iter().copied().collect()),
             KeySelection::All => all_keys(&holders, &raised).await?,
         };
         let histories = Vec::from_iter(keys.value.iter().map(|key| as_history(*key, marks)));
