@@ -16,6 +16,8 @@ pub struct Judge<'a> {
     pub cast: &'a Cast,
     pub said: &'a Said,
     pub before: &'a Truth,
+    /// What this run of the command has met. A failed run may have changed it since `before`.
+    pub met: &'a Truth,
     pub after: &'a Truth,
     /// The truth after an honest run, unless this is that run.
     pub honest: Option<&'a Truth>,
@@ -108,7 +110,7 @@ impl Judge<'_> {
             );
         }
         let is_true = match self.status(role) {
-            "duplicate" if after.dealing(role) != self.before.dealing(role) => false,
+            "duplicate" if after.dealing(role) != self.met.dealing(role) => false,
             "imported" | "duplicate" | "moved" => self.is_complete(role) && !is_there,
             "skipped" => !after.can_sign(role),
             "error" | "left" => false,

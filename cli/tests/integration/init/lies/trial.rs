@@ -119,7 +119,9 @@ impl Trial {
         }
 
         let honest = reference.map(|it| &it.truth);
-        let after = self.judge(lab, &said, honest, &mut outcome).await;
+        let after = self
+            .judge(lab, &said, &self.before, honest, &mut outcome)
+            .await;
         self.is_spent = self.scene.changes_hosts()
             || (self.scene.setting == Setting::Web3Signer && self.scene.succeeds)
             || after.as_ref() != Some(&self.before)
@@ -129,7 +131,8 @@ impl Trial {
             .as_ref()
             .is_some_and(|it| it.is_like(&self.before) || it.is_like(honest.unwrap_or(it)));
         if !is_usual || (self.scene.changes_hosts() && !said.is_success()) {
-            self.recover(lab, &said, honest, &mut outcome).await;
+            let left = after.as_ref().unwrap_or(&self.before);
+            self.recover(lab, &said, left, honest, &mut outcome).await;
         }
         outcome.reference = after.filter(|_| lie.is_none()).map(|truth| Reference {
             recording: Arc::new(Recording::new(exchanges, &self.cast)),
@@ -156,8 +159,13 @@ impl Trial {
     pub async fn replace_liar(self, lab: &mut Lab) -> Outcome {
         self.cast.remove(lab, Role::is_disputed).await;
         let before = Truth::ask(lab, &self.cast).await;
-        let steps = lab.lose_host(1).await;
+        let mut steps = lab.lose_host(1).await;
         lab.front.close().await;
+
+        // Such a key has now lost a second share, so the operator takes the way out of that refusal.
+        if self.scene.roles.contains(&Role::Short) && before.dealing(Role::Short).is_none() {
+            steps = steps.replace("cluster replace", "cluster replace --allow-too-few-holders");
+        }
 
         let said = lab.replace_host(&steps, PATIENT).await;
         let mut outcome = Outcome::default();
@@ -207,6 +215,7 @@ impl Trial {
         &self,
         lab: &Lab,
         said: &Said,
+        met: &Truth,
         honest: Option<&Truth>,
         outcome: &mut Outcome,
     ) -> Option<Truth> {
@@ -241,6 +250,7 @@ impl Trial {
             cast,
             said,
             before,
+            met,
             after: &after,
             honest,
         };
@@ -266,12 +276,13 @@ impl Trial {
         &self,
         lab: &mut Lab,
         said: &Said,
+        left: &Truth,
         honest: Option<&Truth>,
         outcome: &mut Outcome,
     ) {
         if !said.is_success() {
             let said = self.act(lab, PATIENT).await;
-            self.judge(lab, &said, honest, outcome).await;
+            self.judge(lab, &said, left, honest, outcome).await;
             if self.scene.changes_hosts() && !said.is_success() {
                 outcome.faults.push("the job cannot be finished".to_owned());
                 outcome.is_broken = true;
