@@ -98,12 +98,18 @@ impl Machines {
     /// Runs a script on the administrator's machine, and returns its output. All machines end
     /// with it.
     pub fn run(&self, script: &str) -> String {
+        self.run_within(14, script)
+    }
+
+    /// The limit lies just below that of `.config/nextest.toml`, so that a script that hangs shows
+    /// its output.
+    pub fn run_within(&self, minutes: u32, script: &str) -> String {
         self.site.write("script", &unattended(script));
 
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut machines = need::command("timeout");
         machines
-            .args(["-s", "KILL", "840", "unshare"])
+            .args(["-s", "KILL", &format!("{minutes}m"), "unshare"])
             .args(NAMESPACES);
         machines.arg(source.join("tests/integration/init/machines.sh"));
         machines.arg(binary()).arg(source.join("../deploy/systemd"));

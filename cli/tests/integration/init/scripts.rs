@@ -38,7 +38,11 @@ fn replace_and_restore(has_shares: bool, runner: &str) {
         include_str!("replace-and-restore.sh"),
     ];
 
-    machines.run(&script.concat());
+    if runner.is_empty() {
+        machines.run(&script.concat());
+    } else {
+        machines.run_within(44, &script.concat());
+    }
 
     for file in ["replaced.json", "restored.json"] {
         machines.assert_signed(curl.split('\'').nth(1).unwrap(), file);
