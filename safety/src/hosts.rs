@@ -194,6 +194,52 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_is_too_small_only_if_all_its_few_voters_serve() {
+        for (voters, ready, expected) in [(1, 1, true), (2, 2, true), (2, 1, false), (3, 3, false)]
+        {
+            let capacity = Capacity {
+                voters: (1..=voters).collect(),
+                ready: (1..=ready).collect(),
+                splits: BTreeSet::new(),
+            };
+            assert_eq!(capacity.is_too_small(), expected, "{capacity:?}");
+        }
+    }
+
+    #[test]
+    fn a_new_node_displaces_only_one_that_was_dismissed() {
+        let dismissed = BTreeSet::from([1]);
+        for (occupant, expected) in [
+            (Occupant::Nobody, Placement::Install),
+            (Occupant::Node(4), Placement::Install),
+            (Occupant::Node(1), Placement::SetAside),
+            (Occupant::Remains, Placement::SetAside),
+            (Occupant::Node(2), Placement::Refuse),
+            (Occupant::Stranger, Placement::Refuse),
+            (Occupant::Unknown, Placement::Refuse),
+        ] {
+            assert_eq!(place(4, occupant, &dismissed), expected, "{occupant:?}");
+        }
+    }
+
+    #[test]
+    fn a_founder_waits_only_if_its_own_node_says_so() {
+        use Founder::{Doubtful, Empty, Silent, Waiting};
+
+        for (occupant, if_silent, if_it_says_so) in [
+            (Occupant::Nobody, Empty, Empty),
+            (Occupant::Node(1), Silent, Waiting),
+            (Occupant::Node(2), Doubtful, Doubtful),
+            (Occupant::Remains, Doubtful, Doubtful),
+            (Occupant::Stranger, Doubtful, Doubtful),
+            (Occupant::Unknown, Doubtful, Doubtful),
+        ] {
+            let founders = [false, true].map(|it| Founder::of(1, occupant, it));
+            assert_eq!(founders, [if_silent, if_it_says_so], "{occupant:?}");
+        }
+    }
+
+    #[test]
     fn empty_hosts_are_no_reason_to_form() {
         use Founder::{Doubtful, Empty, Silent, Waiting};
 

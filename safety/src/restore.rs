@@ -126,12 +126,59 @@ pub fn may_go_back(host: NewHost, is_switched_off: bool) -> bool {
 mod tests {
     use super::*;
 
+    const OLD: ClusterId = ClusterId([1; 16]);
+    const NEW: ClusterId = ClusterId([2; 16]);
+    const OTHER: ClusterId = ClusterId([3; 16]);
+
     #[test]
     fn only_fresh_disks_of_most_members_know_all_deletions() {
         let members = [1, 2, 3].into();
         assert!(knows_all_deletions(&members, &[1, 3].into(), 0));
         assert!(!knows_all_deletions(&members, &[1, 4].into(), 0));
         assert!(!knows_all_deletions(&members, &members, LONG_GAP_MS));
+    }
+
+    #[test]
+    fn only_a_replaced_cluster_is_set_aside_and_an_unknown_one_at_work_is_a_rival() {
+        use Clearance::{NotFound, Restored, Rival, SetAside};
+
+        for (installed, is_running, remains, successor, expected) in [
+            (Some(NEW), true, Some(OLD), Some(NEW), Restored),
+            (Some(OLD), true, None, None, SetAside),
+            (None, false, Some(OLD), Some(NEW), SetAside),
+            (None, false, Some(OLD), Some(OTHER), Rival(OTHER)),
+            (Some(OTHER), true, Some(OLD), None, Rival(OTHER)),
+            (Some(OTHER), false, Some(OLD), None, NotFound),
+            (None, false, None, None, NotFound),
+        ] {
+            let traces = Traces {
+                installed,
+                is_running,
+                remains,
+                successors: Vec::from_iter(successor),
+            };
+            let clearance = traces.clone().clearance(NEW, &[OLD].into());
+            assert_eq!(clearance, expected, "{traces:?}");
+        }
+    }
+
+    #[test]
+    fn an_id_that_was_resumed_or_is_in_use_is_not_restored_again() {
+        assert!(may_restore(NEW, false, [OLD].into_iter()));
+        assert!(!may_restore(NEW, true, [OLD].into_iter()));
+        assert!(!may_restore(NEW, false, [OLD, NEW].into_iter()));
+    }
+
+    #[test]
+    fn the_operators_word_counts_only_for_a_host_that_tells_nothing() {
+        for (host, expected) in [
+            (NewHost::NeverSigned, [true, true]),
+            (NewHost::Unknown, [false, true]),
+            (NewHost::Resumed, [false, false]),
+        ] {
+            let verdicts = [false, true].map(|it| may_go_back(host, it));
+            assert_eq!(verdicts, expected, "{host:?}");
+        }
     }
 
     #[test]

@@ -101,7 +101,8 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
-    use crate::slashing::{AttestationMark, Floor};
+    use crate::slashing::{AttestationMark, BlockMark, Floor};
+    use crate::timeline::operator::RESUME_MARGIN;
     use crate::timeline::{Edition, TimeNote};
 
     fn clock() -> SlotClock {
@@ -114,12 +115,16 @@ mod tests {
     }
 
     fn log(hours: &[u64]) -> Timeline {
+        log_of(hours.iter().copied().map(at))
+    }
+
+    fn log_of(times_ms: impl IntoIterator<Item = u64>) -> Timeline {
         let rules = TimeRules {
             clock: clock(),
             pauses: true,
         };
         let mut timeline = Timeline::of_new_cluster();
-        for now_ms in hours.iter().copied().map(at) {
+        for now_ms in times_ms {
             let note = TimeNote {
                 rules: Some(rules_for_entry(rules, &timeline, now_ms)),
                 quiet_since_ms: None,
@@ -140,6 +145,20 @@ mod tests {
             History {
                 attestation,
                 block: None,
+            },
+            None,
+        )
+    }
+
+    fn proposed(hour: u64) -> (History, Option<ActiveFloor>) {
+        let block = Some(BlockMark {
+            max_slot: 32 * clock().epoch_at(at(hour)),
+            signed_root: None,
+        });
+        (
+            History {
+                attestation: None,
+                block,
             },
             None,
         )
@@ -179,8 +198,10 @@ mod tests {
             ([100, 108, 101], None, true),
             ([108, 108, 101], None, true),
             ([100, 108, 101], Some(voted(100, 9)), true),
+            ([100, 108, 101], Some(proposed(100)), true),
             ([100, 108, 101], Some(imported(100)), true),
             ([100, 108, 101], Some(voted(108, 9)), false),
+            ([100, 108, 101], Some(proposed(108)), false),
             ([100, 108, 101], Some(imported(108)), false),
             ([100, 108, 101], Some(voted(80, 9)), false),
             ([70, 108, 101], None, false),
@@ -193,6 +214,25 @@ mod tests {
                 "{hours:?} {key:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_floor_that_ends_with_the_earliest_resumption_is_left_to_pass() {
+        let timeline = log(&[100, 108]);
+        let now_ms = clock().epoch_start_ms(timeline.floor().unwrap().marks.target - RESUME_MARGIN);
+        assert_eq!(stuck_floor(&timeline, None, now_ms), None);
+        assert_eq!(
+            stuck_floor(&timeline, None, now_ms - 1),
+            Some(StuckFloor::FastClock)
+        );
+    }
+
+    #[test]
+    fn a_floor_whose_source_is_genesis_is_not_stuck() {
+        let now_ms = at(0) + 60_000;
+        let timeline = log_of([at(0), now_ms]);
+        assert_eq!(timeline.floor().unwrap().marks.source, 0);
+        assert_eq!(stuck_floor(&timeline, None, now_ms), None);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use State::{Awaiting, Dealt, Deleted, New, Redealt, Restored, Returning, Silent,
 
 /// What has happened to a holder.
 #[derive(Debug, Clone, Copy)]
-enum State {
+pub(super) enum State {
     Silent,
     New,
     /// It is in no set, and was told of a deletion.
@@ -34,7 +34,7 @@ enum State {
     Returning,
 }
 
-fn reports(states: &[State]) -> Vec<Option<Report>> {
+pub(super) fn reports(states: &[State]) -> Vec<Option<Report>> {
     let all = 0..u8::try_from(states.len()).unwrap();
     let first = import(NOW_MS, all.clone());
     let second = import(NOW_MS + 2, all.clone());

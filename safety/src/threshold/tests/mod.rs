@@ -9,6 +9,7 @@ mod limits;
 mod resume;
 mod sets;
 mod together;
+mod view;
 
 use super::command::Report;
 use super::holder::{Holder, Record, Waivers};

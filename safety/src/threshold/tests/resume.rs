@@ -210,12 +210,12 @@ fn holders_are_said_to_wait_only_beyond_the_log_and_beyond_a_resume_now() {
 
 #[test]
 fn a_refused_source_of_the_log_is_doubted_until_votes_pass_the_floor() {
-    let refused = |source, target, voters| {
+    let refused_after = |duty, source, target, voters| {
         let mut reports = dealt(4);
         for report in reports.iter_mut().flatten().take(voters) {
             report
                 .watermarks
-                .judge(&vote(98, 99), &Root([1; 32]), None)
+                .judge(&duty, &Root([1; 32]), None)
                 .unwrap();
         }
         let logged = Floor {
@@ -224,6 +224,9 @@ fn a_refused_source_of_the_log_is_doubted_until_votes_pass_the_floor() {
         };
         at_least(98).refuse_source(logged, [&reports[..]].into_iter())
     };
+    assert!(refused_after(vote(97, 98), 7, 90, 2) && refused_after(vote(96, 99), 7, 90, 2));
+
+    let refused = |source, target, voters| refused_after(vote(98, 99), source, target, voters);
     assert!(refused(96, 98, 0) && refused(7, 90, 1));
     assert_eq!(
         [refused(7, 90, 2), refused(97, 98, 0), refused(89, 90, 0)],

@@ -3,7 +3,7 @@
 use super::*;
 use crate::threshold::agreement::Agreement;
 use crate::threshold::census::doubts_listing;
-use crate::threshold::command::{confirmed_marks, has_enough_holders};
+use crate::threshold::command::{confirmed_marks, has_confirmed_history, has_enough_holders};
 use crate::threshold::protection::{
     Inclusion, export, inclusion, is_history_enforced, is_plausible, may_raise,
 };
@@ -48,9 +48,9 @@ fn a_history_needs_a_threshold_of_the_holders_that_have_shares() {
 fn an_export_has_the_holders_records_and_only_the_root_that_was_signed() {
     let signed = |root| {
         let mut history = History::default();
-        history
-            .judge(&vote(100, 101), &Root([root; 32]), None)
-            .unwrap();
+        for duty in [vote(100, 101), AgreedDuty::Block { slot: 32 * 101 }] {
+            history.judge(&duty, &Root([root; 32]), None).unwrap();
+        }
         history
     };
     let exported = |roots: [u8; 4], logged: History| {
@@ -58,17 +58,30 @@ fn an_export_has_the_holders_records_and_only_the_root_that_was_signed() {
         for (report, root) in reports.iter_mut().flatten().zip(roots) {
             report.watermarks = signed(root);
         }
-        let vote = export(&reports, &logged.as_import(KEY), false)
-            .unwrap()
-            .attestation
-            .unwrap();
-        assert_eq!(vote.max_target_epoch, 101);
-        vote.at_max_target.map(|(_, root)| root.0[0])
+        let history = export(&reports, &logged.as_import(KEY), false).unwrap();
+        let (block, vote) = (history.block.unwrap(), history.attestation.unwrap());
+        assert_eq!((block.slot, vote.max_target_epoch), (32 * 101, 101));
+
+        let root = vote.at_max_target.map(|(_, root)| root);
+        assert_eq!(block.signing_root, root);
+        root.map(|it| it.0[0])
     };
 
     assert_eq!(exported([1, 1, 1, 2], signed(1)), Some(1));
     assert_eq!(exported([2, 1, 1, 2], signed(2)), None);
     assert_eq!(exported([1; 4], History::default()), None);
+}
+
+#[test]
+fn a_history_is_confirmed_by_a_floor_or_a_watermark_at_two_holders() {
+    let mut reports = Vec::from_iter((0..4).map(|it| Some(new_report(holder(it)))));
+    edit(&mut reports, 0)
+        .watermarks
+        .merge(&end_of(101).as_import(KEY));
+    assert!(!has_confirmed_history(&reports));
+
+    reports[3] = dealt(4).remove(3);
+    assert!(has_confirmed_history(&reports));
 }
 
 #[test]
