@@ -88,6 +88,11 @@ pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -
     are_others_stopped && claims(reports).count() >= WITNESSES
 }
 
+/// Whether the holders confirm the key, apart from one that may say that it was deleted.
+pub fn is_held_by_most(reports: &[Option<Report>]) -> bool {
+    deletions(reports) < WITNESSES && is_confirmed(reports)
+}
+
 /// Whether an import must not rely on the log's having the key. Any member can list a deleted key
 /// again, and the holders know nothing of one that left while keys were whole.
 pub fn doubts_listing(reports: &[Option<Report>], is_repairable: bool) -> bool {

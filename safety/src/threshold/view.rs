@@ -1,8 +1,8 @@
 //! All that a command may know about a key. The holders' reports go in, and only conclusions come out.
 
 use super::census::{
-    Standing, best_dealing, is_floor_stuck, is_signer, is_unconfirmed_deletion, may_finish_repair,
-    may_trust_log, missed_deletion, spare_holders,
+    Standing, best_dealing, is_floor_stuck, is_held_by_most, is_signer, is_unconfirmed_deletion,
+    may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
 use super::holder::Record;
@@ -66,6 +66,11 @@ impl KeyView {
     /// Whether the holders confirm it, whatever the log says.
     pub fn is_with_holders(&self) -> bool {
         Standing::of(&self.reports, true) == Standing::Held
+    }
+
+    /// See [`is_held_by_most`].
+    pub fn is_held_by_most(&self) -> bool {
+        is_held_by_most(&self.reports)
     }
 
     /// Whether any holder says that it was deleted.

@@ -32,7 +32,8 @@ pub(super) struct Selection {
     refused: BTreeMap<PublicKey, String>,
     /// The other keys that a holder knows, and that the log lacks.
     strays: BTreeMap<PublicKey, String>,
-    /// The keys that the holders confirm. An import does not add these, even if the log lacks them.
+    /// The keys that the holders confirm. An import does not add these, even if the log lacks them, or
+    /// one holder says that they were deleted.
     with_holders: BTreeSet<PublicKey>,
 }
 
@@ -46,7 +47,7 @@ impl Selection {
             unconfirmed: Vec::new(),
             refused: BTreeMap::new(),
             strays: BTreeMap::new(),
-            with_holders: view.select(KeyView::is_with_holders),
+            with_holders: view.select(KeyView::is_held_by_most),
         };
 
         let whole = view.select(KeyView::is_whole);

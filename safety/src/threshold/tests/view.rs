@@ -46,6 +46,18 @@ fn one_holder_makes_a_deletion_possible_and_two_pass_it_on() {
 }
 
 #[test]
+fn one_holders_deletion_does_not_hide_that_the_others_have_the_key() {
+    for (states, expected) in [
+        ([Deleted, Dealt, Dealt, New], true),
+        ([Deleted, Deleted, Dealt, Dealt], false),
+        ([Deleted, Dealt, New, New], false),
+    ] {
+        let is_held = view(Shared, &states).is_held_by_most();
+        assert_eq!(is_held, expected, "{states:?}");
+    }
+}
+
+#[test]
 fn a_key_of_the_cluster_needs_a_repair_if_all_answer_and_one_lacks_its_share() {
     for (listing, states, expected) in [
         (Shared, [Dealt; 4], false),
