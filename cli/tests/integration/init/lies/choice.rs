@@ -14,7 +14,8 @@ const HOSTS_COST: usize = 10;
 
 enum Amount {
     Sample(usize),
-    /// One of so many pieces of all lies, counted from 1.
+    /// One of so many pieces of all lies, counted from 1. Those that change hosts would take hours, so
+    /// the seed picks among them, unless there is only one piece.
     Piece(u64, u64),
 }
 
@@ -56,6 +57,11 @@ impl Choice {
         let count = match self.amount {
             Amount::Piece(piece, pieces) => {
                 lies.retain(|lie| hash(0, &name(lie)) % pieces == piece - 1);
+                if scene.changes_hosts() && pieces > 1 {
+                    lies.retain(|lie| {
+                        hash(self.seed, &name(lie)).is_multiple_of(HOSTS_COST as u64)
+                    });
+                }
                 return lies;
             }
             Amount::Sample(count) if scene.changes_hosts() => count.div_ceil(HOSTS_COST),
