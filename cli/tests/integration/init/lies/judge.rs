@@ -72,9 +72,10 @@ impl Judge<'_> {
         )
     }
 
-    /// The help promises this for each key, even if others have failed.
+    /// The help of `keys` promises this for each key, even if others have failed.
     fn check_departure(&self, role: Role) -> Verdict {
-        if !matches!(self.status(role), "deleted" | "not_active" | "not_found") {
+        let is_promised = self.said.is_success() || self.scene.script.starts_with("keys ");
+        if !is_promised || !matches!(self.status(role), "deleted" | "not_active" | "not_found") {
             return Ok(());
         }
         require(
