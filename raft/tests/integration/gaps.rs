@@ -1,6 +1,6 @@
 //! The ceiling and the gap rule by the real clock, on a chain with an epoch every second.
 
-use crate::rollback::{image, put_back};
+use crate::rollback::{image, is_expelled, put_back};
 use crate::support::{Lab, attestation, block, sign, try_sign};
 use consigner_base::time::{now_ms, now_secs};
 use consigner_raft::{AuthorizeError, TimeSettings};
@@ -8,7 +8,9 @@ use consigner_rules::Violation;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::slashing::FloorCause;
 use consigner_safety::timeline::{GAP_MS, Timeline};
+use consigner_storage::{LogPosition, RealDisk, Wal, WalOptions};
 use consigner_testkit::wait::until;
+use std::sync::Arc;
 use std::time::Duration;
 
 fn epoch() -> u64 {
@@ -209,6 +211,52 @@ async fn two_nodes_that_nobody_vouches_for_go_on_after_a_gap_and_sign_no_rival()
     let floor = timeline(&lab, away).floor().unwrap();
     assert_eq!(floor.cause, FloorCause::Gap);
     attests(&lab, away, None).await;
+}
+
+/// Adds entries to a stopped leader's log, as its process does if it is reverted while cut off.
+fn write_on_alone(lab: &Lab, id: u64, count: u64) {
+    let log = lab.data_dir(id).join("log");
+    let wal = Wal::open(Arc::new(RealDisk), &log, WalOptions::default()).unwrap();
+    let end = wal.last().unwrap().index;
+    let (last, content) = wal.read(end.., usize::MAX).unwrap().remove(0);
+    let entries =
+        (end + 1..=end + count).map(|index| (LogPosition { index, ..last }, content.clone()));
+
+    let (done, written) = std::sync::mpsc::channel();
+    wal.append(
+        entries.collect(),
+        Box::new(move |result| done.send(result).unwrap()),
+    );
+    written.recv().unwrap().unwrap();
+}
+
+/// Its log is the longest, so it wins the election. The others accept none of its entries, and it
+/// does not trust what they say, because their logs end in an earlier term.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn a_leader_that_has_rewritten_its_entries_makes_way_for_the_others() {
+    let mut lab = three_nodes().await;
+    let leader = lab.leader().await;
+    let others = Vec::from_iter((1..=3).filter(|id| *id != leader));
+
+    let older = image(&lab, leader, "older");
+    let signed = attests(&lab, leader, None).await;
+    lab.all_settled(leader, &[1, 2, 3]).await;
+    for id in others.iter().chain([&leader]) {
+        lab.stop(*id).await;
+    }
+
+    put_back(&lab, leader, &older);
+    write_on_alone(&lab, leader, 100);
+    for id in 1..=3 {
+        lab.start(id).await;
+    }
+    is_expelled(&lab, leader, "a second time").await;
+    // As its process would.
+    lab.stop(leader).await;
+
+    refusal(&lab, others[0], signed - 1, signed).await;
+    attests(&lab, others[0], None).await;
 }
 
 /// The operator's word spares these tests the time for which nodes wait for an absent voter.

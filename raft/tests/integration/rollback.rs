@@ -61,7 +61,7 @@ pub fn put_back(lab: &Lab, id: u64, image: &Path) {
 }
 
 /// The node stops and says how to go on; the others do not notice, and do not count it.
-async fn is_expelled(lab: &Lab, id: u64, expected: &str) {
+pub async fn is_expelled(lab: &Lab, id: u64, expected: &str) {
     until("the node to be told", async || {
         !lab.nodes[&id].fatal().is_empty()
     })

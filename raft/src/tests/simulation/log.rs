@@ -454,6 +454,9 @@ impl Node {
                     .count();
                 self.send_entries(call.to, tally.cloned());
             }
+            // openraft repeats a refused append. A later one would only conflict, and so keep the
+            // follower from missing this leader.
+            Reply::Expelled(_) => peer.sent = peer.sent.min(previous),
             Reply::Unfollowed(Some(follower_last))
                 if (follower_last.term, follower_last.node) == (self.disk.term(), self.id)
                     && self.disk.last() < Some(*follower_last) =>
