@@ -182,7 +182,8 @@ impl Operator {
                 self.run(&line, fault).await;
                 self.try_to_slash().await;
             } else if line.starts_with("cluster status") {
-                self.cluster.until_status_says("The only node serves").await;
+                // The column READY of the only node. The headline differs if no key was restored.
+                self.cluster.until_status_says("  yes\n").await;
             } else if line.starts_with("cluster join-token") {
                 // It fails while the others elect a leader in place of the lost host.
                 until(&line, async || {
