@@ -163,7 +163,8 @@ mod tests {
     /// Whether the node yields for a silence of this length around the restore. Its cluster was at
     /// work again when the successor was resumed.
     fn yields_after(node: Recipient<'_>, silence_ms: u64, next_term: u64) -> bool {
-        let (notice, began_ms) = (notice(), RESTORED_MS - 1);
+        let notice = notice();
+        let began_ms = RESTORED_MS - 1;
         let entries = [
             (began_ms, 1),
             (began_ms + silence_ms, next_term),

@@ -59,7 +59,8 @@ fn an_export_has_the_holders_records_and_only_the_root_that_was_signed() {
             report.watermarks = signed(root);
         }
         let history = export(&reports, &logged.as_import(KEY), false).unwrap();
-        let (block, vote) = (history.block.unwrap(), history.attestation.unwrap());
+        let block = history.block.unwrap();
+        let vote = history.attestation.unwrap();
         assert_eq!((block.slot, vote.max_target_epoch), (32 * 101, 101));
 
         let root = vote.at_max_target.map(|(_, root)| root);
