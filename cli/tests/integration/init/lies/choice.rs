@@ -9,8 +9,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 /// The lies for each scene, unless `CONSIGNER_LIES` says otherwise.
 const SAMPLE: usize = 1;
 
-/// How many other trials cost as much as one that changes hosts.
-const HOSTS_COST: usize = 10;
+/// How many other trials cost as much as one that changes hosts, which takes up to a minute.
+const HOSTS_COST: usize = 100;
 
 enum Amount {
     Sample(usize),
