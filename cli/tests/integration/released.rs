@@ -36,7 +36,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 5] = ["3fdeff2", "babbffb0", "fe570577", "45e3510c", "57e19009"];
+const RELEASES: [&str; 6] = [
+    "3fdeff2", "babbffb0", "fe570577", "45e3510c", "57e19009", "714ee507",
+];
 
 /// The members' addresses are part of the stored data, so they lie outside the ports that other
 /// tests reserve.

@@ -3,7 +3,7 @@
 //! Four keys signed a block and an attestation in the slot that the file `signed-slot` names, and
 //! the last of them was deleted. The archive has no whole key.
 //!
-//! The archives of the releases were written in another way, and `init_directory` tests them.
+//! The archives of 0.3.0 and 0.4.0 were written in another way, and `init_directory` tests them.
 
 use super::directory::{
     Directory, GENESIS_ROOT, has_the_remaining_keys, signs_above_the_floors, succeeds,
@@ -30,8 +30,8 @@ use http::StatusCode;
 use std::fs;
 use std::path::Path;
 
-/// Candidates for 0.3.0 and 0.4.0.
-const RELEASES: [&str; 2] = ["da69325b", "c0766c5c"];
+/// Candidates for 0.3.0 and 0.4.0, and 0.5.0.
+const RELEASES: [&str; 3] = ["da69325b", "c0766c5c", "714ee507"];
 const SUFFIX: &str = ".shares.tar.xz";
 
 /// The members' addresses are part of the stored data.
