@@ -317,12 +317,8 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
                 arguments.push("--help");
                 let (code, stdout, stderr) = output(&arguments);
                 assert_eq!(code, 0, "{command}: {stderr}");
-                stdout
-                    .split([' ', '\n', '[', ']', ',', '='])
-                    .map(str::to_owned)
-                    .collect()
+                defined_flags(&stdout)
             });
-            let help: &BTreeSet<String> = help;
             !flag.is_empty() && !help.contains(&format!("--{flag}"))
         });
 
@@ -333,6 +329,17 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
             list.display()
         );
     }
+}
+
+/// A flag that only an example or the description of another flag names may be gone.
+fn defined_flags(help: &str) -> BTreeSet<String> {
+    let flags = help.lines().flat_map(|line| {
+        let aliases = line.split_once("[alias").map_or("", |(_, rest)| rest);
+        let names = line.split_whitespace().take_while(|it| it.starts_with('-'));
+        names.chain(aliases.split_whitespace())
+    });
+    let names = flags.filter_map(|it| it.split(['[', ']', ',', '=']).next());
+    names.map(str::to_owned).collect()
 }
 
 /// The example has every key that there was; the files that it names are not here.
