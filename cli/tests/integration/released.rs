@@ -331,7 +331,8 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
     }
 }
 
-/// A flag that only an example or the description of another flag names may be gone.
+/// The flags that begin a line of the help, and their aliases. Elsewhere in a line, an example or
+/// a description may still name a flag that has been removed.
 fn defined_flags(help: &str) -> BTreeSet<String> {
     let flags = help.lines().flat_map(|line| {
         let aliases = line.split_once("[alias").map_or("", |(_, rest)| rest);
