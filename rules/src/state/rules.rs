@@ -19,7 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// | 5 | the ceiling, the gap rule, and floors beside the histories |
 /// | 6 | no signature and no floor before genesis; a pause after any long silence |
 /// | 7 | threshold keys |
-pub const RULES_VERSION: u32 = 7;
+/// | 8 | the right to take backups |
+pub const RULES_VERSION: u32 = 8;
 
 static SIMULATES_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 
