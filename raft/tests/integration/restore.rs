@@ -39,6 +39,7 @@ fn input() -> RestoreInput {
         identity,
         data_keys: vec![data_key],
         keys: vec![sealed(KEY, 3)],
+        rules_max: u32::MAX,
     }
 }
 

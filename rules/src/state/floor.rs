@@ -4,8 +4,10 @@
 
 use super::apply::BatchApplier;
 use super::records;
-use super::{Cluster, RestoreFloor, State, Validator};
-use crate::command::{Change, ClusterIdentity, DataKey, Floor, Outcome, Rejection, SealedKey};
+use super::{Cluster, RestoreFloor, State, Validator, supported_rules};
+use crate::command::{
+    Change, ClusterIdentity, DataKey, Floor, Outcome, RULES_WITH_TIMELINE, Rejection, SealedKey,
+};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
 use crate::timeline::Timeline;
@@ -20,6 +22,9 @@ pub struct RestoreInput {
     pub data_keys: Vec<DataKey>,
     /// The keys, resealed for the new identity.
     pub keys: Vec<SealedKey>,
+    /// The newest rules version that the new nodes allow. They could not join a cluster with a
+    /// higher one.
+    pub rules_max: u32,
 }
 
 impl State {
@@ -54,9 +59,12 @@ impl State {
     /// so are floors: the next one covers them.
     #[must_use]
     pub fn into_restored(self, input: RestoreInput) -> Self {
+        // The records that are kept need the old cluster's rules, and the wait for a floor needs
+        // those of a timeline.
+        let rules_needed = self.rules_version().max(RULES_WITH_TIMELINE);
         let cluster = Cluster {
             identity: Some(input.identity),
-            rules_version: super::supported_rules(),
+            rules_version: input.rules_max.min(supported_rules()).max(rules_needed),
             policy_version: self.cluster.policy_version.saturating_add(1),
             high_watermark: self.cluster.high_watermark,
         };

@@ -737,6 +737,7 @@ fn every_record_of_version_2_is_pinned() {
         identity: identity().0,
         data_keys: vec![],
         keys: vec![],
+        rules_max: u32::MAX,
     });
     let awaited = records(&state).remove(&name('f', ""));
     assert_eq!(awaited, Some(format!("01{}", text("Awaited"))));

@@ -342,6 +342,7 @@ proptest! {
             identity: identity(root(9)),
             data_keys: vec![data_key(1)],
             keys: vec![sealed(key(1), 1)],
+            rules_max: u32::MAX,
         };
         let mut cluster = Checked::of(old.clone().into_restored(input));
         let signed = |state: &State| -> Vec<HistoryImport> {

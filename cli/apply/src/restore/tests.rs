@@ -130,6 +130,7 @@ fn unresumed() -> Host {
             identity: source.identity.clone(),
             data_keys: Vec::new(),
             keys: Vec::new(),
+            rules_max: u32::MAX,
         };
         source.state = source.state.clone().into_restored(input);
     })

@@ -36,6 +36,7 @@ use consigner_storage::backup::Restored;
 pub(super) use flags::RestoreArgs;
 pub(crate) use keys::describe_doubts;
 use report::RestoreReport;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
@@ -162,6 +163,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         identity,
         data_keys: resealed.data_keys,
         keys: resealed.keys,
+        rules_max: config.rules_max.map_or(u32::MAX, NonZeroU32::get),
     };
     let mut state = state.into_restored(input);
     let administrators = policy::replace_and_check(&mut state, args.policy.as_deref())?;

@@ -220,6 +220,7 @@ fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         identity,
         data_keys: Vec::new(),
         keys: Vec::new(),
+        rules_max: u32::MAX,
     });
 
     let disk = |name: &str, state: &State| {

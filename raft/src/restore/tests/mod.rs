@@ -382,6 +382,7 @@ fn without_keys_there_are_histories() {
         identity: identity(NEW),
         data_keys: vec![],
         keys: vec![],
+        rules_max: u32::MAX,
     });
     assert!(state.awaiting_floor());
 
@@ -742,6 +743,7 @@ fn only_an_empty_place_is_written_to() {
         identity: identity(NEW),
         data_keys: vec![data_key()],
         keys: vec![sealed(1)],
+        rules_max: u32::MAX,
     };
     let state = born().into_restored(input);
     let node = NewNode {
@@ -789,6 +791,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
         identity: identity(NEW),
         data_keys: vec![],
         keys: vec![],
+        rules_max: u32::MAX,
     });
     let node = NewNode {
         node_id: 1,
@@ -962,6 +965,7 @@ proptest! {
             identity: identity(NEW),
             data_keys: vec![data_key()],
             keys: (0..4).map(sealed).collect(),
+            rules_max: u32::MAX,
         };
         let state = combined.state.into_restored(input);
 

@@ -158,6 +158,7 @@ fn a_restored_cluster_is_a_new_one_and_has_archived_nothing() {
         identity,
         data_keys: vec![data_key(1)],
         keys: vec![sealed(KEY, 2)],
+        rules_max: u32::MAX,
     });
 
     assert_eq!(restored.archive_cursor(), None);

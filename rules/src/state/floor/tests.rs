@@ -105,6 +105,7 @@ fn restored() -> State {
         identity: identity(8),
         data_keys: vec![data_key(2)],
         keys,
+        rules_max: u32::MAX,
     })
 }
 
@@ -176,6 +177,7 @@ fn a_restored_cluster_keeps_the_policy_drops_the_floors_of_keys_and_pauses_by_de
         identity: identity(8),
         data_keys: vec![data_key(1)],
         keys: vec![sealed(OTHER, 5)],
+        rules_max: u32::MAX,
     });
 
     assert_eq!(new.policy(), Some(&Arc::new(policy)));
@@ -189,6 +191,7 @@ fn a_key_that_is_not_sealed_anew_is_not_held() {
         identity: identity(8),
         data_keys: Vec::new(),
         keys: Vec::new(),
+        rules_max: u32::MAX,
     });
 
     assert_eq!((new.keys().count(), new.data_keys().count()), (0, 0));
@@ -441,4 +444,24 @@ fn the_floor_is_set_once() {
         crate::codec::decode::<RestoreFloor>(&record.value).unwrap(),
         RestoreFloor::Raised(FLOOR)
     );
+}
+
+#[test]
+fn a_restored_cluster_keeps_the_rules_to_which_its_nodes_are_held() {
+    let restored_rules = |old_rules, rules_max| {
+        let mut old = old_cluster();
+        old.cluster.rules_version = old_rules;
+        let input = RestoreInput {
+            identity: old.identity().unwrap().clone(),
+            data_keys: Vec::new(),
+            keys: Vec::new(),
+            rules_max,
+        };
+        old.into_restored(input).rules_version()
+    };
+
+    assert_eq!(restored_rules(7, 7), 7);
+    assert_eq!(restored_rules(7, u32::MAX), RULES_VERSION);
+    assert_eq!(restored_rules(8, 7), 8, "rules never go back");
+    assert_eq!(restored_rules(3, 3), crate::command::RULES_WITH_TIMELINE);
 }
