@@ -15,6 +15,15 @@ pub fn has_majority(members: &BTreeSet<u64>, nodes: &BTreeSet<u64>) -> bool {
     members.intersection(nodes).count() >= majority(members.len())
 }
 
+/// Whether a key that one source holds would be lost, because the restored state lacks it.
+///
+/// Along one log, a key leaves only by a deletion. So if no source has counted more deletions than
+/// this one, the restored state comes from another branch of the log, as on disks that were rolled
+/// back and have elected a leader since.
+pub const fn loses_key(is_restored: bool, deletions: u64, deletions_of_any_source: u64) -> bool {
+    !is_restored && deletions >= deletions_of_any_source
+}
+
 /// What a machine shows of the clusters that have used it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Traces {
@@ -136,6 +145,14 @@ mod tests {
         assert!(knows_all_deletions(&members, &[1, 3].into(), 0));
         assert!(!knows_all_deletions(&members, &[1, 4].into(), 0));
         assert!(!knows_all_deletions(&members, &members, LONG_GAP_MS));
+    }
+
+    #[test]
+    fn a_key_is_lost_unless_it_is_restored_or_was_deleted_later() {
+        assert!(loses_key(false, 0, 0));
+        assert!(loses_key(false, 1, 1));
+        assert!(!loses_key(false, 1, 2));
+        assert!(!loses_key(true, 0, 0));
     }
 
     #[test]

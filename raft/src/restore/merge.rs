@@ -2,9 +2,10 @@
 //! the histories.
 //!
 //! No watermark ends below that of any source (S3), and a slot or target on which two sources
-//! disagree cannot be signed again. Keys, policy and tokens come from the base alone. A key that
-//! any source saw deleted stays deleted.
+//! disagree cannot be signed again. Keys, policy and tokens come from the base alone, and the
+//! operator must decide on any that it lacks. A key that any source saw deleted stays deleted.
 
+use super::losses::{Loss, choose_base, losses};
 use super::source::{Source, SourceKind};
 use crate::restore::backup::Maxima;
 use consigner_base::bail;
@@ -39,9 +40,38 @@ pub struct Combined {
     pub disks: BTreeSet<u64>,
     /// A successor that one of them has met.
     pub superseded: Option<Superseded>,
+    /// What other sources have, and the base lacks.
+    losses: Vec<Loss>,
 }
 
 impl Combined {
+    /// Refuses to lose a key that is not among `deleted`, or a policy unless the operator gives one.
+    /// `how_to_ignore` says how the calling command leaves out a source.
+    pub fn check_nothing_is_lost(
+        &self,
+        deleted: &BTreeSet<PublicKey>,
+        is_policy_replaced: bool,
+        how_to_ignore: &str,
+    ) -> Result<(), Error> {
+        let lost: Vec<String> = self
+            .losses
+            .iter()
+            .filter_map(|loss| loss.undecided(deleted, is_policy_replaced))
+            .collect();
+        let Some(base) = self.reports.first().filter(|_| !lost.is_empty()) else {
+            return Ok(());
+        };
+
+        bail!(
+            "keys and policy would come from {}, which lacks what other sources have: {}. If disks \
+             have gone back in time, {how_to_ignore}, and name with --deleted any key that was \
+             deleted on them since. Otherwise give up those keys with --deleted, and choose the \
+             policy with --policy",
+            base.name,
+            lost.join("; ")
+        )
+    }
+
     /// Every member of the old cluster that a source names, unless the base has seen it leave.
     pub fn members(&self) -> BTreeSet<u64> {
         let cluster = self.identity.as_ref().map(|it| it.cluster_id);
@@ -142,6 +172,10 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
             source.kind == SourceKind::Survivor,
         ))
     });
+    let base = choose_base(&sources);
+    if base > 0 {
+        sources[..=base].rotate_right(1);
+    }
     let base_index = sources
         .first()
         .and_then(|base| base.position)
@@ -151,12 +185,15 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     let superseded = sources.iter().find_map(|it| it.superseded.clone());
 
     let mut restored = Restored::default();
-    let mut remaining_sources = sources.into_iter();
-    let (mut state, identity, mut reports) = match remaining_sources.next() {
+    let (mut state, identity, mut reports) = match sources.first() {
         Some(base) => {
-            let report = source_report(&base, true, Maxima::of(&base.state).validators);
-            restored.merge(base.restored);
-            (base.state, Some(base.identity), vec![report])
+            let report = source_report(base, true, Maxima::of(&base.state).validators);
+            restored.merge(base.restored.clone());
+            (
+                base.state.clone(),
+                Some(base.identity.clone()),
+                vec![report],
+            )
         }
         None if records.is_empty() => {
             bail!(
@@ -171,15 +208,16 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     };
 
     let mut removed = Vec::new();
-    for source in remaining_sources {
+    for source in sources.iter().skip(1) {
         let deleted = deleted_since(&source.state, &state);
 
         removed.extend(deleted.iter().filter(|key| state.holds(key)));
         delete_keys(&mut state, &deleted);
         let raised = merge_histories(&mut state, &source.name, source.state.histories().collect())?;
-        reports.push(source_report(&source, false, raised));
-        restored.merge(source.restored);
+        reports.push(source_report(source, false, raised));
+        restored.merge(source.restored.clone());
     }
+    let losses = losses(&state, &sources);
 
     let mut missing = Vec::new();
     for Records {
@@ -237,6 +275,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         missing,
         disks,
         superseded,
+        losses,
     })
 }
 

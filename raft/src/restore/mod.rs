@@ -12,6 +12,7 @@ mod clock;
 pub(crate) mod fence;
 mod floor;
 pub(crate) mod lookout;
+mod losses;
 mod merge;
 pub(crate) mod old_members;
 mod report;

@@ -318,6 +318,11 @@ impl<'a> Planner<'a> {
             self.warn_of_quorum(cluster, &content);
         }
         self.plan.deleted.extend(job.record.deleted_since(cluster));
+        content.check_nothing_is_lost(
+            &self.plan.deleted,
+            job.record.told.policy.is_some(),
+            "add --ignore-disk HOST for each",
+        )?;
         delete_keys(
             &mut content.state,
             &Vec::from_iter(self.plan.deleted.clone()),

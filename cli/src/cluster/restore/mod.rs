@@ -95,6 +95,11 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     let spec = network::spec(&config.network, &chain);
     let mut combined = sources::read(args, &chain, &spec, &identity).await?;
     check_clock(&combined.restored, now_ms())?;
+    combined.check_nothing_is_lost(
+        &args.deleted.iter().copied().collect(),
+        args.policy.is_some(),
+        "leave out their --survivor",
+    )?;
     keys::exclude_deleted(&mut combined, &args.deleted);
 
     let floor_at = |at, allow_future| {

@@ -1,3 +1,4 @@
+mod losses;
 mod survivor;
 
 use super::*;
