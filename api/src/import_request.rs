@@ -23,13 +23,15 @@ pub(crate) enum Item {
     Secret(PublicKey, ImportSecret),
     /// An entry whose secret could not be read: its public key, if known, and the reason.
     Unreadable(Option<PublicKey>, String),
+    /// Like [`Self::Unreadable`], but the fault lies with this node.
+    NotOpened(Option<PublicKey>, String),
 }
 
 impl Item {
     const fn public_key(&self) -> Option<PublicKey> {
         match self {
             Self::Held(key) | Self::Secret(key, _) => Some(*key),
-            Self::Unreadable(key, _) => *key,
+            Self::Unreadable(key, _) | Self::NotOpened(key, _) => *key,
         }
     }
 }
@@ -45,6 +47,17 @@ pub(crate) struct KeyResult {
     /// The log index of the import, for the audit log.
     #[serde(skip)]
     log_index: Option<u64>,
+    #[serde(skip)]
+    obstacle: Option<Obstacle>,
+}
+
+/// The cause of an error that lies neither in the key nor in its history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    /// The caller may not import the key.
+    Policy,
+    /// The cluster or this node has failed.
+    Outage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -62,11 +75,39 @@ impl KeyResult {
             status: Status::Error,
             message: Some(reason),
             log_index: None,
+            obstacle: None,
         }
+    }
+
+    const fn caused_by(mut self, obstacle: Obstacle) -> Self {
+        self.obstacle = Some(obstacle);
+        self
     }
 
     pub(crate) fn is_error(&self) -> bool {
         self.status == Status::Error
+    }
+}
+
+/// Fails the whole call after an outage, and if the policy has left it nothing to import.
+///
+/// Some tools read only the HTTP status, and erase their keystores after a 200.
+pub(crate) fn check_call_worked(results: &[KeyResult]) -> Result<(), ApiError> {
+    let reason_of = |obstacle| {
+        let failed = results.iter().find(|it| it.obstacle == Some(obstacle))?;
+        failed.message.clone()
+    };
+    let stored_count = results.iter().filter(|it| !it.is_error()).count();
+
+    if let Some(reason) = reason_of(Obstacle::Outage) {
+        return Err(ApiError::Unavailable(format!(
+            "the import has stopped with {stored_count} keys of this call stored, so keep the \
+             keystores: {reason}"
+        )));
+    }
+    match reason_of(Obstacle::Policy) {
+        Some(reason) if stored_count == 0 => Err(ApiError::Forbidden(reason)),
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -189,14 +230,19 @@ impl ImportRequest {
         for item in items {
             let key = item.public_key();
             let merge_error = key.and_then(|key| not_merged.get(&key));
-            let objection = merge_error.or_else(|| denied.get(&key?));
-            early_results.push(match (item, objection) {
-                (Item::Unreadable(_, reason), _) => {
-                    let suffix = merge_error
-                        .map(|reason| format!("; its signing history was not merged: {reason}"));
-                    Some(KeyResult::error(None, reason + &suffix.unwrap_or_default()))
-                }
-                (_, Some(reason)) => Some(KeyResult::error(key, reason.clone())),
+            let denial = key.and_then(|key| denied.get(&key));
+            let unread = |reason: String| {
+                let suffix = merge_error
+                    .map(|reason| format!("; its signing history was not merged: {reason}"));
+                KeyResult::error(None, reason + &suffix.unwrap_or_default())
+            };
+            early_results.push(match (item, merge_error.or(denial)) {
+                (Item::Unreadable(_, reason), _) => Some(unread(reason)),
+                (Item::NotOpened(_, reason), _) => Some(unread(reason).caused_by(Obstacle::Outage)),
+                (_, Some(reason)) => Some(KeyResult {
+                    obstacle: denial.map(|_| Obstacle::Policy),
+                    ..KeyResult::error(key, reason.clone())
+                }),
                 (Item::Held(public_key), None) => Some(match screening.check(&public_key) {
                     Ok(()) => self.to_key_result(ImportResult {
                         public_key,
@@ -251,7 +297,9 @@ impl ImportRequest {
         error: &ApiError,
     ) -> Result<Vec<KeyResult>, ApiError> {
         let result = |item| match item {
-            Item::Unreadable(_, reason) => KeyResult::error(None, reason),
+            Item::Unreadable(_, reason) | Item::NotOpened(_, reason) => {
+                KeyResult::error(None, reason)
+            }
             Item::Held(key) | Item::Secret(key, _) => {
                 KeyResult::error(Some(key), error.to_string())
             }
@@ -310,11 +358,13 @@ impl ImportRequest {
             ImportStatus::Failed(reason) => (Status::Error, Some(reason)),
         };
 
+        let is_outage = status == Status::Error && !self.import.was_deleted_meanwhile(&public_key);
         KeyResult {
             pubkey: Some(public_key),
             status,
             message,
             log_index,
+            obstacle: is_outage.then_some(Obstacle::Outage),
         }
     }
 

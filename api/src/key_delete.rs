@@ -40,6 +40,18 @@ enum Status {
     Error { message: String },
 }
 
+impl Deletion {
+    /// For a tool that replays its deletions, and takes `not_active` for an error. The two statuses
+    /// promise the same: no node signs with the key, and the answer has its history.
+    pub(crate) fn report_inactive_keys_as_deleted(&mut self) {
+        for status in &mut self.data {
+            if *status == Status::NotActive {
+                *status = Status::Deleted;
+            }
+        }
+    }
+}
+
 /// The status of each key, and the log index of its deletion.
 type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 

@@ -104,8 +104,8 @@ struct KeyManagerArgs {
     /// CA certificates that issued the certificates of those listeners, PEM [default: --ca]
     #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
     keymanager_ca: Option<PathBuf>,
-    /// Let imports bring back keys that were deleted from the cluster. Use it only while no other
-    /// signer has those keys
+    /// Let imports bring back keys that were deleted from the cluster, and answer a repeated deletion
+    /// with `deleted`. Use it only while no other signer has those keys
     #[arg(long, requires = "keymanager_listen")]
     keymanager_accept_deleted: bool,
 }

@@ -1,13 +1,14 @@
 //! `/eth/v1/keystores`: lists, imports and deletes keys.
 //!
 //! A history that is malformed or for another chain fails the whole import; a keystore that does
-//! not decrypt fails only that key. An interrupted import can be repeated, and skips the keys that
-//! the cluster already has.
+//! not decrypt fails only that key. A failure of the cluster is never answered with 200. An
+//! interrupted import can be repeated, and skips the keys that the cluster already has.
 
 use crate::admission::{BodyLimits, List, Manager, memory};
 use crate::app::App;
+use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
-use crate::import_request::{ImportRequest, Item};
+use crate::import_request::{ImportRequest, Item, check_call_worked};
 use crate::json::Json;
 use crate::key_delete::{self, Deletion};
 use crate::offload::{run_blocking, run_to_completion};
@@ -16,12 +17,12 @@ use crate::wire::Data;
 use axum::extract::Request;
 use axum::response::Response;
 use consigner_base::error::one_line;
-use consigner_keys::keystore::{Keystore, Password};
+use consigner_keys::keystore::{Keystore, KeystoreError, Password};
 use consigner_keys::remote::SecretText;
 use consigner_keys::secret_file::SecretVariant;
 use consigner_net::wire::ACCEPT_DELETED_HEADER;
 use consigner_rules::{PublicKey, Root};
-use consigner_signer::Protection;
+use consigner_signer::{NO_WHOLE_KEYS, Protection};
 use futures::future::join_all;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -92,7 +93,17 @@ pub(crate) async fn delete(
     Manager(admin): Manager,
     request: Request,
 ) -> Result<Json<Deletion>, ApiError> {
-    key_delete::delete(admin, request).await
+    let repeats_deleted = accepts_deleted(&request);
+    let Json(mut deletion) = key_delete::delete(admin, request).await?;
+    if repeats_deleted {
+        deletion.report_inactive_keys_as_deleted();
+    }
+    Ok(Json(deletion))
+}
+
+fn accepts_deleted(request: &Request) -> bool {
+    let header = request.headers().get(ACCEPT_DELETED_HEADER);
+    header.is_some_and(|value| value == "1")
 }
 
 pub(crate) async fn import(
@@ -100,16 +111,18 @@ pub(crate) async fn import(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
-    let accepts_deleted = request
-        .headers()
-        .get(ACCEPT_DELETED_HEADER)
-        .is_some_and(|value| value == "1");
+    let accepts_deleted = accepts_deleted(&request);
     let body = admin
         .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
         .await?;
     let root = admin.app.signer.genesis_root(ApiError::Unavailable)?;
     let (keystores, mut protection) = run_blocking(move || parse_import(&body, &root)).await??;
     protection.accepts_deleted = accepts_deleted;
+    if admin.app.signer.holder_admins().is_some() && !keystores.is_empty() {
+        let refusal = admin.event(Operation::KeyImport, Outcome::Failed, NO_WHOLE_KEYS);
+        admin.app.audit.record_outcome(&refusal).await?;
+        return Err(ApiError::Conflict(NO_WHOLE_KEYS.to_owned()));
+    }
 
     let source = if accepts_deleted {
         "from a keystore, accepting deleted keys"
@@ -137,6 +150,7 @@ pub(crate) async fn import(
         results.extend(imported.await?);
     }
 
+    check_call_worked(&results)?;
     request.wait_until_members_hold(&mut results).await?;
     // The specification's results have no `pubkey` field.
     results.iter_mut().for_each(|result| result.pubkey = None);
@@ -207,13 +221,10 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
     let (keystore, password) = match run_blocking(parse).await {
         Ok(Ok(parsed)) => parsed,
         Ok(Err((stated_key, reason))) => return Item::Unreadable(stated_key, reason),
-        Err(error) => return Item::Unreadable(None, error.to_string()),
+        Err(error) => return Item::NotOpened(None, error.to_string()),
     };
 
     let stated_key = keystore.public_key();
-    if app.signer.holder_admins().is_some() {
-        return Item::Unreadable(stated_key, consigner_signer::NO_WHOLE_KEYS.to_owned());
-    }
     if let Some(public_key) =
         stated_key.filter(|stated_key| app.cluster.read(|state| state.holds(stated_key)))
     {
@@ -230,7 +241,10 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
             }
             let derived =
                 run_blocking(move || Item::Secret(secret.public_key(), secret.into())).await;
-            derived.unwrap_or_else(|error| Item::Unreadable(stated_key, error.to_string()))
+            derived.unwrap_or_else(|error| Item::NotOpened(stated_key, error.to_string()))
+        }
+        Err(reason @ KeystoreError::InsufficientMemory(_)) => {
+            Item::NotOpened(stated_key, one_line(&reason))
         }
         Err(reason) if stated_key.is_none() => Item::Unreadable(
             None,

@@ -1,6 +1,4 @@
 //! `/eth/v1/remotekeys`: Consigner holds its keys itself, so it never has remote keys.
-//!
-//! The specification still requires one status per item in each response.
 
 use crate::admission::{BodyLimits, List, Manager};
 use crate::error::ApiError;
@@ -9,6 +7,7 @@ use crate::pubkeys;
 use crate::secrets;
 use axum::extract::Request;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 const NOT_HERE: &str =
@@ -16,14 +15,7 @@ const NOT_HERE: &str =
 
 #[derive(Deserialize)]
 struct Import {
-    remote_keys: Vec<RemoteKey>,
-}
-
-#[derive(Deserialize)]
-struct RemoteKey {
-    pubkey: String,
-    #[serde(default, rename = "url")]
-    _url: String,
+    remote_keys: Vec<IgnoredAny>,
 }
 
 pub(crate) async fn list(_manager: Manager) -> Json<Value> {
@@ -42,13 +34,10 @@ pub(crate) async fn import(
         "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}",
     )?;
 
-    let statuses = remote_keys
-        .iter()
-        .map(|remote| match pubkeys::parse(&remote.pubkey) {
-            Ok(_) => json!({"status": "error", "message": NOT_HERE}),
-            Err(reason) => json!({"status": "error", "message": format!("pubkey: {reason}")}),
-        });
-    Ok(Json(json!({"data": statuses.collect::<Value>()})))
+    if !remote_keys.is_empty() {
+        return Err(ApiError::BadRequest(NOT_HERE.to_owned()));
+    }
+    Ok(Json(json!({"data": []})))
 }
 
 pub(crate) async fn delete(

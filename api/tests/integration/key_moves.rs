@@ -128,13 +128,11 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
         );
     }
 
-    let response = ask(post_keys(KEYSTORES, &import_of(&secrets[1..2], None)))
-        .await
-        .json();
+    let response = ask(post_keys(KEYSTORES, &import_of(&secrets[1..2], None))).await;
     assert_eq!(
-        statuses(&response),
-        ["error"],
-        "nor does it tell whether the key is held: {response}"
+        response.status, 403,
+        "nor does it tell whether the key is held: {}",
+        response.body
     );
     assert!(
         votes(&node, &keys[0], EPOCH).await && votes(&node, &other, EPOCH).await,

@@ -8,14 +8,20 @@ use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::openapi;
 use crate::support::{Answer, Node, Site, ask, get, post, sign_path};
 use axum::routing::MethodRouter;
-use consigner_keys::SecretKey;
+use consigner_base::error::Error;
 use consigner_keys::development::interop_secret;
+use consigner_keys::{PlainDataKey, Sealer, SealerError, SecretKey};
+use consigner_net::wire::ACCEPT_DELETED_HEADER;
+use consigner_rules::command::DataKey;
 use consigner_rules::interchange::Interchange;
+use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::ImportedBlock;
 use consigner_rules::{Change, HistoryImport, PublicKey, Root};
 use consigner_signer::Protection;
+use futures::future::{BoxFuture, ready};
 use http::Method;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// An empty cluster of one node.
@@ -386,7 +392,7 @@ async fn a_malformed_call_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
+async fn a_signer_that_has_no_remote_keys_refuses_their_import() {
     let (node, _) = empty().await;
     let manager = node.manager();
     let conforms =
@@ -399,10 +405,12 @@ async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
 
     let remote = json!({"remote_keys": [{"pubkey": names[0], "url": "https://signer"}, {"pubkey": names[1]}, {"pubkey": "0x"}]});
     let posted = post_keys(REMOTE_KEYS, &remote).through(&manager).await;
-    assert_eq!(
-        (posted.status, statuses(&posted.json())),
-        (200, vec!["error", "error", "error"])
-    );
+    assert_eq!(posted.status, 400);
+    assert!(posted.body.contains("as a keystore"), "{}", posted.body);
+
+    let nothing = json!({"remote_keys": []});
+    let posted = post_keys(REMOTE_KEYS, &nothing).through(&manager).await;
+    assert_eq!((posted.status, posted.json()), (200, json!({"data": []})));
     conforms("post", &posted);
 
     let deleted = delete_keys(REMOTE_KEYS, &names).through(&manager).await;
@@ -651,6 +659,84 @@ async fn an_import_says_what_this_node_could_not_open() {
     assert_eq!(response["data"][1], json!({"status": "imported"}));
 }
 
+/// A key service that cannot be reached.
+struct SealerThatIsDown;
+
+impl SealerThatIsDown {
+    fn fail<T: Send + 'static>() -> BoxFuture<'static, Result<T, SealerError>> {
+        Box::pin(ready(Err(SealerError::Config(Error::new("it is down")))))
+    }
+}
+
+impl Sealer for SealerThatIsDown {
+    fn kind(&self) -> &'static str {
+        "vault-transit"
+    }
+
+    fn master(&self) -> String {
+        "key".to_owned()
+    }
+
+    fn is_current(&self, _: &DataKey) -> bool {
+        true
+    }
+
+    fn generate(
+        &self,
+        _: &ClusterId,
+    ) -> BoxFuture<'_, Result<(DataKey, PlainDataKey), SealerError>> {
+        Self::fail()
+    }
+
+    fn unwrap(
+        &self,
+        _: &DataKey,
+        _: &ClusterId,
+    ) -> BoxFuture<'_, Result<PlainDataKey, SealerError>> {
+        Self::fail()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_that_the_cluster_cannot_store_gets_503() {
+    let (network, root) = mainnet();
+    let site = Site::with_sealer_in_use(network, root, Arc::new(SealerThatIsDown));
+    let node = site.node(support::NODE).await;
+    node.initialise(&[&node]).await;
+    node.until_ready().await;
+    let manager = node.manager();
+
+    let answer = post_keys(KEYSTORES, &import_of(&secrets(2), None))
+        .through(&manager)
+        .await;
+
+    assert_eq!(answer.status, 503, "{}", answer.body);
+    assert!(answer.body.contains("it is down"), "{}", answer.body);
+    assert_eq!(listed(&manager).await, Vec::<Value>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tool_that_replays_its_deletions_gets_deleted_again_with_the_history() {
+    let (node, root) = empty().await;
+    let (manager, secrets) = (node.manager(), secrets(2));
+    let keys = keys(&secrets);
+    let past = history(root, &keys[..1], 7, EPOCH - 1, EPOCH);
+    import(&manager, &import_of(&secrets[..1], Some(&past))).await;
+    let (_, first_history) = delete(&manager, &keys).await;
+
+    let replayed = delete_keys(KEYSTORES, &keys)
+        .header(ACCEPT_DELETED_HEADER, "1")
+        .through(&manager)
+        .await
+        .json();
+
+    assert_eq!(statuses(&replayed), ["deleted", "not_found"]);
+    let text = replayed["slashing_protection"].as_str().unwrap();
+    assert_eq!(serde_json::from_str::<Value>(text).unwrap(), first_history);
+    assert_eq!(first_history["data"][0]["pubkey"], json!(keys[0]));
+    assert_eq!(delete(&manager, &keys).await.0, ["not_active", "not_found"]);
+}
+
 #[test]
 #[ignore = "needs the test vectors"]
 fn the_answers_conform_to_the_specification() {
@@ -659,7 +745,7 @@ fn the_answers_conform_to_the_specification() {
         each_keystore_stands_for_itself_and_in_its_place,
         a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_not,
         a_malformed_call_changes_nothing,
-        a_signer_that_has_no_remote_keys_says_so_per_item,
+        a_signer_that_has_no_remote_keys_refuses_their_import,
         a_call_that_broke_off_is_repeated_and_goes_on_where_it_was,
         what_one_node_acknowledged_holds_on_all,
         a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_quorum,

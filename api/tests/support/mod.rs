@@ -304,17 +304,7 @@ fn delayed(on_settle: OnSettle, delay: Arc<tokio::sync::Mutex<()>>) -> OnSettle 
 
 impl Site {
     pub fn new(network: Network, root: Root) -> Arc<Self> {
-        let dir = tempfile::tempdir().unwrap();
-        let sealer = Arc::new(local_sealer(&dir, "sealing.key"));
-        let sealers = Sealers::new(sealer.clone(), Vec::new());
-        Arc::new(Self {
-            pki: Pki::new(),
-            network: Arc::new(network),
-            root,
-            sealer,
-            sealers,
-            dir,
-        })
+        Self::with_sealers(network, root, |local| Sealers::new(local, Vec::new()))
     }
 
     /// A site whose nodes have a new key file, and the one under which [`Node::import`] seals as
@@ -339,9 +329,22 @@ impl Site {
 
     /// A site whose nodes have another sealer beside the one in use.
     pub fn with_other_sealer(network: Network, root: Root, other: Arc<dyn Sealer>) -> Arc<Self> {
+        Self::with_sealers(network, root, |local| Sealers::new(local, vec![other]))
+    }
+
+    /// A site whose nodes seal new keys with this sealer.
+    pub fn with_sealer_in_use(network: Network, root: Root, in_use: Arc<dyn Sealer>) -> Arc<Self> {
+        Self::with_sealers(network, root, |_| Sealers::new(in_use, Vec::new()))
+    }
+
+    fn with_sealers(
+        network: Network,
+        root: Root,
+        around_local: impl FnOnce(Arc<dyn Sealer>) -> Sealers,
+    ) -> Arc<Self> {
         let dir = tempfile::tempdir().unwrap();
         let sealer = Arc::new(local_sealer(&dir, "sealing.key"));
-        let sealers = Sealers::new(sealer.clone(), vec![other]);
+        let sealers = around_local(sealer.clone());
         Arc::new(Self {
             pki: Pki::new(),
             network: Arc::new(network),

@@ -25,7 +25,8 @@ pub const CAN_WAIT_HEADER: HeaderName = HeaderName::from_static("x-consigner-can
 pub const HAS_WAITED_HEADER: HeaderName = HeaderName::from_static("x-consigner-has-waited");
 
 /// On an import of the key manager API: keys that were deleted from the cluster may come back. A
-/// sidecar adds it for a tool that cannot list them in `accept`.
+/// sidecar adds it for a tool that cannot list them in `accept`. Such a tool also replays its
+/// deletions, so a deletion with this header answers `deleted` in place of `not_active`.
 pub const ACCEPT_DELETED_HEADER: HeaderName = HeaderName::from_static("x-consigner-accept-deleted");
 
 /// Names the setting by which a node has refused a request, if other nodes may have another value. A

@@ -217,6 +217,12 @@ impl Import {
         self.protection.file.is_some() && self.history(key).is_none()
     }
 
+    /// Whether the key was deleted after this import had begun.
+    #[must_use]
+    pub fn was_deleted_meanwhile(&self, key: &PublicKey) -> bool {
+        self.signer.cluster.read(|state| state.deletions(key)) > self.deletions.of(key)
+    }
+
     /// The warning for a key that two signers have used.
     #[must_use]
     pub fn second_signer_warning(&self, key: &PublicKey) -> Option<String> {

@@ -64,12 +64,16 @@ async fn a_deleted_key_comes_back_only_if_the_operator_says_so_and_gets_a_floor(
     let strict = site.sidecar("validator", 1, KEY_MANAGER);
     let deleted = manage(Method::DELETE, &strict, &json!({"pubkeys": [key]})).await;
     assert_says(&deleted, &["deleted"]);
+    let repeated = manage(Method::DELETE, &strict, &json!({"pubkeys": [key]})).await;
+    assert_says(&repeated, &["not_active"]);
     let refused = manage(Method::POST, &strict, &import).await;
     assert_says(&refused, &["error", "--keymanager-accept-deleted"]);
 
     site.kill("validator");
     let flags = format!("{KEY_MANAGER} --keymanager-accept-deleted");
     let lenient = site.sidecar("validator", 1, &flags);
+    let repeated = manage(Method::DELETE, &lenient, &json!({"pubkeys": [key]})).await;
+    assert_eq!(repeated, deleted);
     assert_says(
         &manage(Method::POST, &lenient, &import).await,
         &["imported"],

@@ -297,20 +297,19 @@ pub async fn the_key_manager_api_gives_advice(cluster: &Cluster) {
     let delete = json!({"pubkeys": [cluster.keys()[0]]});
 
     let admin = cluster.admin();
-    for (method, body, advice) in [
-        (Method::POST, import, "consigner keys import"),
-        (Method::DELETE, delete, "consigner keys delete"),
-    ] {
-        let answer = admin
-            .call(method, ROUTE, &[], body.to_string().into(), START)
-            .await;
-        let answer: Value = answer.unwrap().json().unwrap();
-        assert_eq!(answer["data"][0]["status"], "error", "{answer}");
-        assert_says(&answer.to_string(), &[advice]);
-    }
+    let call = async |method, body: Value| {
+        let body = body.to_string().into();
+        admin.call(method, ROUTE, &[], body, START).await.unwrap()
+    };
 
-    let listed: Value = admin.get(ROUTE).await.unwrap();
-    assert_eq!(listed["data"].as_array().unwrap().len(), 3);
+    let refused = call(Method::POST, import).await;
+    let answer: Value = serde_json::from_slice(&refused.response.body).unwrap();
+    assert_eq!(refused.response.status, 409, "{answer}");
+    assert_says(&answer.to_string(), &["consigner keys import"]);
+
+    let answer: Value = call(Method::DELETE, delete).await.json().unwrap();
+    assert_eq!(answer["data"][0]["status"], "error", "{answer}");
+    assert_says(&answer.to_string(), &["consigner keys delete"]);
 }
 
 /// The chain has justified nothing since this epoch, which is before the import.
