@@ -7,6 +7,7 @@
 use crate::holder_health::HolderHealth;
 use crate::wire::{ClusterStatus, Finding, Level, MemberStatus};
 use consigner_raft::{FloorStatus, NodeStatus, OtherSigner, Sealing, majority};
+use consigner_rules::command::{RULES_WITH_BACKUP_RIGHT, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -20,6 +21,20 @@ pub const ARCHIVE_LAG_MAX_S: u64 = 300;
 
 /// How many entries a member may lag. Under load, the members' reports are a few entries apart.
 const MEMBER_LAG_MAX: u64 = 1_000;
+
+/// The protections that a rules version brings, each as what happens without it. The rules before
+/// these have checks of their own in the doctor.
+const LACKING_BELOW_RULES: [(u32, &str); 3] = [
+    (
+        RULES_WITH_KEY_SOURCES,
+        "a key signs on after its keystore has left its source",
+    ),
+    (
+        RULES_WITH_BACKUP_RIGHT,
+        "no role can be limited to taking backups",
+    ),
+    (RULES_WITH_SPLIT, "`keys repair --split` splits no key"),
+];
 
 /// The findings about a cluster, as one node sees it.
 #[derive(Debug)]
@@ -144,6 +159,30 @@ impl<'a> ClusterHealth<'a> {
                 why: format!("Within the last day, this cluster met {names}"),
                 cure: format!("Make sure that those nodes never start again ({page})."),
             }
+        })
+    }
+
+    /// Names the protections that wait for a higher rules version.
+    #[must_use]
+    pub fn pending_rules_finding(&self) -> Option<Finding> {
+        // A node without a cluster has no rules yet, and the first release reports none.
+        let members = self.reports().filter(|node| !node.voters.is_empty());
+        let rules = members.map(|node| node.rules).max().filter(|it| *it > 0)?;
+        let (versions, lacks): (Vec<u32>, Vec<&str>) = LACKING_BELOW_RULES
+            .into_iter()
+            .filter(|(version, _)| *version > rules)
+            .unzip();
+
+        Some(Finding {
+            level: Level::Notice,
+            what: format!(
+                "rules version {} is not in force yet",
+                versions.iter().max()?
+            ),
+            why: format!("At version {rules}, {}", lacks.join("; ")),
+            cure: "Upgrade every member, and remove `raft.rules-max` once you will not downgrade \
+                   (docs/runbooks/settings-and-upgrades.md#upgrade)."
+                .to_owned(),
         })
     }
 
@@ -375,6 +414,21 @@ mod tests {
         assert_eq!(health.master_key_mismatch, None);
         assert_eq!(health.versions, BTreeSet::from(["0.1.0"]));
         assert!(!health.leases_differ);
+    }
+
+    #[test]
+    fn what_waits_for_the_newest_rules_is_named_until_they_are_in_force() {
+        let finding_at = |rules| {
+            let mut status = cluster(3);
+            (1..=3).for_each(|id| report(&mut status, id).rules = rules);
+            ClusterHealth::of(&status).pending_rules_finding()
+        };
+
+        let pending = finding_at(7).unwrap();
+        assert_eq!(pending.level, Level::Notice);
+        assert_eq!(pending.what, "rules version 8 is not in force yet");
+        assert!(pending.why.contains("source") && pending.why.contains("backups"));
+        assert!(finding_at(consigner_rules::RULES_VERSION).is_none());
     }
 
     #[test]

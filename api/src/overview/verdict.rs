@@ -65,6 +65,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     };
     findings.extend(facts.maintenance_findings());
     findings.extend(facts.whole_keys_finding());
+    findings.extend(health.pending_rules_finding());
     let other_signer = health.other_signer_finding();
     let has_rival = other_signer
         .as_ref()

@@ -371,6 +371,11 @@ fn render_tables(status: &Status, layout: Layout, now: i64) -> String {
 
     parts.extend(members.iter().flat_map(problem_lines));
     parts.extend(warning_lines(&health));
+    // The verdict of a node that is not upgraded yet lacks this.
+    let in_verdict = status.overview.iter().flat_map(|it| &it.findings);
+    let pending = health.pending_rules_finding();
+    let pending = pending.filter(|it| in_verdict.clone().all(|shown| shown.what != it.what));
+    parts.extend(pending.map(|it| format!("notice: {}. {}. {}", it.what, it.why, it.cure)));
     if status.overview.is_none() {
         let findings = health
             .holder_findings()

@@ -92,7 +92,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
     let text = render_tables(&all, Layout::Wide, 0);
 
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 6, "{text}");
+    assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 7, "{text}");
     let words = |line: &str| {
         line.split_whitespace()
             .map(str::to_owned)
@@ -131,9 +131,13 @@ fn every_member_has_its_lines_and_warnings_follow() {
         ]
     );
     assert_eq!(lines[15], "warning: node 2: node 3 is far");
+    assert!(
+        lines[17].contains("is not in force yet. At version 2,"),
+        "{text}"
+    );
     assert!(lines[16].contains("the leases differ"), "{text}");
-    assert_eq!(lines[17], "node 3: refused");
-    assert_eq!(lines[18], "hosts: node 1 on n1, node 2 on n2");
+    assert_eq!(lines[18], "node 3: refused");
+    assert_eq!(lines[19], "hosts: node 1 on n1, node 2 on n2");
 }
 
 #[test]
