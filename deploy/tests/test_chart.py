@@ -74,7 +74,7 @@ VALUES = {
 }
 
 # The last commit of each release.
-RELEASES = {"0.1.0": "babbffb0", "0.2.0": "fe570577", "0.3.0": "45e3510c", "0.4.0": "57e19009"}
+RELEASES = {"0.1.0": "babbffb0", "0.2.0": "fe570577", "0.3.0": "45e3510c", "0.4.0": "57e19009", "0.5.0": "7d072261"}
 
 
 def current_epoch():

@@ -121,13 +121,13 @@ async fn the_last_release_and_this_version_combine_their_shares_whichever_leads(
 #[tokio::test]
 #[ignore = "needs a build of the last release"]
 async fn the_last_release_and_this_version_take_each_others_commands() {
-    commands_answer_alike(nodes(3), false).await;
+    commands_answer_alike(nodes(3)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a build of the last release"]
 async fn the_last_release_and_this_version_take_each_others_commands_with_shares() {
-    commands_answer_alike(nodes(4).with_shares(), true).await;
+    commands_answer_alike(nodes(4).with_shares()).await;
 }
 
 #[tokio::test]
@@ -190,8 +190,10 @@ async fn of_the_last_release(setup: Setup) -> Harness {
 
 /// Before, during and after an upgrade, the commands of either version answer as those of the last
 /// release did on its own nodes.
-async fn commands_answer_alike(setup: Setup, has_shares: bool) {
-    let mut harness = of_the_last_release(setup.with_settings(LONG_LEASE)).await;
+async fn commands_answer_alike(setup: Setup) {
+    // As the runbook holds them. Under newer rules, only the new program can verify a backup.
+    let settings = LONG_LEASE.replace('}', ", rules-max: 7}");
+    let mut harness = of_the_last_release(setup.with_settings(&settings)).await;
     let last = last_release();
     let this = binary::under_test().unwrap();
     let members = harness.fleet.founders();
@@ -206,7 +208,7 @@ async fn commands_answer_alike(setup: Setup, has_shares: bool) {
     };
     let versions_differ = version(&last) != version(&this);
 
-    let released = Transcript::take(&harness, &last, 0, 0)
+    let released = Transcript::take(&harness, &last, 0)
         .await
         .with_doctor(false);
     harness.fleet.upgrade(&this);
@@ -233,10 +235,7 @@ async fn commands_answer_alike(setup: Setup, has_shares: bool) {
         make_leader(&harness, leader).await;
 
         println!("{} with {new} new nodes", program.display());
-        // Holders of the last release take no history, and only this version tells.
-        let is_doubted = has_shares && *program == this && new < all;
-        let history_code = if is_doubted { 3 } else { 0 };
-        let transcript = Transcript::take(&harness, program, round, history_code).await;
+        let transcript = Transcript::take(&harness, program, round).await;
         let transcript = transcript.with_doctor(0 < new && new < all && versions_differ);
         assert_eq!(transcript.breaks_of(&released), [""; 0]);
     }

@@ -25,8 +25,7 @@ pub struct Transcript {
 
 impl Transcript {
     /// Runs the series, and asserts each exit code. Each `round` has its own files and its own key.
-    /// `history_code` is that of the commands which raise a history.
-    pub async fn take(harness: &Harness, program: &Path, round: u64, history_code: i32) -> Self {
+    pub async fn take(harness: &Harness, program: &Path, round: u64) -> Self {
         let home = harness.fleet.home().join(format!("round{round}"));
         std::fs::create_dir(&home).unwrap();
         let mut transcript = Self {
@@ -40,7 +39,7 @@ impl Transcript {
 
         transcript.cluster();
         transcript.backup(&harness.write("backup.pass", "six words that nobody would guess"));
-        transcript.history(epoch, harness.chain.slots_per_epoch(), history_code);
+        transcript.history(epoch, harness.chain.slots_per_epoch());
         transcript.policy(round);
         transcript.keys(BAIT + 1 + round);
         transcript.run(0, "cluster transfer-leader");
@@ -81,7 +80,7 @@ impl Transcript {
         self.run_alone(0, &format!("cluster backup verify {file} {master_key}"));
     }
 
-    fn history(&mut self, epoch: u64, slots_per_epoch: u64, raise_code: i32) {
+    fn history(&mut self, epoch: u64, slots_per_epoch: u64) {
         let voter = key(ATTACKED - 1);
         let slot = epoch * slots_per_epoch;
         self.run(
@@ -93,11 +92,11 @@ impl Transcript {
             &format!("history export --pubkey {voter} --to history.json"),
         );
         self.run(0, "history export --complete --to complete.json");
-        self.run(raise_code, "history import --from history.json");
+        self.run(0, "history import --from history.json");
 
         let marks = format!("--slot {slot} --source {epoch} --target {epoch}");
         self.run(
-            raise_code,
+            0,
             &format!(
                 "history watermark raise --pubkey {} {marks} --yes",
                 key(BAIT)

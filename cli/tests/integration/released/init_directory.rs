@@ -48,7 +48,7 @@ struct Kept {
     deleted: LastSigned,
 }
 
-const WHOLE_KEYS: [Kept; 3] = [
+const WHOLE_KEYS: [Kept; 4] = [
     Kept {
         release: "fe570577",
         has_shares: false,
@@ -85,9 +85,21 @@ const WHOLE_KEYS: [Kept; 3] = [
         remaining: (400_069, 100_016, 100_017),
         deleted: (400_039, 100_008, 100_009),
     },
+    Kept {
+        release: "7d072261",
+        has_shares: false,
+        rules: 7,
+        floor: Floor {
+            slot: 400_043,
+            source: 100_009,
+            target: 100_010,
+        },
+        remaining: (400_044, 100_010, 100_011),
+        deleted: (400_016, 100_003, 100_004),
+    },
 ];
 
-const SHARES: [Kept; 2] = [
+const SHARES: [Kept; 3] = [
     Kept {
         release: "45e3510c",
         has_shares: true,
@@ -111,6 +123,18 @@ const SHARES: [Kept; 2] = [
         },
         remaining: (400_067, 100_015, 100_016),
         deleted: (400_034, 100_007, 100_008),
+    },
+    Kept {
+        release: "7d072261",
+        has_shares: true,
+        rules: 7,
+        floor: Floor {
+            slot: 400_044,
+            source: 100_010,
+            target: 100_011,
+        },
+        remaining: (400_048, 100_011, 100_012),
+        deleted: (400_016, 100_003, 100_004),
     },
 ];
 

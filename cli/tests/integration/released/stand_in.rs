@@ -19,17 +19,29 @@ use std::fs;
 
 /// The node behind Web3Signer's port, which is [`FIRST_PORT`].
 const HOST: &str = "127.0.0.1:19410";
-const LAST_SIGNED: LastSigned = (400_028, 100_006, 100_007);
 
-/// A day after the volume's last signature.
-const IDLE_FROM_SLOT: u64 = LAST_SIGNED.0 + 86_400;
+/// Each release, and what the keys of its volume have signed last.
+const VOLUMES: [(&str, LastSigned); 2] = [
+    ("57e19009", (400_028, 100_006, 100_007)),
+    ("7d072261", (400_016, 100_003, 100_004)),
+];
+
+/// A stand-in pauses after a day without a signature.
+const IDLE_SLOTS: u64 = 86_400;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tar and xz"]
 async fn the_volume_of_a_stand_in_opens_whole_and_gets_the_pause() {
     wait_for_room();
     let _ports = Reservation::wait_for(FIRST_PORT, 4);
-    let directory = Directory::read(unpack("57e19009", ".stand-in.tar.xz"), &[HOST]);
+    for (release, last_signed) in VOLUMES {
+        println!("the volume of {release}");
+        opens_whole(release, last_signed).await;
+    }
+}
+
+async fn opens_whole(release: &str, last_signed: LastSigned) {
+    let directory = Directory::read(unpack(release, ".stand-in.tar.xz"), &[HOST]);
     std::os::unix::fs::symlink("volume/cluster", directory.path("cluster")).unwrap();
 
     let _stand_in = start(&directory);
@@ -37,9 +49,9 @@ async fn the_volume_of_a_stand_in_opens_whole_and_gets_the_pause() {
         let settings = fs::read_to_string(directory.path(file)).unwrap();
         assert!(!settings.contains("pause-after-outage"), "{settings}");
     }
-    resume_if_idle(&directory).await;
+    resume_if_idle(&directory, last_signed.0).await;
     has_the_remaining_keys(&directory, HOST).await;
-    has_histories(&directory, HOST, |_| LAST_SIGNED).await;
+    has_histories(&directory, HOST, |_| last_signed).await;
 
     let slot = until_floors_pass(&directory).await;
     for key in directory.remaining_keys() {
@@ -57,8 +69,8 @@ async fn the_volume_of_a_stand_in_opens_whole_and_gets_the_pause() {
 }
 
 /// Asking for a rival moves no watermark.
-async fn resume_if_idle(directory: &Directory) {
-    let [rival, _] = directory.duties(directory.remaining_keys()[0], LAST_SIGNED.0, 2);
+async fn resume_if_idle(directory: &Directory, last_slot: u64) {
+    let [rival, _] = directory.duties(directory.remaining_keys()[0], last_slot, 2);
     let mut is_paused = false;
     until("a verdict or a pause", async || {
         let (status, text) = sign(&rival).await;
@@ -68,7 +80,7 @@ async fn resume_if_idle(directory: &Directory) {
     .await;
 
     if is_paused {
-        assert!(directory.current_slot() >= IDLE_FROM_SLOT);
+        assert!(directory.current_slot() >= last_slot + IDLE_SLOTS);
         let cluster = directory.text("cluster");
         succeeds(&["cluster", "resume", "--dir", &cluster, "--at-epoch", "now"]);
     }
