@@ -12,7 +12,7 @@ use std::time::Duration;
 /// writes to.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks the question, unless `yes` was given.
+/// Asks the question, unless `yes` was given. A question that nobody answers means no.
 pub(crate) fn require_confirmation(yes: bool, question: &str) -> CommandResult<()> {
     if yes {
         return Ok(());
@@ -28,13 +28,13 @@ pub(crate) fn require_confirmation(yes: bool, question: &str) -> CommandResult<(
     }
 }
 
-/// Asks only at a terminal. Elsewhere it warns, so that scripts for earlier releases go on.
-pub(crate) fn confirm_at_terminal(yes: bool, statement: &str) -> CommandResult<()> {
-    if yes || !std::io::stdin().is_terminal() {
+/// For a risk that the command has found by itself. Whoever gave `--yes` has not seen it yet, so it is
+/// printed then too.
+pub(crate) fn confirm_risk(yes: bool, statement: &str) -> CommandResult<()> {
+    if yes {
         output::stderr_line(&format!("warning: {statement}"));
-        return Ok(());
     }
-    require_confirmation(false, statement)
+    require_confirmation(yes, statement)
 }
 
 /// A line of standard input; `None` if there is none.

@@ -69,7 +69,7 @@ impl Site {
         let keys = self.dir.join("keys").display().to_string();
         let deadline = self.now() + STUCK;
         while let Err(error) = self
-            .command(holders, line, &["--web3signer-config", &keys])
+            .command(holders, line, &["--web3signer-config", &keys, "--yes"])
             .await
         {
             if self.now() > deadline {

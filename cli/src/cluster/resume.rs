@@ -2,7 +2,7 @@
 
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Beacons, FormerSigner, JustifiedArgs};
-use crate::confirm::confirm_at_terminal;
+use crate::confirm::confirm_risk;
 use crate::exit::{CommandResult, Exit, failed};
 use crate::records::print_escaped;
 use crate::{doubts, output};
@@ -42,7 +42,7 @@ pub(super) struct ResumeArgs {
     /// Trust the clock, even if most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
-    /// Do not ask for confirmation at a terminal
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -256,7 +256,7 @@ async fn check_live_keys(
             elsewhere.len(),
             held.len()
         );
-        return confirm_at_terminal(yes, &statement);
+        return confirm_risk(yes, &statement);
     }
 
     for (key, reason) in elsewhere.iter().take(NAMED_MAX) {

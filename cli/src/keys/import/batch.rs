@@ -86,9 +86,13 @@ impl Sender<'_> {
                 let with = self
                     .rejected(batch, Some(&history.interchange_for(batch)))
                     .await?;
-                deleted
-                    .returning
-                    .extend(without.into_keys().filter(|key| !with.contains_key(key)));
+                // A paused cluster objects to every whole key, and yet takes it. So the history has
+                // also lifted an objection if it leaves another one.
+                let returning = without.iter().filter(|(key, before)| match with.get(key) {
+                    Some(after) => !self.importer.splits_keys() && after != *before,
+                    None => true,
+                });
+                deleted.returning.extend(returning.map(|(key, _)| *key));
                 deleted.refused.extend(with);
             }
         }

@@ -63,7 +63,7 @@ pub(super) struct AdditionArgs {
 pub(super) struct CommonArgs {
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// Do not ask for confirmation at a terminal
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(super) yes: bool,
     /// For threshold keys: replace the shares even of keys that all holders have, which makes stolen

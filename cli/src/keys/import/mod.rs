@@ -16,9 +16,9 @@ mod report;
 mod selection;
 mod shares;
 
-use super::harden_or_warn;
+use super::{harden_or_warn, rewrap};
 use crate::beacon::ANOTHER_SIGNER_RUNS;
-use crate::confirm::confirm_at_terminal;
+use crate::confirm::confirm_risk;
 use crate::exit::{CommandResult, failed, usage};
 use crate::history::read_key_list;
 use crate::{interrupt, output};
@@ -238,7 +238,7 @@ fn ask_operator(selection: &Selection, to_send: &[PublicKey], yes: bool) -> Comm
     for key in keys {
         output::stderr_line(&format!("  {key}"));
     }
-    confirm_at_terminal(yes, &question)
+    confirm_risk(yes, &question)
 }
 
 /// No history shows whether the signer to which it was given has stopped again. Returns the keys that
@@ -249,7 +249,7 @@ async fn ask_about_deleted_keys(
     yes: bool,
 ) -> CommandResult<BTreeMap<PublicKey, String>> {
     let ask = |fact: String| {
-        confirm_at_terminal(
+        confirm_risk(
             yes,
             &format!("{fact}. A key that still has another signer gets slashed."),
         )

@@ -179,7 +179,7 @@ async fn a_resumed_drill_alarms_both_clusters_and_stops_neither() {
     );
     cluster
         .site
-        .ends(0, &format!("{IMPORT} --slashing-protection out.json"));
+        .ends(0, &format!("{IMPORT} --slashing-protection out.json --yes"));
     cluster.until_votes(cluster.keys()[0]).await;
     assert!(
         cluster

@@ -214,7 +214,7 @@ async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
     let said = site.ends(
         0,
         &format!(
-            "{RESUME} --beacon-url {url} --justified-epoch {}",
+            "{RESUME} --beacon-url {url} --justified-epoch {} --yes",
             epoch - 20
         ),
     );
@@ -226,6 +226,22 @@ async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
     let said = site.ends(1, &format!("{RESUME} --beacon-url {url}"));
     assert_says(&said, &[&running.to_string(), "1 of the cluster's keys"]);
     site.ends(0, &format!("{RESUME} --beacon-url {url} --allow-live-keys"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_cluster_also_asks_before_it_takes_a_deleted_key_back() {
+    let mut site = single_node();
+    let secret = interop_secret(0);
+    let key = secret.public_key();
+    site.write_keys(&[secret]);
+    site.ends(0, IMPORT);
+    let delete = format!("keys delete --dir cluster {key} --slashing-protection-out out.json");
+    site.ends(0, &delete);
+    restore(&mut site).await;
+
+    let import = format!("{IMPORT} --slashing-protection out.json");
+    assert_says(&site.ends(2, &import), &["brings back the 1 deleted"]);
+    assert_says(&site.ends(0, "keys list --dir cluster"), &["0 keys"]);
 }
 
 fn name_beacon_nodes(site: &Site, urls: &str) {

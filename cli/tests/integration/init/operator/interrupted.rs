@@ -55,10 +55,19 @@ async fn an_import_names_the_deleted_keys_that_its_history_brings_back() {
         );
 
         let import = format!("{IMPORT} --slashing-protection out.json");
-        assert_says(
-            &site.ends(0, &import),
-            &[&format!("  {key}\n"), "brings back the 1 deleted"],
-        );
+        let named = format!("  {key}\n");
+        let question = [named.as_str(), "brings back the 1 deleted"];
+        let unanswered = site.ends(2, &import);
+        assert_says(&unanswered, &question);
+        assert_says(&unanswered, &["give --yes"]);
+        let binary = crate::common::binary();
+        for answer in ["", "y", "yes no"] {
+            let said = site.shell(&format!("! echo {answer} | '{binary}' {import} 2>&1"));
+            assert_says(&said, &["nothing was changed"]);
+        }
+        assert_says(&site.ends(0, "keys list --dir cluster"), &["2 keys"]);
+
+        assert_says(&site.ends(0, &format!("{import} --yes")), &question);
         assert!(!site.ends(0, &import).contains("deleted keys"));
     }
 }

@@ -19,7 +19,7 @@ impl Operator {
         let flags = match self.judge.stop_elsewhere(key, &self.cluster) {
             Some(history) => {
                 self.cluster.site.write("history.json", &history);
-                "--slashing-protection history.json".to_owned()
+                "--slashing-protection history.json --yes".to_owned()
             }
             None => format!("--accept {key}"),
         };
@@ -166,7 +166,7 @@ impl Operator {
 
         if !self.here.is_empty() {
             let accept = String::from_iter(self.here.iter().map(|key| format!(" --accept {key}")));
-            self.must(&(self.import_command(&self.here) + &accept))
+            self.must(&(self.import_command(&self.here) + &accept + " --yes"))
                 .await;
         }
         self.cluster.until_ready();

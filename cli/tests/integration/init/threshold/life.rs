@@ -14,6 +14,7 @@ pub fn printed_commands(steps: &str) -> impl Iterator<Item = String> {
             "--web3signer-config keys",
         )
         .replace("cluster restore", "cluster restore --yes")
+        .replace("keys repair", "keys repair --yes")
     })
 }
 

@@ -442,6 +442,9 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
 
     let accepted = site.ends(3, &format!("{IMPORT} --accept {other}"));
     assert_says(&accepted, &["1 imported, 1 duplicate, 1 error"]);
-    site.ends(0, &format!("{IMPORT} --slashing-protection history.json"));
+    site.ends(
+        0,
+        &format!("{IMPORT} --slashing-protection history.json --yes"),
+    );
     cluster.assert_all_sign(4, &cluster.chain.randao(1)).await;
 }

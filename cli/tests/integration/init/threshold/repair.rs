@@ -81,7 +81,7 @@ async fn with_every_beacon_node_down_only_a_repair_of_silent_keys_needs_a_flag()
     renew(&mut cluster, "node3").await;
     renew(&mut cluster, "node4").await;
     let before = at_holders(&cluster, key).await;
-    let repair = format!("{REPAIR} --old-holders-stopped");
+    let repair = format!("{REPAIR} --old-holders-stopped --yes");
     assert_says(&cluster.site.ends(1, &repair), &["--skip-beacon-check"]);
     assert_eq!(at_holders(&cluster, key).await, before);
 
@@ -113,7 +113,9 @@ async fn a_resume_asks_about_a_key_that_only_the_holders_have() {
         "cluster resume --dir cluster --at-epoch now --beacon-url {}",
         beacon.serve()
     );
-    assert_says(&cluster.site.ends(0, &resume), &["1 of 1 keys were live"]);
+    let live = "1 of 1 keys were live";
+    assert_says(&cluster.site.ends(2, &resume), &[live, "give --yes"]);
+    assert_says(&cluster.site.ends(0, &format!("{resume} --yes")), &[live]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -248,6 +250,8 @@ async fn new_holders_go_by_the_log_only_on_the_operators_word() {
         &["0 imported", "--old-holders-stopped"],
     );
     let repair = format!("{REPAIR} --old-holders-stopped");
+    assert_says(&site.ends(2, &repair), &["the log alone", "give --yes"]);
+    let repair = format!("{repair} --yes");
     site.shell("mv keys/0.yaml .");
     assert_says(&site.ends(3, &repair), &["the log alone", "1 imported"]);
     site.shell("mv 0.yaml keys");
@@ -267,8 +271,9 @@ async fn new_holders_go_by_the_log_only_on_the_operators_word() {
         "! echo no | script -qec '{binary} {IMPORT}' /dev/null"
     ));
     assert_says(&declined, &warning);
+    assert_says(&site.ends(2, IMPORT), &warning);
     assert_eq!(at_holders(&cluster, foreign).await, [(false, false); 4]);
-    assert_says(&site.ends(0, IMPORT), &warning);
+    assert_says(&site.ends(0, &format!("{IMPORT} --yes")), &warning);
 }
 
 #[tokio::test(flavor = "multi_thread")]
