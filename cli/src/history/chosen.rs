@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 /// Room for a million keys.
 const LIST_BYTES_MAX: u64 = 256 << 20;
 
+/// After a `#`, these end a block that other languages skip, and whose first line passes for a comment here.
+const BLOCK_ENDS: [&str; 4] = ["endif", "}", "ce", "comments-end"];
+
 /// `--pubkey` and `--pubkey-file`.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct KeysArgs {
@@ -56,46 +59,130 @@ impl KeysArgs {
 pub(crate) fn read_key_list(file: &Path) -> Result<Vec<PublicKey>, String> {
     let text = text::read(file, LIST_BYTES_MAX)
         .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-    let lines = text.lines().flat_map(|line| line.split('\r'));
-    let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
-    let is_array = lines.clone().flat_map(str::chars).next() == Some('[');
+    // Do not include the line in the error: a file passed by mistake may hold secrets.
+    parse_list(&text).map_err(|(number, reason)| {
+        format!(
+            "{}:{number}: {reason}; write one key on each line, and put # before each key that is \
+             to be left out",
+            file.display()
+        )
+    })
+}
 
-    let mut keys = Vec::new();
-    for (line, number) in lines.zip(1..) {
-        // Do not include the line in the error: a file passed by mistake may hold secrets.
-        keys.extend(parse_line(line, is_array).map_err(|reason| {
-            format!(
-                "{}:{number}: {reason}; write one key on each line, and start comments with #",
-                file.display()
-            )
-        })?);
-    }
-
-    Ok(keys)
+/// What a line has, apart from separators and comments.
+enum Item {
+    /// With the quotation mark around it.
+    Key(PublicKey, Option<char>),
+    Bracket(char),
 }
 
 /// Also accepts a spreadsheet column, or the JSON array of `publicKeys`. But their punctuation marks
-/// comments in other formats, and a key that was meant to be left out must never be selected.
-fn parse_line(line: &str, is_array: bool) -> Result<Vec<PublicKey>, String> {
-    let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
-    let words = line.split(is_separator).filter(|word| !word.is_empty());
-    let keys: Result<Vec<PublicKey>, _> = words.map(str::parse).collect();
-    let keys = keys.map_err(|error| format!("no public key: {error}"))?;
-    if keys.is_empty() {
-        return Ok(keys);
+/// comments in other formats, and a key that was meant to be left out must never be selected. So a mark
+/// passes only where those two would have it. The error has the number of the line.
+fn parse_list(text: &str) -> Result<Vec<PublicKey>, (usize, String)> {
+    let mut items = Vec::new();
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    for (line, number) in lines.zip(1..) {
+        let found = parse_line(line).map_err(|reason| (number, reason))?;
+        items.extend(found.into_iter().map(|item| (number, item)));
     }
 
-    let (up_to_last_key, rest) = line.split_at(line.trim_end_matches(is_separator).len());
-    let may_begin_comment = |mark: &char| match mark {
-        ';' => true,
-        '[' | ']' => !is_array,
-        '"' | '\'' => !rest.contains(*mark) || line.matches(*mark).count() % 2 == 1,
-        _ => false,
+    let items = match items.as_slice() {
+        [(_, Item::Bracket('[')), inner @ .., (_, Item::Bracket(']'))] => inner,
+        all => all,
     };
-    match up_to_last_key.chars().find(may_begin_comment) {
-        Some(mark) => Err(format!("the key after {mark} may be meant as a comment")),
-        None => Ok(keys),
+    let mut keys = Vec::new();
+    let mut first_quote = None;
+    for (number, item) in items {
+        let reason = match *item {
+            Item::Key(key, quote) if quote == *first_quote.get_or_insert(quote) => {
+                keys.push(key);
+                continue;
+            }
+            Item::Key(..) => {
+                "the keys differ in their quotes, which may be meant as a comment".to_owned()
+            }
+            Item::Bracket(mark) => may_be_comment(mark),
+        };
+        return Err((*number, reason));
     }
+    Ok(keys)
+}
+
+fn parse_line(line: &str) -> Result<Vec<Item>, String> {
+    // An empty cell passes only beside another cell.
+    if line.split('#').next().map(str::trim) == Some("\"\"") {
+        return Err(may_be_comment('"'));
+    }
+
+    let mut items = Vec::new();
+    let mut is_after_semicolon = false;
+    let mut rest = line.trim_start_matches(is_separator);
+    while let Some(mark) = rest.chars().next() {
+        let after_mark = &rest[mark.len_utf8()..];
+        let (words, quote, after) = match mark {
+            '#' if ends_block(after_mark) => {
+                return Err("this line may be meant to end a comment of several lines".to_owned());
+            }
+            '#' => break,
+            ';' => {
+                is_after_semicolon = true;
+                ("", None, after_mark)
+            }
+            '[' | ']' => {
+                items.push(Item::Bracket(mark));
+                ("", None, after_mark)
+            }
+            '"' | '\'' => {
+                let (cell, after) =
+                    split_cell(mark, after_mark).ok_or_else(|| may_be_comment(mark))?;
+                // A spreadsheet puts a comment in quotes if it has a comma.
+                if cell.trim_start().starts_with('#') {
+                    break;
+                }
+                (cell, Some(mark), after)
+            }
+            _ => {
+                let end = rest.find(|it| is_separator(it) || "#;[]\"'".contains(it));
+                let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
+                (word, None, after)
+            }
+        };
+
+        for word in words.split(is_separator).filter(|word| !word.is_empty()) {
+            let key = word
+                .parse()
+                .map_err(|error| format!("no public key: {error}"))?;
+            if is_after_semicolon {
+                return Err(may_be_comment(';'));
+            }
+            items.push(Item::Key(key, quote));
+        }
+        rest = after.trim_start_matches(is_separator);
+    }
+    Ok(items)
+}
+
+/// Splits the text after an opening quote into the cell and the rest. `None` if the cell does not end on
+/// this line, or is empty in a way that no spreadsheet writes, as in three quotes.
+fn split_cell(quote: char, text: &str) -> Option<(&str, &str)> {
+    let (cell, after) = text.split_once(quote)?;
+    let next = after.trim_start_matches(' ').chars().next();
+    let is_empty_cell = quote == '"' && next.is_none_or(|it| ",;\t#".contains(it));
+    (is_empty_cell || !cell.chars().all(is_separator)).then_some((cell, after))
+}
+
+fn ends_block(comment: &str) -> bool {
+    let first_word = comment.split(char::is_whitespace).next();
+    first_word.is_some_and(|word| BLOCK_ENDS.contains(&word))
+}
+
+fn is_separator(character: char) -> bool {
+    character.is_whitespace() || character == ','
+}
+
+fn may_be_comment(mark: char) -> String {
+    format!("the {mark} may be meant to begin or end a comment")
 }
 
 #[cfg(test)]
@@ -138,12 +225,49 @@ mod tests {
             "//KEY",
             "-KEY",
             "KEY stays",
+            "\"\"\"KEY\"\"\"",
+            "\"\"KEY\"\"",
+            "\"\" KEY \"\"",
+            "\"KEY\"",
+            "'KEY'",
+            "\"\"\"\nKEY\n\"\"\"",
+            "\"\"\" # off\nKEY\n\"\"\"",
+            "\"\"\"\"\nKEY\n\"\"\"\"",
+            "'''\nKEY\n'''",
+            "''\nKEY\n''",
+            "\"\"\nKEY\n\"\"",
+            "\"\nKEY\n\"",
+            "'\nKEY\n'",
+            "KEY \"\"\"\nKEY\nKEY \"\"\"",
+            "\"# off\nKEY\"",
+            "[\nKEY\n]",
+            "[[\nKEY\n]]",
+            "/*\nKEY\n*/",
+            "<!--\nKEY\n-->",
+            "```\nKEY\n```",
         ] {
             let text = format!("KEY\n{line}\n").replace("KEY", &PublicKey([7; 48]).to_string());
             std::fs::write(&file, text).unwrap();
 
             let error = read_key_list(file.path()).expect_err(line);
             assert!(error.contains(":2: ") && !error.contains("0707"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_block_that_may_be_commented_out_is_refused_wherever_it_is() {
+        for (text, line) in [
+            ("[KEY]\nKEY", 1),
+            ("[\nKEY\n]\nKEY", 1),
+            ("[\nKEY,\n[KEY]\n]", 3),
+            ("[\n\"KEY\",\n\"\"\"\n\"KEY\",\n\"\"\"\n]", 3),
+            ("\"\"\"\nKEY\n\"\"\"\nKEY", 1),
+            ("#if 0\nKEY\n#endif\nKEY", 3),
+            ("#{\nKEY\n#}\nKEY", 3),
+            ("#[\nKEY\n]#\nKEY", 3),
+        ] {
+            let list = text.replace("KEY", &PublicKey([7; 48]).to_string());
+            assert_eq!(parse_list(&list).expect_err(text).0, line, "{text}");
         }
     }
 
@@ -158,6 +282,9 @@ mod tests {
             .collect();
         let texts = [
             format!("\"{one}\";\r\n;\r\n\"{two}\";"),
+            format!("\"{one}\",\"\"\n\"\",\"\"\n\"\";\"\"\n\"\"\t\" \"\n,,\n\"{two}\",\"\""),
+            format!("\"# these, \"\"now\"\"\",\n{one},\"# first, too\"\n{two},"),
+            format!("### it's \"these\" [2]\n{one}\n###\n# endif\n{two}"),
             format!("{one}, {two}"),
             format!("# all\n[\n  '{one}',\n  '{two}'\n]"),
             format!("{one} # a\r{two}"),
