@@ -77,10 +77,18 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
     if may_import_more {
         app.barrier().await?;
     }
+    // An interrupted split leaves shares of a key that is still whole.
+    let with_share = if is_holder && !are_holders_stopped {
+        app.signer.open_shares(&keys).await
+    } else {
+        BTreeSet::new()
+    };
     app.cluster.read(|state| {
         let obstacle = |key: &PublicKey| {
             // Holders may have shares of a key that the log lacks, so only a whole key is safe.
-            let may_have_shares = state.holds_shared(key) || (is_holder && !state.holds(key));
+            let may_have_shares = state.holds_shared(key)
+                || with_share.contains(key)
+                || (is_holder && !state.holds(key));
             if may_have_shares && !are_holders_stopped {
                 return Some(STOPS_NO_HOLDER);
             }

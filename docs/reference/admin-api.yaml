@@ -425,6 +425,7 @@ paths:
       parameters:
         - {name: signer_stopped, in: query, schema: {type: boolean}, description: "The caller has itself just stopped the signer that wrote the history. Keys that it used in this epoch or the last get no floor."}
         - {name: as_absent, in: query, schema: {type: boolean}, description: "Judge the keys of `check` as if the log did not list them. Any member can list a deleted threshold key again."}
+        - {name: split, in: query, schema: {type: boolean}, description: "The keys of `shared` replace the cluster's whole keys, and no key is added. Only for `keys repair --split`, which has first given every holder its share. Needs rules version 8."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/ImportKeys"}}}
       responses:

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consigner_api::wire::{
     AS_ABSENT, CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys,
     IdleReport, ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys,
-    RemovedDataKey, Rewrap, Rewrapped, SIGNER_STOPPED, path,
+    RemovedDataKey, Rewrap, Rewrapped, SIGNER_STOPPED, SPLIT, path,
 };
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::{Parcel, Recipient};
@@ -59,6 +59,8 @@ pub struct ImportTerms<'a> {
     pub repairable: Option<&'a BTreeSet<PublicKey>>,
     /// See [`AS_ABSENT`].
     pub doubts_listing: bool,
+    /// See [`SPLIT`].
+    pub splits_whole_keys: bool,
 }
 
 impl ImportTerms<'_> {
@@ -66,6 +68,7 @@ impl ImportTerms<'_> {
         let flags = [
             (SIGNER_STOPPED, self.is_signer_stopped),
             (AS_ABSENT, self.doubts_listing),
+            (SPLIT, self.splits_whole_keys),
         ];
         let query = Vec::from_iter(
             flags

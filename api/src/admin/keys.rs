@@ -13,7 +13,7 @@ use crate::offload::{run_blocking, run_to_completion};
 use crate::query;
 use crate::secrets;
 use crate::wire::{
-    AS_ABSENT, Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED,
+    AS_ABSENT, Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED, SPLIT,
 };
 use axum::extract::Request;
 use consigner_keys::SecretKey;
@@ -33,6 +33,7 @@ pub(crate) async fn import(
     let query = request.uri().query().unwrap_or_default();
     let is_signer_stopped = query::contains(query, SIGNER_STOPPED);
     let doubts_listing = query::contains(query, AS_ABSENT);
+    let splits_whole_keys = query::contains(query, SPLIT);
     let body = admin
         .read_list(request, BodyLimits::SECRET_KEYS, List::Secrets)
         .await?;
@@ -46,6 +47,7 @@ pub(crate) async fn import(
     } = run_blocking(move || parse_import(&body, &root)).await??;
     protection.is_signer_stopped = is_signer_stopped;
     protection.doubts_listing = doubts_listing && !to_check.is_empty();
+    protection.splits_whole_keys = splits_whole_keys;
 
     if let Some(recipient) = &recipient {
         check_recipient(&admin.app, recipient)?;

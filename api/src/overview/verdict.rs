@@ -377,9 +377,7 @@ impl Facts<'_> {
         let verb = singular_or_plural(whole, "is", "are");
         let problem = format!("{} {verb} still whole", count(whole, "key"));
         let cause = "Root on any one host can steal a key that is not split";
-        let advice = "Make sure that you have the keystores. Then run `consigner keys delete`, and \
-                      `consigner keys import --pubkey-file` for the same keys, with the history that \
-                      the deletion writes.";
+        let advice = "Run `consigner keys repair --split` with their keystores.";
         (whole > 0).then(|| finding(Level::Warning, problem, cause, advice))
     }
 

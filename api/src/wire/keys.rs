@@ -60,6 +60,9 @@ pub const SIGNER_STOPPED: &str = "signer_stopped=true";
 /// The query that has the keys of a check judged as if the log did not list them. Unknown to 0.4.0.
 pub const AS_ABSENT: &str = "as_absent=true";
 
+/// The query that lets threshold keys replace whole keys. Up to 0.5.0, nodes ignore it and refuse those keys.
+pub const SPLIT: &str = "split=true";
+
 /// One key of [`ImportKeys`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -38,11 +38,11 @@ fn repair_command() -> Command {
     RepairArgs::augment_args(Command::new("consigner keys repair"))
 }
 
-/// All flags of the repair, but for those that `apply` gives it itself.
+/// All flags of the repair, but for those of a split, and those that `apply` gives it itself.
 fn flags() -> Vec<Arg> {
     let access = AccessArgs::augment_args(Command::new(""));
     let is_own = |flag: &Arg| {
-        flag.get_id() == "yes"
+        ["yes", "split", "pubkey_file"].contains(&flag.get_id().as_str())
             || access
                 .get_arguments()
                 .any(|it| it.get_id() == flag.get_id())

@@ -511,22 +511,11 @@ impl Steps<'_> {
         }
         self.print_hand_out(admins);
 
-        let profile = self.profile_flag();
         print_step(
-            "The cluster's present keys stay whole, and keep signing. To split them, make sure that you have all their\n\
-             keystores, put some public keys of `consigner keys list` into keys.txt, and run this. They sign nothing from\n\
-             the deletion until the epoch after their import. When all are split, take a new backup, and erase the\n\
+            "The cluster's present keys stay whole, and keep signing. This splits each one whose keystore it can open, and\n\
+             names the others. Each validator misses about an epoch. When all are split, take a new backup, and erase the\n\
              old backups and disks.",
-            [
-                format!(
-                    "consigner keys delete {profile} --pubkey-file keys.txt --slashing-protection-out history.json"
-                ),
-                format!(
-                    "{} --pubkey-file keys.txt --slashing-protection history.json",
-                    self.keys_command("import")
-                ),
-                format!("consigner keys rewrap {profile} --force-new-data-key"),
-            ],
+            [format!("{} --split", self.keys_command("repair"))],
         );
     }
 

@@ -42,7 +42,8 @@ enum KeysCommand {
     Generate(Box<generate::GenerateArgs>),
     /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
-    /// Give all holders shares of the cluster's threshold keys, after a change of hosts; adds no key
+    /// Give all holders shares of the cluster's threshold keys, after a change of hosts, or split
+    /// its whole keys; adds no key
     Repair(Box<import::RepairArgs>),
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not
     /// attested lately

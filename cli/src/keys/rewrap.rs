@@ -26,6 +26,12 @@ use std::time::{Duration, Instant};
 pub(super) struct RewrapArgs {
     #[command(flatten)]
     access: AccessArgs,
+    #[command(flatten)]
+    terms: RewrapTerms,
+}
+
+#[derive(Debug, Args)]
+struct RewrapTerms {
     /// Kind of the sealer to move to [default: keys.sealer.use of the nodes]
     #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(TABLE.keys.sealer.in_use.form.words()))]
     to: Option<String>,
@@ -64,6 +70,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the reason for the wait is printed.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long a split waits for a member. All of them have just answered.
+const ERASURE_PATIENCE: Duration = Duration::from_secs(20);
+
 /// The result of the command.
 #[derive(Debug, Default, Serialize)]
 struct RewrapReport {
@@ -85,7 +94,7 @@ struct RewrapReport {
 pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     let client = args.access.admin_client()?;
     let mut report = RewrapReport::default();
-    let result = rewrap(args, &client, &mut report).await;
+    let result = rewrap(&args.terms, &client, &mut report).await;
 
     if !args.access.print_if_json(&report) && !report.data_key.is_empty() {
         print_report(&report);
@@ -103,8 +112,19 @@ pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
+/// Replaces the data keys and erases them. They open the whole keys that the nodes' disks still have after
+/// a split.
+pub(super) async fn erase_former_keys(client: &ClusterClient) -> Result<()> {
+    let terms = RewrapTerms {
+        to: None,
+        force_new_data_key: true,
+        patience: ERASURE_PATIENCE,
+    };
+    rewrap(&terms, client, &mut RewrapReport::default()).await
+}
+
 async fn rewrap(
-    args: &RewrapArgs,
+    args: &RewrapTerms,
     client: &ClusterClient,
     report: &mut RewrapReport,
 ) -> Result<()> {
@@ -187,7 +207,7 @@ type MemberView = (u64, DataKeys);
 /// Has each holder of threshold keys move its shares. They are not in the log, and a holder takes
 /// its master key only from its own configuration. Returns how many each has moved at least.
 async fn rewrap_shares(
-    args: &RewrapArgs,
+    args: &RewrapTerms,
     client: &ClusterClient,
     views: &[MemberView],
     sealer: &str,

@@ -13,6 +13,9 @@ pub const RULES_WITH_TIMELINE: u32 = 5;
 /// The first rules version that has threshold keys.
 pub const RULES_WITH_SHARED_KEYS: u32 = 7;
 
+/// The first rules version in which the import of a threshold key replaces the whole key.
+pub const RULES_WITH_SPLIT: u32 = 8;
+
 /// The first rules version whose nodes can decode a policy that grants
 /// [`SigningType::CommitBoost`].
 const RULES_WITH_COMMIT_BOOST: u32 = 5;

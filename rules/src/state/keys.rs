@@ -6,7 +6,8 @@ use super::State;
 use super::apply::BatchApplier;
 use super::records;
 use crate::command::{
-    Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey,
+    Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, RULES_WITH_SPLIT, Rejection,
+    ResealedKey, SealedKey,
 };
 use crate::primitives::PublicKey;
 use crate::slashing::History;
@@ -142,6 +143,10 @@ impl BatchApplier<'_> {
             self.merge_history(history);
         }
 
+        if sealed.is_shared() && self.state.rules_version() >= RULES_WITH_SPLIT {
+            self.drop_whole_key(&public_key);
+        }
+
         let duplicate = self.state.holds(&public_key);
         if !duplicate {
             self.raise_to_restore_floor(&public_key);
@@ -163,6 +168,16 @@ impl BatchApplier<'_> {
         Outcome::KeyImported {
             public_key,
             duplicate,
+        }
+    }
+
+    /// Makes room for the threshold key. This is no deletion: the key never leaves the cluster, so a
+    /// restore must not leave it out.
+    fn drop_whole_key(&mut self, public_key: &PublicKey) {
+        let validator = self.state.validators.get_mut(public_key);
+        if let Some(whole) = validator.and_then(|it| it.key.take_if(|key| !key.is_shared())) {
+            self.state.digest.remove(&records::key_record(&whole));
+            self.state.adjust_key_count(&whole, -1);
         }
     }
 

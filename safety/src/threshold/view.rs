@@ -78,6 +78,12 @@ impl KeyView {
         may_sign_elsewhere(&self.reports, None)
     }
 
+    /// Whether shares may take the place of the whole key. It signs here already, so that adds no signer.
+    /// But they would undo a deletion that has reached only the holders.
+    pub fn may_split(&self) -> bool {
+        self.is_whole() && !self.reports.contains(&None) && !self.may_have_left()
+    }
+
     /// Whether this cluster can be why the key is live. Records cannot tell that: aggregates and sync
     /// committee messages leave none, and pass a floor.
     pub fn is_signed_here(&self) -> bool {

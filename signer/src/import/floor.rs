@@ -97,7 +97,7 @@ impl KeyFloor {
         for new in &mut new_keys {
             let public_key = new.public_key;
             let came_with_history =
-                new.history.is_some() || cluster.read(|state| state.holds_shared(&public_key));
+                new.history.is_some() || cluster.read(|state| state.holds(&public_key));
             let facts = NewKey {
                 justified: new.justified,
                 ..self.describe_key(new.history.as_ref(), new.is_signer_stopped)

@@ -7,6 +7,7 @@ use crate::keys::held::Deletions;
 use crate::signer::Signer;
 use crate::waits::BARRIER_DEADLINE;
 use consigner_base::error::one_line;
+use consigner_rules::command::RULES_WITH_SPLIT;
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::slashing::History;
 use consigner_rules::state::Validator;
@@ -20,7 +21,9 @@ const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that
      there if you pass --beacon-url";
 
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
-     delete`, and import it again with the history that the deletion writes";
+     repair --split`";
+
+const NOT_HELD: &str = "the cluster no longer has this key, and a split adds none";
 
 const ACCEPT: &str = "list the key in \"accept\" (--accept), or start the tool's sidecar with \
      --keymanager-accept-deleted";
@@ -60,6 +63,8 @@ pub struct Protection {
     pub is_signer_stopped: bool,
     /// Whether a key that the log lists is judged as any other.
     pub doubts_listing: bool,
+    /// Whether threshold keys are to replace whole keys. Such an import adds no key.
+    pub splits_whole_keys: bool,
 }
 
 impl Protection {
@@ -272,6 +277,18 @@ impl Import {
     }
 }
 
+fn check_split(state: &State, key: &PublicKey) -> Result<(), Objection> {
+    if state.rules_version() < RULES_WITH_SPLIT {
+        return Err(Objection(format!(
+            "a split needs rules version {RULES_WITH_SPLIT}: upgrade every member, and remove raft.rules-max"
+        )));
+    }
+    if !state.holds(key) {
+        return Err(Objection(NOT_HELD.to_owned()));
+    }
+    Ok(())
+}
+
 /// Judges the keys of one batch.
 pub struct Screening<'a> {
     import: &'a Import,
@@ -285,7 +302,9 @@ impl Screening<'_> {
         let protection = &self.import.protection;
 
         cluster.read(|state| {
-            if self.import.signer.threshold.is_some() && state.holds_whole(key) {
+            if protection.splits_whole_keys {
+                check_split(state, key)?;
+            } else if self.import.signer.threshold.is_some() && state.holds_whole(key) {
                 return Err(Objection(HELD_WHOLE.to_owned()));
             }
             if let Some(objection) = protection.objection(&self.import.signer, state, key) {
@@ -294,7 +313,7 @@ impl Screening<'_> {
 
             let history = self.import.history(key);
             if protection.lacks_justified
-                && !state.holds_whole(key)
+                && (protection.splits_whole_keys || !state.holds_whole(key))
                 && floor.needs_justified(self.highest_vote, history, protection.is_signer_stopped)
             {
                 return Err(Objection(NEEDS_JUSTIFIED.to_owned()));

@@ -138,8 +138,10 @@ impl Holders<'_> {
             .await;
         failures.extend(dealt.map_err(|error| CallError::Crypto(format!("{STOPPED}: {error}")))?);
 
-        // Also a key that one holder has missed: the others can sign.
-        let dealt = Vec::from_iter(stopped.iter().map(|it| it.history.public_key));
+        // Also a key that one holder has missed: the others can sign. But the record of a split erases
+        // the whole key, so that waits until every holder has its share.
+        let mut dealt = Vec::from_iter(stopped.iter().map(|it| it.history.public_key));
+        dealt.retain(|key| !(terms.splits_whole_keys && failures.contains_key(key)));
         let record = || self.record(&dealt, terms);
         let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await;
         let recorded = recorded.map_err(|error| CallError::Holders {

@@ -4,7 +4,7 @@ pub use crate::records::KeySelection;
 
 use super::{Checked, confirm, holders_to_tell};
 use crate::holders::{Holders, parse_history};
-use crate::{CallError, ClusterClient, admin, records};
+use crate::{CallError, ClusterClient, admin, records, retry};
 use bytes::Bytes;
 use consigner_api::wire::{
     Data, File, HighMark, HighWatermarkChanged, ImportedHistory, Marks, Page, Raised, Watermarks,
@@ -16,6 +16,10 @@ use consigner_rules::threshold::protection::{self, Inclusion};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long the nodes may differ about keys that go on signing.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimal interchange for another signer.
 pub async fn export(
@@ -174,6 +178,24 @@ pub async fn last_signed(
         ))
     });
     Ok(marks.collect())
+}
+
+/// Gives the holders the log's records of these keys, because they know nothing of what a key has signed
+/// while it was whole. Floors are left out, since no command could correct them in a watermark.
+pub async fn pass_to_holders(client: &ClusterClient, keys: &[PublicKey]) -> Result<(), CallError> {
+    let Some(holders) = client.holders()?.filter(|_| !keys.is_empty()) else {
+        return Ok(());
+    };
+
+    let selection = KeySelection::These(keys.to_vec());
+    let read = || async { watermarks(client, &selection).await?.certain() };
+    let rows = retry(AGREEMENT_TIMEOUT, |_| true, read).await?.data;
+    let histories = rows.into_iter().filter_map(|row| {
+        let marks = row.floor.map_or(row.marks, |it| it.recorded);
+        Some(as_history(row.pubkey.parse().ok()?, &marks))
+    });
+    let histories = histories.filter(|it| it.block.is_some() || it.attestation.is_some());
+    holders.raise(&Vec::from_iter(histories), false).await
 }
 
 /// See [`admin::import`].

@@ -161,6 +161,11 @@ impl View {
         let (dispute, positions) = self.keys.get(key)?.dispute()?;
         let names = self.census.holders.names(&positions);
         Some(match dispute {
+            Dispute::NotWhole if self.keys.get(key)?.may_split() => format!(
+                "the log has this key whole, so it signs here, but according to {names} it was \
+                 split, or its split was interrupted. If it may sign elsewhere, run `consigner keys \
+                 delete` for it now. Otherwise run `consigner keys repair --split`"
+            ),
             Dispute::NotWhole => format!(
                 "the log has this key whole, so it signs here, but according to {names} it was \
                  deleted or split, perhaps after a backup. Run `consigner keys delete` for it now. If \

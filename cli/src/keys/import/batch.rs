@@ -122,6 +122,9 @@ impl Sender<'_> {
             );
         }
         self.importer.refresh_justified().await?;
+        if self.importer.splits_whole_keys {
+            self.importer.pass_history_to_holders(&keys).await?;
+        }
 
         let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
         let interchange = self.history.map(|history| history.interchange_for(&keys));

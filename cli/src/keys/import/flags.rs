@@ -31,6 +31,13 @@ pub(in crate::keys) struct ImportArgs {
 #[derive(Debug, Args)]
 #[command(after_help = REPAIR_EXAMPLES)]
 pub(crate) struct RepairArgs {
+    /// Also replace the keys that the cluster has whole with shares, for good. A key whose keystore
+    /// does not open stays whole
+    #[arg(long)]
+    pub(super) split: bool,
+    /// Split only the public keys in this file
+    #[arg(long, value_name = "FILE", requires = "split")]
+    pub(super) pubkey_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) common: CommonArgs,
 }
@@ -230,10 +237,12 @@ is reported with file and reason).";
 const REPAIR_EXAMPLES: &str = "Examples:
   consigner keys repair --dir cluster --from ./validator_keys --password-file ./password
   consigner keys repair --dir restored --from ./validator_keys --password-file ./password --old-holders-stopped
+  consigner keys repair --dir cluster --from ./validator_keys --password-file ./password --split
 
 Only keys that the cluster has get new shares, so the sources may also hold keys that sign elsewhere. A key is reported
 as imported if it got new shares, as duplicate if it needed none, and as skipped if it is not the cluster's. The command
 may be stopped and repeated.
+With --split, a whole key signs until every holder has its share. At the end, the nodes erase it from their disks.
 Exit codes: 0 every holder has a share of every key, 1 nothing was done, 2 usage, 3 some keys failed, or their keystores
 are missing.";
 

@@ -89,6 +89,8 @@ pub(in crate::keys) struct Importer {
     justified_on_chain: Cell<Option<u64>>,
     /// See [`ImportTerms::repairable`].
     pub(super) repairable: BTreeSet<PublicKey>,
+    /// See [`ImportTerms::splits_whole_keys`].
+    pub(super) splits_whole_keys: bool,
     weakest_used: Cell<Option<Encryption>>,
     may_have_delivered: Cell<bool>,
 }
@@ -112,6 +114,7 @@ impl Importer {
             beacons,
             justified_on_chain: Cell::new(None),
             repairable: BTreeSet::new(),
+            splits_whole_keys: false,
             weakest_used: Cell::new(None),
             may_have_delivered: Cell::new(false),
         }
@@ -210,6 +213,7 @@ impl Importer {
             is_signer_stopped: false,
             repairable: Some(&self.repairable),
             doubts_listing: false,
+            splits_whole_keys: self.splits_whole_keys,
         }
     }
 
@@ -308,6 +312,15 @@ impl Importer {
             .filter(|validator| validator.two_signers)
             .filter_map(|validator| validator.pubkey.parse().ok())
             .collect())
+    }
+
+    /// See [`together::history::pass_to_holders`].
+    pub(super) async fn pass_history_to_holders(
+        &self,
+        keys: &[PublicKey],
+    ) -> Result<(), SendError> {
+        self.call(async |client| together::history::pass_to_holders(client, keys).await)
+            .await
     }
 
     /// The keys that the cluster would reject in [`Self::send`], with the reasons.

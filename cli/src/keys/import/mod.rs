@@ -48,7 +48,7 @@ pub(super) use importer::{Importer, SendError};
 pub(super) use opening::decrypt_next;
 use opening::{Opening, TWO_SIGNERS};
 pub(super) use report::MAY_SIGN_HERE;
-use report::{ImportReport, KeyOutcome, SKIPPED, STILL_HERE};
+use report::{DUPLICATE, ImportReport, KeyOutcome, SKIPPED, STILL_HERE};
 use selection::{Scope, Selection};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -66,7 +66,13 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
 }
 
 pub(super) async fn repair(args: RepairArgs) -> CommandResult {
-    run(args.common, &AdditionArgs::default(), Scope::Repair).await
+    let scope = if args.split {
+        let named = args.pubkey_file.as_deref().map(read_key_list);
+        Scope::Split(named.transpose().map_err(usage)?.map(BTreeSet::from_iter))
+    } else {
+        Scope::Repair
+    };
+    run(args.common, &AdditionArgs::default(), scope).await
 }
 
 async fn run(mut args: CommonArgs, additions: &AdditionArgs, scope: Scope) -> CommandResult {
@@ -110,6 +116,12 @@ async fn import(
     history: Option<&History>,
 ) -> CommandResult<ImportReport> {
     let client = &args.old_holders.apply_to(args.access.admin_client()?);
+    if matches!(scope, Scope::Split(_)) && !client.has_threshold_keys() {
+        return Err(usage(
+            "--split: this certificate is not for a cluster with threshold keys. First run `consigner \
+             init update --threshold` and `consigner apply`, and use the new administrator's folder",
+        ));
+    }
     let mut importer = connect(args, client).await?;
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let offered = Vec::from_iter(gathered.candidates.iter().filter_map(|it| it.public_key));
@@ -132,7 +144,7 @@ async fn import(
         if matches!(scope, Scope::Repair) && whole > 0 {
             report.warnings.push(format!(
                 "{whole} keys are still whole on every host, so no repair protects them from an \
-                 intruder; `consigner keys list` names them"
+                 intruder; `consigner keys list` names them, and --split splits them"
             ));
         }
     }
@@ -145,6 +157,8 @@ async fn import(
     }
 
     let selection = Arc::new(Selection::new(&view, scope, args.fresh_shares));
+    importer.splits_whole_keys = selection.is_split();
+    importer.repairable.extend(&selection.to_split);
     let mut opening = Opening::new(
         gathered.candidates,
         args.source.pool(),
@@ -190,8 +204,34 @@ async fn import(
     let abort_reason = OnceLock::new();
     let outcomes = send(&sender, opening, &selection, &offered, &abort_reason).await?;
     report.stopped = abort_reason.into_inner();
+    let with_shares = outcomes
+        .iter()
+        .filter(|it| matches!(it.status, "imported" | DUPLICATE));
+    let with_shares = Vec::from_iter(with_shares.filter_map(|it| it.pubkey));
     conclude(&mut report, outcomes, &sender, &selection, args.access.json);
+
+    if selection.is_split() && report.stopped.is_none() && !with_shares.is_empty() {
+        let finished = finish_split(client, &importer, &with_shares).await;
+        report.stopped = finished.err().map(|error| error.to_string());
+    }
     Ok(report)
+}
+
+/// Also covers the keys that an earlier run has split, because that one may have died before this step.
+async fn finish_split(
+    client: &ClusterClient,
+    importer: &Importer,
+    keys: &[PublicKey],
+) -> Result<()> {
+    // A whole key has gone on signing while its shares were dealt.
+    for batch in keys.chunks(BATCH) {
+        let passed = importer.pass_history_to_holders(batch).await;
+        passed.context("the holders may lack the last records of the whole keys")?;
+    }
+
+    output::stderr_line("erasing the whole keys from the nodes' disks");
+    let erased = rewrap::erase_former_keys(client).await;
+    erased.context("the nodes' disks may still have the whole keys")
 }
 
 async fn connect(args: &CommonArgs, client: &ClusterClient) -> CommandResult<Importer> {

@@ -8,7 +8,9 @@ use consigner_rules::threshold::view::{Dispute, KeyView};
 use std::collections::{BTreeMap, BTreeSet};
 
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
-     delete`, and import it again with the history that the deletion writes";
+     repair --split`";
+
+const NOT_HERE: &str = "not a key of this cluster";
 
 /// Which keys the operator means.
 pub(super) enum Scope {
@@ -17,6 +19,8 @@ pub(super) enum Scope {
     Named(BTreeSet<PublicKey>),
     /// Those that the cluster has.
     Repair,
+    /// Like a repair, and the whole keys get shares too. If keys are named, only those.
+    Split(Option<BTreeSet<PublicKey>>),
 }
 
 pub(super) struct Selection {
@@ -28,6 +32,8 @@ pub(super) struct Selection {
     due: BTreeMap<PublicKey, bool>,
     /// Those among them that only the log vouches for.
     pub(super) unconfirmed: Vec<PublicKey>,
+    /// Those among them that are whole.
+    pub(super) to_split: BTreeSet<PublicKey>,
     /// The keys that are not sent, and count as errors.
     refused: BTreeMap<PublicKey, String>,
     /// The other keys that a holder knows, and that the log lacks.
@@ -45,13 +51,16 @@ impl Selection {
             complete: BTreeSet::new(),
             due: BTreeMap::new(),
             unconfirmed: Vec::new(),
+            to_split: BTreeSet::new(),
             refused: BTreeMap::new(),
             strays: BTreeMap::new(),
             with_holders: view.select(KeyView::is_held_by_most),
         };
 
         let whole = view.select(KeyView::is_whole);
-        if !view.has_holders() || (selection.is_repair() && !wants_fresh_shares) {
+        if selection.is_split() {
+            selection.to_split = view.select(KeyView::may_split);
+        } else if !view.has_holders() || (selection.is_repair() && !wants_fresh_shares) {
             selection.complete.extend(whole);
         } else {
             selection
@@ -59,7 +68,23 @@ impl Selection {
                 .extend(whole.into_iter().map(|key| (key, HELD_WHOLE.to_owned())));
         }
         selection.add_threshold_keys(view);
+        selection.keep_to_named();
         selection
+    }
+
+    fn keep_to_named(&mut self) {
+        let Scope::Split(Some(named)) = &self.scope else {
+            return;
+        };
+        self.complete.retain(|key| named.contains(key));
+        self.due.retain(|key, _| named.contains(key));
+        self.unconfirmed.retain(|key| named.contains(key));
+        self.to_split.retain(|key| named.contains(key));
+        self.refused.retain(|key, _| named.contains(key));
+
+        let absent = Vec::from_iter(named.iter().copied().filter(|key| !self.is_meant(key)));
+        self.refused
+            .extend(absent.into_iter().map(|key| (key, NOT_HERE.to_owned())));
     }
 
     fn add_threshold_keys(&mut self, view: &View) {
@@ -69,7 +94,9 @@ impl Selection {
             let described = || view.dispute(key).map(|reason| (*key, reason));
             let is_unconfirmed = dispute == Some(Dispute::Unconfirmed);
 
-            if repairable.contains(key) && entry.is_dealt() && !self.wants_fresh_shares {
+            if self.to_split.contains(key) {
+                self.due.insert(*key, true);
+            } else if repairable.contains(key) && entry.is_dealt() && !self.wants_fresh_shares {
                 self.complete.insert(*key);
             } else if repairable.contains(key) {
                 self.due.insert(*key, entry.spare_holders(0).is_some());
@@ -86,7 +113,11 @@ impl Selection {
     }
 
     pub(super) const fn is_repair(&self) -> bool {
-        matches!(self.scope, Scope::Repair)
+        matches!(self.scope, Scope::Repair | Scope::Split(_))
+    }
+
+    pub(super) const fn is_split(&self) -> bool {
+        matches!(self.scope, Scope::Split(_))
     }
 
     pub(super) fn has_repairs(&self) -> bool {
@@ -106,7 +137,7 @@ impl Selection {
         match &self.scope {
             Scope::All => true,
             Scope::Named(keys) => keys.contains(key),
-            Scope::Repair => {
+            Scope::Repair | Scope::Split(_) => {
                 self.due.contains_key(key)
                     || self.complete.contains(key)
                     || self.refused.contains_key(key)
@@ -168,10 +199,9 @@ impl Selection {
         };
 
         if !self.is_meant(&key) {
-            let reason = if self.is_repair() {
-                "not a key of this cluster"
-            } else {
-                "not in --pubkey-file"
+            let reason = match self.scope {
+                Scope::Repair | Scope::Split(None) => NOT_HERE,
+                Scope::All | Scope::Named(_) | Scope::Split(Some(_)) => "not in --pubkey-file",
             };
             return outcome.skipped(Some(reason));
         }
@@ -205,7 +235,7 @@ impl Selection {
                     missing.map(|key| (*key, format!("the keystore of {key} was not found"))),
                 );
             }
-            Scope::Repair => errors.extend(
+            Scope::Repair | Scope::Split(_) => errors.extend(
                 self.refused
                     .clone()
                     .into_iter()
@@ -214,6 +244,15 @@ impl Selection {
         }
 
         for (key, signs) in self.due.iter().filter(|(key, _)| !found.contains(key)) {
+            if self.to_split.contains(key) {
+                let reason = format!(
+                    "the keystore of {key} was not found, so it stays whole, and keeps signing. \
+                     Repeat the command with that keystore"
+                );
+                errors.insert(*key, reason);
+                continue;
+            }
+
             let effect = if *signs {
                 "it keeps its old shares".to_owned()
             } else {

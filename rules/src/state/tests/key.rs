@@ -458,3 +458,23 @@ fn a_key_is_held_whole_or_as_shares_or_not_at_all() {
         assert_eq!((state.key_count(), state.shared_key_count()), (3, 2));
     }
 }
+
+#[test]
+fn from_rules_8_on_shares_replace_a_whole_key_without_a_deletion() {
+    for (version, is_replaced) in [(7, false), (8, true)] {
+        let mut state = ready();
+        let history = state.validator(&KEY).unwrap().history;
+        let commands = vec![
+            Command::RaiseRules { version },
+            import_with_floor(SealedKey::shared(KEY), Floor::default()),
+        ];
+        apply(&mut state, commands);
+
+        for state in [reloaded(&state), state] {
+            assert_eq!(state.holds_shared(&KEY), is_replaced);
+            assert_eq!(state.shared_key_count(), u64::from(is_replaced));
+            assert_eq!((state.key_count(), state.deletions(&KEY)), (1, 0));
+            assert_eq!(state.validator(&KEY).unwrap().history, history);
+        }
+    }
+}

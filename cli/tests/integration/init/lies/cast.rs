@@ -43,6 +43,8 @@ pub enum Role {
     Voting,
     /// The last holder knows nothing of it.
     Short,
+    /// The log has it whole, and only the log knows what it has signed.
+    Whole,
     Deleted,
     /// It was deleted while keys were whole, so no holder knows of it.
     DeletedInLog,
@@ -82,7 +84,8 @@ impl Role {
 
     /// Whether the cluster has signed until [`OWN`].
     pub const fn has_signed(self) -> bool {
-        self.was_dealt() && !matches!(self, Self::Quiet | Self::Voting)
+        matches!(self, Self::Whole)
+            || (self.was_dealt() && !matches!(self, Self::Quiet | Self::Voting))
     }
 }
 
@@ -111,6 +114,10 @@ impl Cast {
         let site = &lab.cluster.site;
         std::fs::remove_dir_all(site.path("keys")).unwrap();
         site.write_keys(&secrets[..roles.len()]);
+
+        if let Some(position) = roles.iter().position(|it| *it == Role::Whole) {
+            lab.import_whole(&secrets[position]).await;
+        }
 
         let dealt = roles.iter().copied().zip(&secrets);
         cast.deal(lab, dealt.filter(|(role, _)| role.was_dealt()))
@@ -190,7 +197,12 @@ impl Cast {
     }
 
     async fn write_log(&self, lab: &Lab) {
-        let listed = self.select(|it| !matches!(it, Role::Stray | Role::Foreign | Role::Unknown));
+        let listed = self.select(|it| {
+            !matches!(
+                it,
+                Role::Whole | Role::Stray | Role::Foreign | Role::Unknown
+            )
+        });
         lab.front.write_to_log(&listed, true).await;
 
         let signed = self.select(Role::has_signed);

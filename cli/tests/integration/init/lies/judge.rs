@@ -55,6 +55,12 @@ impl Judge<'_> {
         let Self { before, after, .. } = self;
         let may_sign = before.can_sign(role) || self.scene.arriving.contains(&role);
         require(may_sign || !after.can_sign(role), "has begun to sign")?;
+        if before.has(role, Fact::Whole) {
+            require(
+                after.has(role, Fact::Whole) || self.is_complete(role),
+                "is neither whole nor split",
+            )?;
+        }
 
         let signs_twice =
             |it: &Truth| it.can_sign(role) && it.has(role, Fact::Web3SignerSigns(Probe::Anything));
@@ -205,7 +211,9 @@ impl Judge<'_> {
     }
 
     fn is_complete(&self, role: Role) -> bool {
-        self.after.dealing(role).is_some() && self.after.has(role, Fact::Logged)
+        self.after.dealing(role).is_some()
+            && self.after.has(role, Fact::Logged)
+            && !self.after.has(role, Fact::Whole)
     }
 
     /// What the command has printed about a key.

@@ -8,11 +8,12 @@ use consigner_api::wire::path;
 use consigner_base::time::now_secs;
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_dev::signing::Chain;
+use consigner_keys::SecretKey;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
 use consigner_rules::{Network, PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
-use consigner_testkit::wait::eventually;
-use serde_json::Value;
+use consigner_testkit::wait::{eventually, until};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
@@ -103,9 +104,34 @@ impl Lab {
         network.genesis_validators_root().unwrap()
     }
 
+    /// A holder's node takes no whole key, so the last node runs without that setting for a moment.
+    pub async fn import_whole(&mut self, secret: &SecretKey) {
+        let node = format!("node{}", self.ids[3]);
+        self.kill(&node);
+        self.start_with(&node, &[("CONSIGNER_KEYS_THRESHOLD_ADMINS", "")]);
+        let request = json!({"keys": [{"secret": *secret.expose_hex()}]});
+        until("the import of a whole key", async || {
+            let answer = post(&self.node(4), path::KEYS_IMPORT, &request).await;
+            matches!(
+                answer["data"][0]["status"].as_str(),
+                Some("imported" | "duplicate")
+            )
+        })
+        .await;
+
+        self.kill(&node);
+        self.start(&node);
+        self.cluster.until_ready();
+    }
+
     pub fn start(&mut self, node: &str) {
+        self.start_with(node, &[]);
+    }
+
+    fn start_with(&mut self, node: &str, variables: &[(&str, &str)]) {
         let site = &mut self.cluster.site;
         let mut run = self.front.run_command(site, node);
+        run.envs(variables.iter().copied());
         // On a busy machine, an election would fail a command that has met no lie.
         site.spawn(node, run.env("CONSIGNER_RAFT_LEASE", "5s"));
         self.running.insert(node.to_owned());

@@ -2,7 +2,7 @@
 
 use super::cast::Role::{
     self, Deleted, DeletedInLog, Foreign, Held, Leaving, Logged, Quiet, Relisted, RelistedInLog,
-    Short, Stray, Voting,
+    Short, Stray, Voting, Whole,
 };
 
 /// What the operator concludes from exit code 0, apart from the status of each key.
@@ -136,6 +136,14 @@ pub const SCENES: &[Scene] = &[
         roles: &[Held, Relisted, Logged, Stray],
         claims: &[Claim::Complete],
         succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "split",
+        script: "keys repair --web3signer-config keys --split",
+        roles: &[Held, Whole, Deleted, DeletedInLog, Foreign],
+        arriving: &[Whole],
+        claims: &[Claim::Complete],
         ..PLAIN
     },
     Scene {

@@ -66,6 +66,8 @@ pub enum Fact {
     /// An honest holder or Web3Signer has a record beyond all that was signed.
     Silenced,
     Logged,
+    /// The log has its secret.
+    Whole,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -116,7 +118,8 @@ impl Truth {
             .unwrap_or_default();
         for (role, key) in &cast.keys {
             let mut facts = truth.facts_of(lab, cast, *role, enabled.get(key));
-            facts.extend(logged.contains(key).then_some(Fact::Logged));
+            facts.extend(logged.contains_key(key).then_some(Fact::Logged));
+            facts.extend((logged.get(key) == Some(&false)).then_some(Fact::Whole));
             truth.facts.extend(facts.into_iter().map(|it| (*role, it)));
         }
         truth
@@ -216,14 +219,19 @@ pub fn silences(lab: &Lab, cast: &Cast, history: History) -> bool {
         .any(|it| !allows(history, &it.duty(lab, cast)))
 }
 
-/// Waits until the nodes agree, since the leader is among them.
-async fn logged_keys(lab: &Lab) -> Vec<PublicKey> {
+/// Each key with whether it is shared. Waits until the nodes agree, since the leader is among them.
+async fn logged_keys(lab: &Lab) -> BTreeMap<PublicKey, bool> {
     let deadline = Deadline::default();
     loop {
         let answers = join_all(PLACES.map(|place| lab.get(place, path::KEYS))).await;
         let mut lists = BTreeSet::from_iter(answers.iter().map(|answer| {
             let entries = answer["data"].as_array().unwrap().iter();
-            Vec::from_iter(entries.map(|it| from_value::<PublicKey>(it["pubkey"].clone()).unwrap()))
+            BTreeMap::from_iter(entries.map(|it| {
+                (
+                    from_value::<PublicKey>(it["pubkey"].clone()).unwrap(),
+                    it["shared"] == true,
+                )
+            }))
         }));
         if lists.len() == 1 {
             return lists.pop_first().unwrap();

@@ -13,4 +13,5 @@ pub(super) mod relay;
 mod repair;
 mod secrets;
 mod signing;
+mod split;
 mod tap;

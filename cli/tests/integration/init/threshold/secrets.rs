@@ -66,8 +66,6 @@ async fn the_same_search_finds_whole_keys_until_they_are_split() {
         cluster.until_votes(key).await;
     }
     cluster.until_status_says("3 keys are still whole").await;
-    let keys = cluster.keys().map(|key| key.to_string());
-    cluster.site.write("keys.txt", &keys.join("\n"));
     follow(&mut cluster, &steps);
 
     let remove = "cluster remove --profile unmarked/profile.yaml --id 3";
