@@ -1,10 +1,11 @@
 //! Runs commands on a machine as root: through the system's `ssh`, and with `sudo` where needed.
 //!
-//! Secrets travel only on standard input, because every user can read a command line.
+//! Secrets travel only on standard input and output, because every user can read a command line.
+//! [`AS_ROOT`] leads those two past `sudo`, which may record them.
 
 use crate::goal::{Goal, LOCALHOST, Service};
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::error::{Context as _, Error};
 use consigner_base::output::shell_word;
 use std::process::Stdio;
 use std::time::Duration;
@@ -22,11 +23,15 @@ const SERVICE_SCRIPT: &str = include_str!("scripts/service.sh");
 /// Where [`DATA_SCRIPT`] keeps the files of former nodes.
 pub(crate) const OLD_FILES: &str = "/var/lib/consigner-old";
 
-/// The first line of input is the password for `sudo`, which reads it only if it needs one.
-const AS_ROOT: &str = r#"if [ "$(id -u)" = 0 ]; then read -r _; exec "$@"; fi;"#;
-const WITHOUT_PASSWORD: &str = r#"read -r _; exec sudo -n "$@""#;
-const AT_THIS_TERMINAL: &str = r#"read -r _; exec sudo "$@""#;
-const WITH_PASSWORD: &str = r#"sudo -k -n true 2>/dev/null </dev/null || exec sudo -k -S -p "" "$@"; read -r _; exec sudo -n "$@""#;
+const AS_ROOT: &str = include_str!("scripts/as-root.sh");
+/// The lines with which [`AS_ROOT`] reports how far it has come.
+const LOGGED_IN: &str = "consigner-mark: logged in";
+const IS_ROOT: &str = "consigner-mark: root";
+/// The line for a server that has greeted `ssh`.
+const GREETED: &str = "consigner-mark: greeted";
+
+/// The exit code of `ssh` itself. Any other is that of a program on the host.
+const SSH_FAILED: i32 = 255;
 
 /// Makes a task wait for that of a killed run, or of a script of 0.4.0.
 const IN_TURN: [&str; 5] = [
@@ -42,12 +47,33 @@ const HOLD_LOCK: &str = r#"exec 9>/run/consigner-apply.lock; echo; flock --timeo
 /// Well within the minute after which a host gives the lock up.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-const SSH_OPTIONS: [&str; 4] = [
+/// These outrank SSH's configuration, which is written for a person.
+const SSH_OPTIONS: [&str; 15] = [
+    // An older client lacks some of the following, and so cannot be configured with them either.
+    "IgnoreUnknown=*",
     "ConnectTimeout=10",
     "ServerAliveInterval=5",
     "ServerAliveCountMax=4",
+    // An intruder on one host must get no way to the other hosts, or to this machine.
+    "ForwardAgent=no",
+    "ForwardX11=no",
+    "GSSAPIDelegateCredentials=no",
+    "ClearAllForwardings=yes",
+    "Tunnel=no",
+    // The task alone runs, gets its input unchanged, and is waited for.
     "RequestTTY=no",
+    "RemoteCommand=none",
+    "PermitLocalCommand=no",
+    "SessionType=default",
+    "StdinNull=no",
+    "ForkAfterAuthentication=no",
 ];
+
+/// For the commands that a person is told to run. These too give the host nothing of that person's.
+pub const PRINTED_SSH: &str =
+    "ssh -akx -o ClearAllForwardings=yes -o RemoteCommand=none -o PermitLocalCommand=no";
+/// `scp` sets the other options by itself.
+pub const PRINTED_SCP: &str = "scp -o GSSAPIDelegateCredentials=no";
 
 /// For a question. A machine can hang after SSH has connected.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
@@ -61,8 +87,7 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 const DATA_BYTES_MAX: u64 = 4 << 30;
 const ERROR_LINES_MAX: usize = 8;
 
-const GIVE_PASSWORD: &str = "Give the user's password with --sudo-password-file";
-
+type Result<T, E = Error> = std::result::Result<T, E>;
 type Output = Zeroizing<Vec<u8>>;
 
 /// How to log in. Everything else, host keys included, is left to SSH's own configuration.
@@ -72,6 +97,15 @@ pub struct Login {
     pub sudo_password: Option<Zeroizing<String>>,
     /// Whether somebody is there to answer the questions of `ssh`.
     pub is_attended: bool,
+}
+
+/// A command that has not succeeded.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub(crate) struct Failure {
+    pub error: Error,
+    /// Whether the machine has let the user in, and so is switched on.
+    pub has_logged_in: bool,
 }
 
 /// Keeps other runs away from a host.
@@ -111,17 +145,13 @@ impl Login {
         task: &[&str],
         input: &[u8],
     ) -> Result<Output> {
-        self.run(
-            host,
-            &data_command(goal, task),
-            input,
-            LONG_TASK_TIMEOUT,
-            DATA_BYTES_MAX,
-        )
-        .await
+        let words = data_command(goal, task);
+        Ok(self
+            .run(host, &words, input, LONG_TASK_TIMEOUT, DATA_BYTES_MAX)
+            .await?)
     }
 
-    pub(crate) async fn survey_data(&self, goal: &Goal, host: &str) -> Result<String> {
+    pub(crate) async fn survey_data(&self, goal: &Goal, host: &str) -> Result<String, Failure> {
         let output = self
             .run(
                 host,
@@ -132,6 +162,23 @@ impl Login {
             )
             .await?;
         Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
+    /// Whether an SSH server answers for the host, even one that refuses this user or has another key.
+    pub(crate) async fn is_greeted_by(&self, host: &str) -> bool {
+        // `ssh` runs this once a server has spoken, also behind a jump host.
+        let report = format!("KnownHostsCommand=/bin/sh -c 'echo {GREETED} >&2'");
+        let options = [&report, "BatchMode=yes", "PreferredAuthentications=none"];
+        let mut ssh = self.ssh(host, options, "true");
+        ssh.stdin(Stdio::null()).stdout(Stdio::null());
+        let Ok(mut child) = ssh.stderr(Stdio::piped()).kill_on_drop(true).spawn() else {
+            return false;
+        };
+
+        let mut errors = Vec::new();
+        let read = read_all(child.stderr.take(), OUTPUT_BYTES_MAX, &mut errors);
+        let _may_hang_after_greeting = within(ANSWER_TIMEOUT, read).await;
+        has_mark(&String::from_utf8_lossy(&errors), GREETED)
     }
 
     /// For a host that somebody may have broken into.
@@ -174,28 +221,35 @@ impl Login {
         input: &[u8],
         limit: Duration,
         bytes_max: u64,
-    ) -> Result<Output> {
-        let (mut child, mut pipe) = self.start(host, &[&IN_TURN, words].concat()).await?;
-        let output = child.stdout.take();
-        let errors = child.stderr.take();
-        let write = async move {
-            // A command that fails early reads nothing, and its own message says more.
-            let _broken_pipe = pipe.write_all(input).await;
-        };
-
-        within(limit, async {
-            let ((), output, errors) = tokio::join!(
+    ) -> Result<Output, Failure> {
+        // What has arrived before a time-out counts too.
+        let mut errors = Vec::new();
+        let work = async {
+            let (mut child, mut pipe) = self.start(host, &[&IN_TURN, words].concat()).await?;
+            let write = async move {
+                // A command that fails early reads nothing, and its own message says more.
+                let _broken_pipe = pipe.write_all(input).await;
+            };
+            let mut output = Output::default();
+            let ((), read_output, read_errors) = tokio::join!(
                 write,
-                read_all(output, bytes_max),
-                read_all(errors, OUTPUT_BYTES_MAX)
+                read_all(child.stdout.take(), bytes_max, &mut output),
+                read_all(child.stderr.take(), OUTPUT_BYTES_MAX, &mut errors)
             );
-            let status = child.wait().await?;
-            if status.success() {
-                return output;
-            }
-            Err(self.explain(host, status.code(), &String::from_utf8_lossy(&errors?)))
-        })
-        .await
+            read_output.and(read_errors)?;
+            Ok((child.wait().await?, output))
+        };
+        let end = within(limit, work).await;
+
+        let errors = String::from_utf8_lossy(&errors);
+        match end {
+            Ok((status, output)) if status.success() => Ok(output),
+            Ok((status, _)) => Err(self.explain(host, status.code(), &errors)),
+            Err(error) => Err(Failure {
+                error,
+                has_logged_in: has_mark(&errors, LOGGED_IN),
+            }),
+        }
     }
 
     async fn start(&self, host: &str, words: &[&str]) -> Result<(Child, ChildStdin)> {
@@ -217,26 +271,30 @@ impl Login {
     }
 
     fn command(&self, host: &str, words: &[&str]) -> Command {
-        let sudo = match self.sudo_password {
-            Some(_) => WITH_PASSWORD,
-            None if host == LOCALHOST => AT_THIS_TERMINAL,
-            None => WITHOUT_PASSWORD,
-        };
-        let script = format!("{AS_ROOT} {sudo}");
-        let words = [&["sh", "-c", &script, "sh"], words].concat();
+        let sudo_may_ask = (host == LOCALHOST).to_string();
+        let words = [&["sh", "-c", AS_ROOT, "as-root.sh", &sudo_may_ask], words].concat();
         if host == LOCALHOST {
             let mut command = Command::new(words[0]);
             command.args(&words[1..]);
             return command;
         }
 
-        let mut ssh = Command::new("ssh");
         let batch_mode = (!self.is_attended).then_some("BatchMode=yes");
-        for option in SSH_OPTIONS.into_iter().chain(batch_mode) {
+        let line = Vec::from_iter(words.into_iter().map(shell_word)).join(" ");
+        self.ssh(host, batch_mode, &line)
+    }
+
+    fn ssh<'a>(
+        &self,
+        host: &str,
+        options: impl IntoIterator<Item = &'a str>,
+        line: &str,
+    ) -> Command {
+        let mut ssh = Command::new("ssh");
+        for option in SSH_OPTIONS.into_iter().chain(options) {
             ssh.args(["-o", option]);
         }
-        ssh.arg("--").arg(self.destination(host));
-        ssh.arg(Vec::from_iter(words.into_iter().map(shell_word)).join(" "));
+        ssh.arg("--").arg(self.destination(host)).arg(line);
         ssh
     }
 
@@ -247,26 +305,36 @@ impl Login {
         }
     }
 
-    pub(crate) fn explain(&self, host: &str, code: Option<i32>, errors: &str) -> Error {
-        let lines = Vec::from_iter(errors.lines().map(str::trim).filter(|it| !it.is_empty()));
+    fn explain(&self, host: &str, code: Option<i32>, errors: &str) -> Failure {
+        let text = errors.replace(LOGGED_IN, "").replace(IS_ROOT, "");
+        let lines = Vec::from_iter(text.lines().map(str::trim).filter(|it| !it.is_empty()));
         let said = lines[lines.len().saturating_sub(ERROR_LINES_MAX)..].join("; ");
-        let said = said.trim_end_matches('.');
-        let ssh = format!("ssh {}", self.destination(host));
+        let said = match said.trim_end_matches('.') {
+            "" => "the command has failed",
+            said => said,
+        };
 
-        Error::new(if said.contains("Host key verification failed") {
+        let has_shell = has_mark(errors, LOGGED_IN);
+        let message = if code == Some(SSH_FAILED) {
             format!(
-                "its host key is unknown or has changed. Run `{ssh}` once, and check the \
-                 fingerprint; if the host was installed afresh, first run `ssh-keygen -R {host}`"
+                "{said}. Make `ssh {}` work, and check the fingerprint if it asks; user and port \
+                 belong in ~/.ssh/config",
+                self.destination(host)
             )
-        } else if code == Some(255) {
-            format!("{said}. Make `{ssh}` work; user and port belong in ~/.ssh/config")
-        } else if said.contains("sudo:") && said.contains("password") {
-            format!("{said}. {GIVE_PASSWORD}")
-        } else if said.is_empty() {
-            "the command has failed".to_owned()
-        } else {
+        } else if !has_shell {
+            format!("{said}. Check that this user gets a shell there")
+        } else if has_mark(errors, IS_ROOT) {
             said.to_owned()
-        })
+        } else {
+            format!(
+                "{said}. The user has not become root. If sudo needs a password, give the right one \
+                 with --sudo-password-file; otherwise see docs/reference/apply.md#reaching-the-hosts"
+            )
+        };
+        Failure {
+            error: Error::new(message),
+            has_logged_in: has_shell || code.is_some_and(|it| it != SSH_FAILED),
+        }
     }
 }
 
@@ -282,9 +350,9 @@ impl Drop for Lock {
     }
 }
 
-/// Whether a machine has let the user in, and only `sudo` has failed.
-pub(crate) fn lacks_password(error: &Error) -> bool {
-    error.to_string().ends_with(GIVE_PASSWORD)
+/// A login script may have left its line unfinished, and a verbose `ssh` quotes the script with the marks.
+fn has_mark(errors: &str, mark: &str) -> bool {
+    errors.lines().any(|line| line.ends_with(mark))
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
@@ -309,10 +377,49 @@ fn data_command<'a>(goal: &'a Goal, task: &[&'a str]) -> Vec<&'a str> {
     .concat()
 }
 
-async fn read_all(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -> Result<Output> {
-    let mut bytes = Output::default();
+async fn read_all(
+    pipe: Option<impl AsyncRead + Unpin>,
+    bytes_max: u64,
+    bytes: &mut Vec<u8>,
+) -> Result<()> {
     if let Some(pipe) = pipe {
-        pipe.take(bytes_max).read_to_end(&mut bytes).await?;
+        pipe.take(bytes_max).read_to_end(bytes).await?;
     }
-    Ok(bytes)
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_script_prints_the_marks_and_a_quotation_of_it_is_none() {
+        for mark in [LOGGED_IN, IS_ROOT] {
+            assert!(AS_ROOT.contains(mark) && !has_mark(AS_ROOT, mark));
+            assert!(has_mark(&format!("Welcome!{mark}\nmore"), mark));
+        }
+    }
+
+    #[test]
+    fn the_marks_and_the_exit_code_decide_whatever_the_words_are() {
+        const PASSWORD: &str = "--sudo-password-file";
+        let logged_in = format!("{LOGGED_IN}\n");
+        let is_root = format!("{LOGGED_IN}\n{IS_ROOT}\n");
+        for words in ["sudo: a password is required", "Passwort ist notwendig", ""] {
+            for (marks, code, has_logged_in, advice) in [
+                ("", 255, false, Some("Make `ssh a` work")),
+                ("", 1, true, Some("gets a shell")),
+                (&logged_in, 255, true, Some("Make `ssh a` work")),
+                (&logged_in, 1, true, Some(PASSWORD)),
+                (&is_root, 1, true, None),
+            ] {
+                let failure = Login::default().explain("a", Some(code), &format!("{marks}{words}"));
+                let text = failure.to_string();
+                assert_eq!(failure.has_logged_in, has_logged_in, "{text}");
+                assert!(text.starts_with(words) && !text.contains("mark"), "{text}");
+                assert!(text.contains(advice.unwrap_or_default()), "{text}");
+                assert_eq!(text.contains(PASSWORD), advice == Some(PASSWORD), "{text}");
+            }
+        }
+    }
 }

@@ -3,6 +3,7 @@
 use super::plan::{Node, Plan};
 use super::texts::config_file;
 use crate::output::{self, shell_path};
+use consigner_apply::remote::PRINTED_SSH;
 use std::path::Path;
 
 /// One command for each node that does not run in its folder.
@@ -11,7 +12,7 @@ pub(super) fn commands(plan: &Plan, dir: &Path) -> Vec<String> {
         let as_root = if node.host.is_loopback() {
             "sudo".to_owned()
         } else {
-            format!("ssh root@{}", node.host.name)
+            format!("{PRINTED_SSH} -T root@{}", node.host.name)
         };
         let file = shell_path(&dir.join(config_file(node)));
         format!("{as_root} consigner config take-exits <{file}")

@@ -12,6 +12,7 @@ use super::shared::{self, SETTINGS_FILE};
 use super::texts::{config_file, profile_file, uses_ipv6};
 use crate::output;
 use crate::output::shell_word;
+use consigner_apply::remote::{PRINTED_SCP, PRINTED_SSH};
 use consigner_rules::threshold::threshold;
 use std::net::IpAddr;
 use std::path::Path;
@@ -336,7 +337,7 @@ impl Steps<'_> {
             return format!("sudo cp {files} /etc/consigner/tls/");
         }
         format!(
-            "scp {files} {}",
+            "{PRINTED_SCP} {files} {}",
             scp_target(&node.host, "/etc/consigner/tls/")
         )
     }
@@ -737,15 +738,15 @@ impl Steps<'_> {
         let host = &node.host.name;
         vec![
             format!(
-                "scp -r {} BACKUP PASSPHRASE {}",
+                "{PRINTED_SCP} -r {} BACKUP PASSPHRASE {}",
                 self.quoted_path(&name),
                 scp_target(&node.host, "")
             ),
             format!(
-                "ssh -t root@{host} consigner cluster restore --config {} {sources}",
+                "{PRINTED_SSH} -t root@{host} consigner cluster restore --config {} {sources}",
                 config_file(node)
             ),
-            format!("ssh root@{host} 'rm PASSPHRASE && sh {name}/install.sh'"),
+            format!("{PRINTED_SSH} root@{host} 'rm PASSPHRASE && sh {name}/install.sh'"),
         ]
     }
 
@@ -772,11 +773,14 @@ impl Steps<'_> {
         let name = folder.rsplit_once('/').map_or(folder, |(_, name)| name);
         vec![
             format!(
-                "scp -r {} {}",
+                "{PRINTED_SCP} -r {} {}",
                 self.quoted_path(folder),
                 scp_target(host, "")
             ),
-            format!("ssh root@{} sh {name}/install.sh{flags}", host.name),
+            format!(
+                "{PRINTED_SSH} root@{} sh {name}/install.sh{flags}",
+                host.name
+            ),
         ]
     }
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  ssh 10.0.0.1 sudo consigner config take-exits <cluster/node1/consigner.yaml
+  sudo consigner config take-exits <node1/consigner.yaml
 
 `consigner apply` does this by itself. The running node then reads the new list; all other settings stay as they are.
 Exit codes: 0 the file has the list, 1 it cannot be written, 2 usage or a wrong configuration.")]

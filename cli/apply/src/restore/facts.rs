@@ -19,6 +19,8 @@ pub(super) type Files = BTreeMap<String, Zeroizing<Vec<u8>>>;
 pub(super) struct Facts {
     /// Each machine once, under the first of its names. An error says why nothing is known.
     pub hosts: BTreeMap<String, Result<Host>>,
+    /// Those of them that answer, but could not be looked at, as when the login or `sudo` is refused.
+    pub on_but_unread: BTreeSet<String>,
     /// The cluster that answers on a host that is said to be switched off.
     pub answering: BTreeMap<String, ClusterId>,
     /// The addresses from which each new node will call.

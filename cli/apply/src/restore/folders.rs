@@ -64,6 +64,10 @@ impl Site for Folders<'_> {
         }))
     }
 
+    fn has_answered(&self, _: &str) -> bool {
+        false
+    }
+
     async fn read(&self, _: &str, disk: &mut Disk) -> Result<Source> {
         Source::from_survivor(disk.path.as_ref())
     }

@@ -42,12 +42,21 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
             if state == NewHost::Resumed {
                 bail!("{too_late}");
             }
+            let reason = host.as_ref().err().map(ToString::to_string);
+            let reason = reason.as_deref().unwrap_or("its disk cannot be read");
             bail!(
-                "{name} may have a node of the new cluster, but does not answer, or its disk cannot be \
-                 read. Repeat this, or make sure that no such node runs there, and add --switched-off {name}"
+                "{name} may have a node of the new cluster, but cannot be checked: {reason}. Repeat \
+                 this, or make sure that no such node runs there, and add --switched-off {name}"
             );
         }
         let Ok(host) = host else {
+            let is_ignored = is_spared || job.record.told.ignored_disks.contains(name);
+            if facts.on_but_unread.contains(name) && !is_ignored {
+                bail!(
+                    "{name} is not switched off: it answers, and may have a node of the new cluster. Leave \
+                     out --switched-off {name}, or add --ignore-disk {name} if its disk cannot be read"
+                );
+            }
             plan.warnings
                 .push(format!("{name} does not answer, and is left as it is"));
             continue;

@@ -19,7 +19,7 @@ use consigner_node::batch;
 use consigner_raft::restore::Source;
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::backup::OldMember;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
@@ -41,6 +41,7 @@ pub(super) struct Machines<'a> {
     locks: BTreeMap<String, Option<Lock>>,
     /// Each of these has cost a time-out, so they are not tried again.
     silent: BTreeMap<String, Error>,
+    answered: BTreeSet<String>,
 }
 
 impl<'a> Machines<'a> {
@@ -52,6 +53,7 @@ impl<'a> Machines<'a> {
             names: BTreeMap::new(),
             locks: BTreeMap::new(),
             silent: BTreeMap::new(),
+            answered: BTreeSet::new(),
         }
     }
 
@@ -97,7 +99,13 @@ impl<'a> Machines<'a> {
         let is_switched_off = job.switched_off.contains(host);
         let login = self.login(host);
 
-        let mut data = survey_data(login, job, host).await?;
+        let answer = login.survey_data(&job.goal, host).await;
+        let has_logged_in = answer.as_ref().err().is_none_or(|it| it.has_logged_in);
+        // Any other host that cannot be looked at stops the restore anyway.
+        if has_logged_in || (is_switched_off && login.is_greeted_by(host).await) {
+            self.answered.insert(host.to_owned());
+        }
+        let mut data = Found::parse(&answer?)?;
         let first_name = self.names.entry(data.text("machine").to_owned());
         if first_name.or_insert_with(|| host.to_owned()) != host {
             return Ok(None);
@@ -105,7 +113,7 @@ impl<'a> Machines<'a> {
         if !is_switched_off && !self.locks.contains_key(host) {
             self.locks.insert(host.to_owned(), login.lock(host).await?);
             // The run that has just held the lock may have changed it.
-            data = survey_data(login, job, host).await?;
+            data = Found::parse(&login.survey_data(&job.goal, host).await?)?;
         }
 
         let node = Service::Node(job.first().id);
@@ -167,6 +175,10 @@ impl Site for Machines<'_> {
             self.silent.insert(host.to_owned(), error.clone());
         }
         found
+    }
+
+    fn has_answered(&self, host: &str) -> bool {
+        self.answered.contains(host)
     }
 
     async fn read(&self, host: &str, disk: &mut Disk) -> Result<Source> {
@@ -339,10 +351,6 @@ fn newer_file(target: &Target, found: &Found) -> Option<String> {
                 .any(|it| found.has_content(name, &it.content))
     };
     found.checksums.keys().find(is_newer).cloned()
-}
-
-async fn survey_data(login: &Login, job: &Job, host: &str) -> Result<Found> {
-    Found::parse(&login.survey_data(&job.goal, host).await?)
 }
 
 fn add_files(files: &mut Files, name: String, path: &Path) -> Result<()> {

@@ -19,6 +19,8 @@ pub(super) trait Site {
     fn host_of(&self, member: &OldMember) -> String;
     /// `None` for a further name of a host that has been looked at.
     async fn look_at(&mut self, host: &str) -> Result<Option<Host>>;
+    /// Whether a host has shown that it is on, even if it could not be looked at.
+    fn has_answered(&self, host: &str) -> bool;
     async fn read(&self, host: &str, disk: &mut Disk) -> Result<Source>;
     async fn sidecars(&self) -> BTreeMap<String, Sidecar>;
     /// Fails unless other runs are kept away from all hosts that have been looked at.

@@ -42,6 +42,9 @@ pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
             if asked.insert(name.clone())
                 && let Some(host) = examine(site, job, &name).await.transpose()
             {
+                if host.is_err() && site.has_answered(&name) {
+                    facts.on_but_unread.insert(name.clone());
+                }
                 facts.hosts.insert(name, host);
             }
             site.check_locks()?;

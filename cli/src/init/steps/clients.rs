@@ -2,6 +2,7 @@
 
 use super::{Steps, print_step, scp_target};
 use crate::init::texts::{HAPROXY_FILE, client_profile_file};
+use consigner_apply::remote::{PRINTED_SCP, PRINTED_SSH};
 
 impl Steps<'_> {
     pub(super) fn print_start_sidecar(&self, name: &str) {
@@ -111,9 +112,9 @@ impl Steps<'_> {
 
         let target = scp_target(balancer, target);
         vec![
-            format!("scp -r {folder} {target}"),
+            format!("{PRINTED_SCP} -r {folder} {target}"),
             format!(
-                "ssh root@{} systemctl {systemctl_action} haproxy",
+                "{PRINTED_SSH} root@{} systemctl {systemctl_action} haproxy",
                 balancer.name
             ),
         ]

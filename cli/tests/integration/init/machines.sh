@@ -77,8 +77,11 @@ sudo)
     ;;
 ssh)
     echo "$*" >>$site/ssh-commands
-    while [ "$1" = -o ]; do shift 2; done
-    [ "$1" != -- ] || shift
+    while [[ $1 == -* ]]; do
+        [ "$1" != -o ] || shift
+        shift
+    done
+    [ -e "$site/machines/${1#*@}.pid" ] || { echo "ssh: no route to $1" >&2; exit 255; }
     on "$@"
     ;;
 dpkg-query)
@@ -86,6 +89,7 @@ dpkg-query)
     sed -n 's/^Version:/installed/p' /var/lib/package/control
     ;;
 scp)
+    while [ "$1" = -o ]; do shift 2; done
     target=${*: -1}
     sources=()
     for source in "${@:1:$#-1}"; do

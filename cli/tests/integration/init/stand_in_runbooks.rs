@@ -26,7 +26,7 @@ const GROW: &str = r#"
 for host in 10.0.0.2 10.0.0.3; do
     ssh $host apt-get install -y $PWD/consigner_*.deb
     inside consigner init node --dir cluster $host >steps
-    inside sh -ec "$(grep -E "^  (consigner cluster|scp -r cluster/node|ssh root@$host)" steps)"
+    inside sh -ec "$(grep -E "^  (consigner cluster|scp .* cluster/node|ssh .* root@$host)" steps)"
 done
 "#;
 
