@@ -24,6 +24,12 @@ pub const fn loses_key(is_restored: bool, deletions: u64, deletions_of_any_sourc
     !is_restored && deletions >= deletions_of_any_source
 }
 
+/// Whether the `running` nodes may be signing, so that only an order of its own lets a restore stop
+/// them. One that is none of the known `members` shows that those are outdated, and prove nothing.
+pub fn may_have_quorum(members: &BTreeSet<u64>, running: &BTreeSet<u64>) -> bool {
+    has_majority(members, running) || !running.is_subset(members)
+}
+
 /// What a machine shows of the clusters that have used it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Traces {
@@ -153,6 +159,16 @@ mod tests {
         assert!(loses_key(false, 1, 1));
         assert!(!loses_key(false, 1, 2));
         assert!(!loses_key(true, 0, 0));
+    }
+
+    #[test]
+    fn only_a_minority_of_the_known_members_surely_has_no_quorum() {
+        let members = [1, 2, 3].into();
+        assert!(may_have_quorum(&members, &[1, 3].into()));
+        assert!(may_have_quorum(&members, &[4].into()));
+        assert!(may_have_quorum(&[].into(), &[1].into()));
+        assert!(!may_have_quorum(&members, &[1].into()));
+        assert!(!may_have_quorum(&[].into(), &[].into()));
     }
 
     #[test]

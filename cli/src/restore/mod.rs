@@ -49,6 +49,9 @@ pub struct RestoreArgs {
     /// Confirms that the node on this former host, which cannot be reached, never runs again
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     switched_off: Vec<String>,
+    /// Go on although the old cluster runs with a quorum, and stop it for good
+    #[arg(long)]
+    replace_running_cluster: bool,
     /// The Debian package, for a machine without Consigner
     #[arg(long, value_name = "FILE")]
     package: Option<PathBuf>,
@@ -122,6 +125,7 @@ const EXAMPLES: &str = "Examples:
 
 Run `consigner init restore` first. This reaches the machines as `consigner apply` does, shows a plan, and asks. It may be
 killed and repeated. --beacon-url, --allow-live-keys and --skip-beacon-check work as for `consigner cluster resume`.
+To rehearse with a real backup, use --dry-run and `consigner cluster backup verify`, which change nothing.
 Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part (the rest is listed).";
 
 /// Runs the command.
@@ -192,6 +196,7 @@ impl RestoreArgs {
             backup,
             histories,
             switched_off: self.switched_off.iter().cloned().collect(),
+            replaces_running: self.replace_running_cluster,
             allow_future: self.allow_future,
             resume_flags,
             goes_back: self.go_back,

@@ -4,7 +4,7 @@ use super::way_back::WayBack;
 use crate::apply::{explain_stop, section};
 use crate::cluster::describe_doubts;
 use crate::confirm::require_confirmation;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, failed};
 use crate::init::Directory;
 use crate::output::{self, shell_path};
 use crate::overview::join_escaped;
@@ -41,10 +41,15 @@ impl Operator for Terminal<'_> {
                 .as_ref()
                 .and_then(|it| describe_doubts(it, now_ms())),
         );
+        warnings.extend(plan.missing_order.clone().filter(|_| self.is_dry));
         lines.extend(section("Before you go on:", &warnings));
         output::line(&format!("{}\n", join_escaped(&lines)));
         self.answer = self.way_back.check(plan).await;
         if self.is_dry || self.answer.is_err() {
+            return false;
+        }
+        if let Some(reason) = &plan.missing_order {
+            self.answer = Err(failed(reason));
             return false;
         }
 

@@ -27,6 +27,8 @@ pub struct Job {
     pub histories: Vec<Interchange>,
     /// Never remembered, because a host can be switched on again.
     pub switched_off: BTreeSet<String>,
+    /// Whether the operator has ordered the restore of a cluster that runs. It is not remembered either.
+    pub replaces_running: bool,
     pub allow_future: bool,
     pub resume_flags: Vec<OsString>,
     pub goes_back: bool,

@@ -4,7 +4,6 @@ use super::facts::{Disk, Facts, Host};
 use super::job::{Backup, Job};
 use super::record::{Stage, Told};
 use super::step::{Action, RESUME, Step};
-use crate::remote::lacks_password;
 use crate::settings::admission_by_all;
 use consigner_base::error::{Error, Result};
 use consigner_base::output::shell_path;
@@ -12,9 +11,12 @@ use consigner_base::{bail, host};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Clearance, LostNode, has_majority, may_restore};
+use consigner_safety::restore::{Clearance, LostNode, has_majority, may_have_quorum, may_restore};
 use consigner_storage::backup::{OldMember, Superseded, UNKNOWN_NODE};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+const NEEDS_NO_RESTORE: &str = "Unless its disks went back in time, it needs no restore: replace the \
+    other hosts instead (docs/runbooks/members.md#replace-a-host)";
 
 #[derive(Default)]
 pub struct Plan<'a> {
@@ -25,6 +27,8 @@ pub struct Plan<'a> {
     pub left: Vec<String>,
     /// Why the restore stops before the resume, and leaves that to the operator.
     pub reason_to_wait: Option<String>,
+    /// Why no step may be taken, whatever the operator answers. A dry run still shows the plan.
+    pub missing_order: Option<String>,
     /// What the first node gets, unless it is restored already.
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
@@ -45,6 +49,7 @@ pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
         planner.restore_first_node()?;
     }
     planner.complete_cluster();
+    planner.spare_running_cluster();
     Ok(planner.plan)
 }
 
@@ -291,7 +296,7 @@ impl<'a> Planner<'a> {
                 self.clearance(host) == Clearance::SetAside
                     && disks.any(|it| job.replaced().contains(&it.owner.cluster))
             }
-            Err(error) => lacks_password(error),
+            Err(_) => self.facts.on_but_unread.contains(name),
         };
         may_have_disk && !job.record.told.ignored_disks.contains(name)
     }
@@ -422,27 +427,75 @@ impl<'a> Planner<'a> {
     }
 
     fn warn_of_quorum(&mut self, cluster: ClusterId, content: &Combined) {
-        if !self.job.is_current(cluster) {
-            return;
+        if self.job.is_current(cluster)
+            && self.hosts_of_quorum(cluster).is_none()
+            && has_majority(&content.members(), &content.disks)
+            && content.superseded.is_none()
+        {
+            self.plan.warnings.push(format!(
+                "The old cluster still has the disks for a quorum. {NEEDS_NO_RESTORE}"
+            ));
         }
-        let running = self.facts.reached().filter(|(_, host)| host.is_running);
-        let running = running.filter_map(|(_, host)| Some(host.installed.disk.as_ref()?.owner));
-        let running = running
-            .filter(|it| it.cluster == cluster)
-            .map(|it| it.id)
-            .collect();
+    }
 
-        let state = if has_majority(&content.members(), &running) {
-            "The old cluster still has a quorum: most of its nodes run"
-        } else if has_majority(&content.members(), &content.disks) && content.superseded.is_none() {
-            "The old cluster still has the disks for a quorum"
-        } else {
+    /// `--yes` is given by habit, and in rehearsals, so it must not end a cluster that signs.
+    fn spare_running_cluster(&mut self) {
+        let Self { job, facts, .. } = *self;
+        // Once the new cluster signs, nothing may delay stopping the old one.
+        let is_resumed = job.record.stage >= Stage::Resumed
+            || facts.progress.as_ref().is_some_and(|it| it.is_resumed);
+        let mut current = job.replaced().into_iter().filter(|it| job.is_current(*it));
+        let Some(hosts) = current
+            .find_map(|it| self.hosts_of_quorum(it))
+            .filter(|_| !is_resumed)
+        else {
             return;
         };
+
         self.plan.warnings.push(format!(
-            "{state}. Unless those disks went back in time, it needs no restore: replace the other hosts \
-             instead (docs/runbooks/members.md#replace-a-host)"
+            "The old cluster still has a quorum, as far as its hosts show. {NEEDS_NO_RESTORE}"
         ));
+        // The restore of a trial stops no node.
+        if !job.replaces_running && !job.is_trial {
+            self.plan.missing_order = Some(format!(
+                "The old cluster runs on {hosts}, and this restore would stop it for good. To rehearse, \
+                 use --dry-run and `consigner cluster backup verify` \
+                 (docs/runbooks/restore.md#rehearse). If that cluster must really end, add \
+                 --replace-running-cluster"
+            ));
+        }
+    }
+
+    /// Where a cluster runs, if it may be signing. The hosts tell that, because a firewall may hide its API.
+    fn hosts_of_quorum(&self, cluster: ClusterId) -> Option<String> {
+        let Self { job, facts, .. } = *self;
+        let sources = facts.sources(job);
+        let newest = sources
+            .filter(|it| it.identity.cluster_id == cluster)
+            .max_by_key(|it| it.position);
+        if newest.is_some_and(|it| it.state.awaits_first_resume()) {
+            return None;
+        }
+
+        let has_left = |id| {
+            newest
+                .and_then(|it| it.state.node_record(id))
+                .is_some_and(|it| it.retired)
+        };
+        let running = facts.reached().filter(|(_, host)| host.is_running);
+        let running = running.filter_map(|(name, host)| {
+            let owner = host.installed.disk.as_ref()?.owner;
+            (owner.cluster == cluster && !has_left(owner.id)).then_some((owner.id, name.as_str()))
+        });
+        let running = BTreeMap::from_iter(running);
+
+        let members = newest.iter().flat_map(|it| &it.restored.old_members);
+        let members = members.filter(|it| it.cluster == cluster && !has_left(it.node));
+        may_have_quorum(
+            &members.map(|it| it.node).collect(),
+            &running.keys().copied().collect(),
+        )
+        .then(|| Vec::from_iter(running.into_values()).join(", "))
     }
 
     /// The first node has started, so its sources are fixed.

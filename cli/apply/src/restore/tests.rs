@@ -7,7 +7,6 @@ use super::step::{Action, Step};
 use super::{Job, Record, Told, go_back, plan};
 use crate::formation::Formation;
 use crate::goal::{Goal, Node, Orders, Service, Target};
-use crate::remote::Login;
 use consigner_base::error::Error;
 use consigner_raft::restore::{Source, SourceKind, delete_keys};
 use consigner_rules::command::ClusterIdentity;
@@ -59,6 +58,7 @@ fn job() -> Job {
         backup: None,
         histories: Vec::new(),
         switched_off: [].into(),
+        replaces_running: false,
         allow_future: false,
         resume_flags: Vec::new(),
         goes_back: false,
@@ -241,8 +241,53 @@ fn a_quorum_is_counted_by_node() {
             plan.warnings.concat().contains("still has a quorum"),
             is_majority
         );
+        assert_eq!(plan.missing_order.is_some(), is_majority);
         assert_eq!(plan.content.unwrap().knows_all_deletions(0), is_majority);
     }
+}
+
+fn needs_order(job: &Job, facts: &Facts) -> bool {
+    plan::plan(job, facts).unwrap().missing_order.is_some()
+}
+
+#[test]
+fn a_running_quorum_is_stopped_only_by_order_until_the_new_cluster_signs() {
+    let mut job = job();
+    let mut facts = facts(unresumed(), Some(running(host(OLD, 2))));
+    assert!(!needs_order(&job, &facts));
+
+    facts
+        .hosts
+        .insert("c".to_owned(), Ok(running(host(OLD, 3))));
+    assert!(needs_order(&job, &facts));
+    job.replaces_running = true;
+    assert!(!needs_order(&job, &facts));
+
+    job.replaces_running = false;
+    job.record.stage = Stage::Resumed;
+    assert!(!needs_order(&job, &facts));
+}
+
+#[test]
+fn a_quorum_counts_although_its_disks_are_unread_and_the_sources_lack_its_nodes() {
+    let unread = |id| {
+        let mut host = running(host(OLD, id));
+        host.installed.disk.as_mut().unwrap().content = None;
+        host
+    };
+    for ids in [[2, 3], [4, 5]] {
+        let mut facts = facts(host(OLD, 1), Some(unread(ids[0])));
+        facts.hosts.insert("c".to_owned(), Ok(unread(ids[1])));
+        assert!(needs_order(&job(), &facts), "{ids:?}");
+    }
+}
+
+#[test]
+fn nodes_that_run_on_empty_disks_are_no_quorum() {
+    let mut emptied = running(host(OLD, 2));
+    emptied.installed.disk = None;
+    let facts = facts(running(host(OLD, 1)), Some(emptied));
+    assert!(!needs_order(&job(), &facts));
 }
 
 #[test]
@@ -322,6 +367,11 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
         .hosts
         .insert("a".to_owned(), Err(Error::new("no route")));
     assert_refused(&job, &silent, "--switched-off a");
+    job.switched_off.insert("a".to_owned());
+    assert_eq!(go_back::plan(&job, &silent).err(), None);
+    silent.on_but_unread.insert("a".to_owned());
+    assert_refused(&job, &silent, "a is not switched off");
+    job.switched_off.clear();
     assert_refused(
         &job,
         &facts(set_aside(unresumed(), RIVAL), Some(host(OLD, 2))),
@@ -641,8 +691,7 @@ fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
     let mut job = job();
     job.switched_off.insert("b".to_owned());
     let mut facts = facts(host(OLD, 1), None);
-    let refusal = Login::default().explain("b", Some(1), "sudo: a password is required");
-    facts.hosts.insert("b".to_owned(), Err(refusal));
+    facts.on_but_unread.insert("b".to_owned());
     assert_refused(&job, &facts, "b is not switched off");
     let left = plan::review(&job, &facts).left.concat();
     assert!(left.contains("b is not switched off"), "{left}");

@@ -16,10 +16,12 @@ mod front;
 mod key_tools;
 #[cfg(feature = "postgres")]
 mod lies;
+mod logins;
 mod long_exits;
 mod machines;
 mod operator;
 mod other_versions;
+mod rehearsal;
 mod revocation;
 mod runbooks;
 mod running;

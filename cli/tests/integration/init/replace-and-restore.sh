@@ -38,7 +38,8 @@ new_node 10.0.0.5 --replaces 3
 consigner init restore --dir cluster --to restored
 restore=(sh restored/restore.sh "${flags[@]}" --backup "$backup" --passphrase-file)
 ends 1 "Nothing was changed" "${restore[@]}" words --yes
-ends 2 "give --yes" "${restore[@]}" password.txt
+ends 1 "--replace-running-cluster" "${restore[@]}" password.txt --yes
+ends 2 "give --yes" "${restore[@]}" password.txt --replace-running-cluster
 mv machines/10.0.0.3.pid unreachable
 ends 1 "--switched-off 10.0.0.3" "${restore[@]}" password.txt --yes
 mv unreachable machines/10.0.0.3.pid
@@ -52,13 +53,14 @@ ends 1 "is not switched off" "${restore[@]}" password.txt --yes --switched-off 1
 ends 0 "still has a quorum" "${restore[@]}" password.txt --dry-run
 
 # All nodes join, but no beacon node answers. That restore is taken back.
-ends 1 "cluster resume" "${restore[@]}" password.txt --yes --beacon-url http://127.0.0.1:1
+ends 1 "cluster resume" "${restore[@]}" password.txt --yes --replace-running-cluster --beacon-url http://127.0.0.1:1
 $runner sh restored/restore.sh --yes --go-back
 consigner cluster status --dir cluster --wait 2min
 ssh root@10.0.0.5 '! systemctl is-active consigner'
 
 # The next one stops when the old disks have been moved. A second administrator finds that.
-ends 1 "configures no database" "${restore[@]}" password.txt --yes --archive --deleted "$moving"
+ends 1 "configures no database" "${restore[@]}" password.txt --yes --replace-running-cluster --archive \
+    --deleted "$moving"
 ends 1 "which you have deleted" sh restored/restore.sh --yes --go-back
 consigner init restore --dir cluster --to rival --host 10.0.0.3,10.0.0.4,10.0.0.5
 ends 1 "--former-cluster" sh rival/restore.sh --yes "${flags[@]}"
@@ -70,7 +72,7 @@ ends 0 "the archive" "${restore[@]}" password.txt --dry-run
 
 rm ssh-commands
 $runner "${restore[@]}" password.txt --yes --user ops --forget archive
-if grep ^root@ ssh-commands; then exit 1; fi
+if grep -e '-- root@' ssh-commands; then exit 1; fi
 ssh root@10.0.0.3 '! systemctl is-active consigner'
 ssh root@10.0.0.2 test ! -e /run/consigner-restore -a ! -e /var/lib/consigner-setup
 ends 1 "consigner keys delete" "${restore[@]}" password.txt --yes --deleted "$PUBKEY"

@@ -129,7 +129,9 @@ fn the_runbooks_lose_no_duty() {
         START_POSTGRES,
         &while_a_client_signs(&before_the_restore.concat()),
         "cp /var/lib/consigner-backup/backup-*.consigner backup.consigner\n",
-        &commands("restore"),
+        block("restore: directory"),
+        &block("restore: restore").replace("--backup", "--replace-running-cluster --backup"),
+        block("restore: finish"),
         &format!("{} >restored.json\n", curl_for_a_signature()),
         &while_a_client_signs(&commands("access")),
         "if curl -s --cacert client/ca.pem --cert cluster/clients/teku/cert.pem --key cluster/clients/teku/key.pem \\
