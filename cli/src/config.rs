@@ -5,10 +5,13 @@ use crate::exit::{CommandResult, Exit};
 use crate::init::take_exits;
 use crate::{from_web3signer, output};
 use clap::{Args, Subcommand};
+use consigner_base::error::Result;
+use consigner_base::{file, tpm};
 use consigner_node::config::web3signer::{self, CommandLine};
 use consigner_node::config::{self, Settings};
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 /// `consigner config`.
@@ -49,6 +52,13 @@ enum ConfigCommand {
     FromWeb3signer(from_web3signer::FromArgs),
     /// Copy keys.threshold.exits from the configuration on standard input into this host's
     TakeExits(take_exits::TakeExitsArgs),
+    /// For `consigner apply`: print the key on standard input, sealed with this host's TPM
+    #[command(
+        hide = true,
+        after_help = "Example:
+  echo test | sudo consigner config seal-key"
+    )]
+    SealKey,
 }
 
 /// Runs the command.
@@ -77,7 +87,15 @@ pub fn main(args: &ConfigArgs) -> CommandResult {
         }
         ConfigCommand::FromWeb3signer(args) => from_web3signer::main(args),
         ConfigCommand::TakeExits(args) => take_exits::main(args),
+        ConfigCommand::SealKey => Ok(seal_key().map(|()| Exit::Done)?),
     }
+}
+
+fn seal_key() -> Result<()> {
+    let key = file::read_stream(std::io::stdin(), tpm::KEY_BYTES_MAX)?;
+    let mut stdout = std::io::stdout();
+    stdout.write_all(&tpm::seal(&key)?)?;
+    Ok(stdout.flush()?)
 }
 
 /// Reports the problems and warnings that `consigner run` would report at startup.

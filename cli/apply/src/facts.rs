@@ -2,7 +2,7 @@
 
 use crate::checksum;
 use crate::cluster::Cluster;
-use crate::goal::{NODE_SETTINGS, PROFILE, Service, text_of};
+use crate::goal::{NODE_FOLDER, NODE_SETTINGS, PROFILE, Service, text_of};
 use crate::package::Build;
 use crate::revisions::{self, Revision};
 use crate::settings;
@@ -37,9 +37,27 @@ pub(crate) struct Found {
     pub is_unconfirmed: bool,
     /// Whether it has got files, and has failed to load them.
     pub awaits_reload: bool,
+    /// Those of sealed files are of what the TPM gives back.
     pub checksums: BTreeMap<String, String>,
     /// The content of the settings and of the certificates.
     pub texts: BTreeMap<String, Zeroizing<String>>,
+    pub tpm: Tpm,
+    /// Whether the program can open a sealed master key.
+    pub program_unseals: bool,
+    /// By path, the checksum of each file of a node and of former ones, as it is on the disk. Large
+    /// files have none.
+    pub stored: BTreeMap<String, String>,
+    /// By the path of the empty file that it stands in for, the checksum of what a sealed key opens to.
+    pub sealed: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Tpm {
+    #[default]
+    Absent,
+    Unusable,
+    /// It has sealed something, and has given it back.
+    Works,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -77,6 +95,11 @@ impl Found {
                 "unconfirmed" => found.is_unconfirmed = true,
                 "not-reloaded" => found.awaits_reload = state == "active",
                 "file" => drop(found.checksums.insert(rest.to_owned(), first.to_owned())),
+                "tpm-device" => found.tpm = Tpm::Unusable,
+                "tpm-works" => found.tpm = Tpm::Works,
+                "program-unseals" => found.program_unseals = true,
+                "stored" => drop(found.stored.insert(rest.trim_start().into(), first.into())),
+                "sealed" => found.add_sealed(rest, first),
                 "text" => {
                     let text = text_of(&STANDARD.decode(first)?);
                     found.texts.insert(rest.to_owned(), text);
@@ -95,6 +118,22 @@ impl Found {
             }
         }
         bail!("its answer is incomplete. Check that this user gets a shell there")
+    }
+
+    /// A file with content counts instead of a sealed key beside it.
+    fn add_sealed(&mut self, path: &str, sum: &str) {
+        if self.stored.get(path).is_some_and(|it| *it != checksum("")) {
+            return;
+        }
+        self.sealed.insert(path.to_owned(), sum.to_owned());
+        if let Some(name) = path.strip_prefix(&format!("{NODE_FOLDER}/")) {
+            self.checksums.insert(name.to_owned(), sum.to_owned());
+        }
+    }
+
+    /// Whether this key is sealed, and the TPM gives nothing back.
+    pub fn is_locked_out(&self, path: &str) -> bool {
+        self.sealed.get(path) == Some(&checksum(""))
     }
 
     /// Empty if the file is missing.

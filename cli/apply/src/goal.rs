@@ -1,5 +1,6 @@
 //! What the directory wants on each machine, and what the operator has ordered for this run.
 
+use crate::checksum;
 use crate::package::Package;
 use crate::revisions::Revisions;
 use consigner_safety::hosts::Formation;
@@ -15,6 +16,11 @@ pub const LOCALHOST: &str = "localhost";
 pub const NODE_SETTINGS: &str = "consigner.yaml";
 pub const BALANCER_SETTINGS: &str = "haproxy.cfg";
 pub const MASTER_KEY: &str = "sealing.key";
+
+pub const NODE_FOLDER: &str = "/etc/consigner";
+/// The operator puts the master key here for a keyholder that has its own unit.
+pub(crate) const KEYHOLDER_FOLDER: &str = "/etc/consigner-keyholder";
+pub(crate) const KEYHOLDER_KEY: &str = "/etc/consigner-keyholder/sealing.key";
 
 /// Marks the folder of a node that has left the cluster. A restore looks for all other nodes.
 pub const NO_MEMBER: &str = "no-member";
@@ -42,7 +48,18 @@ pub struct Goal {
     /// The nodes that the operator has replaced or removed, each with its host for as long as it may
     /// still run there.
     pub dismissed: BTreeMap<u64, Option<String>>,
+    /// Those of them that this run has stopped, or has tried to.
+    pub stopped: BTreeSet<u64>,
+    /// The master keys of which the directory has a file, the one in use first.
+    pub master_keys: Vec<MasterKey>,
     pub targets: BTreeMap<Service, Target>,
+}
+
+#[derive(Clone)]
+pub struct MasterKey {
+    /// The path of its file, within the directory and within a node's folder.
+    pub name: String,
+    pub content: Zeroizing<Vec<u8>>,
 }
 
 #[derive(Debug, Clone)]
@@ -134,6 +151,16 @@ impl Goal {
 
     pub(crate) fn node(&self, id: u64) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == id)
+    }
+
+    pub(crate) fn has_node_on(&self, host: &str) -> bool {
+        self.nodes.iter().any(|it| self.host_of(it.id) == host)
+    }
+
+    /// The master key whose file has this checksum.
+    pub(crate) fn master_key(&self, sum: &str) -> Option<&MasterKey> {
+        let mut keys = self.master_keys.iter();
+        keys.find(|it| checksum(&it.content) == sum)
     }
 }
 

@@ -22,6 +22,8 @@ const SERVICE_SCRIPT: &str = include_str!("scripts/service.sh");
 
 /// Where [`DATA_SCRIPT`] keeps the files of former nodes.
 pub(crate) const OLD_FILES: &str = "/var/lib/consigner-old";
+/// Where the first node's host gets the sources of a restore.
+pub(crate) const RESTORE_FILES: &str = "/var/lib/consigner-setup";
 
 const AS_ROOT: &str = include_str!("scripts/as-root.sh");
 /// The lines with which [`AS_ROOT`] reports how far it has come.

@@ -243,6 +243,8 @@ impl Run<'_> {
         if let Action::Restart { id, .. } | Action::Install(id) = action {
             self.orders.restart.remove(id);
         } else if let Action::Dismiss(id) = action {
+            self.goal.stopped.insert(*id);
+        } else if let Action::Erase(id) = action {
             self.mark_as_gone(*id)?;
         } else if *action == Action::Repair {
             self.orders.repair = Repair::IfNeeded;
@@ -262,8 +264,8 @@ impl Run<'_> {
         }
 
         self.notes.push(format!(
-            "Node {id} must never run again: erase its data, and discard older snapshots of all \
-             hosts. Revoke its access to KMS or Vault, and its certificates with `consigner init \
+            "Node {id} must never run again: discard older snapshots of all hosts. \
+             Revoke its access to KMS or Vault, and its certificates with `consigner init \
              update --revoke node{id}`"
         ));
         durable::create(&mark, b"", PUBLIC).with_context(|| write_error_context(&mark))
@@ -273,8 +275,9 @@ impl Run<'_> {
     async fn conclude(&mut self, facts: &Facts) -> Result<(), Stop> {
         self.goal.revisions.write(&self.goal.revision_folders)?;
         if self.orders.scope.has_joins() && facts.cluster.leader.is_some() {
-            for id in self.goal.dismissed.clone().into_keys() {
-                if !facts.cluster.members.contains_key(&id) {
+            for (id, host) in self.goal.dismissed.clone() {
+                // One that still has a host is yet to be erased.
+                if host.is_none() && !facts.cluster.members.contains_key(&id) {
                     self.mark_as_gone(id)?;
                 }
             }

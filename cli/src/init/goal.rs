@@ -9,8 +9,8 @@ use crate::sidecar_metrics;
 use consigner_api::wire::HOLDER_LIST_FILE;
 use consigner_apply::formation::{self, Formation};
 use consigner_apply::goal::{
-    self, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, NO_MEMBER, NODE_SETTINGS, Service,
-    Target,
+    self, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, MasterKey, NO_MEMBER, NODE_FOLDER,
+    NODE_SETTINGS, Service, Target,
 };
 use consigner_apply::revisions::Revisions;
 use consigner_apply::{checksum, restore, settings};
@@ -24,7 +24,7 @@ use consigner_node::config::NetworkConfig;
 use consigner_node::serve::network;
 use consigner_rules::Network;
 use consigner_rules::clock::SlotClock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const CALLER_FILES: [&str; 4] = ["ca.pem", "cert.pem", "key.pem", "profile.yaml"];
@@ -186,6 +186,8 @@ impl<'a> Directory<'a> {
             data_dir: shared::data_dir(plan)?,
             nodes: plan.nodes.iter().map(describe_node).collect(),
             dismissed: self.dismissed(),
+            stopped: BTreeSet::new(),
+            master_keys: self.master_keys()?,
             targets: self.targets()?,
         })
     }
@@ -231,6 +233,28 @@ impl<'a> Directory<'a> {
             .flatten();
         let contents = contents.chain(of_nodes.map(|(_, file)| file.content));
         checksum(String::from_iter(contents.map(checksum)))
+    }
+
+    fn master_keys(&self) -> Result<Vec<MasterKey>> {
+        let plan = &self.plan;
+        let mut names = [shared::master_key_files(plan)?, plan.master_key_files()].concat();
+        let former = shared::list_files(self.dir)?.into_iter();
+        names.extend(former.filter(|it| master_key::is_numbered(it)));
+        names.push(SEALING_KEY.to_owned());
+
+        let nodes = plan.nodes.iter().map(|node| self.dir.join(node.name()));
+        let folders = Vec::from_iter([self.dir.to_path_buf()].into_iter().chain(nodes));
+        let read = |name: &String| {
+            // Any other absolute path is a file of the hosts alone.
+            let name = Path::new(name)
+                .strip_prefix(NODE_FOLDER)
+                .unwrap_or(name.as_ref());
+            let mut copies = folders.iter().filter(|_| name.is_relative());
+            let content = copies.find_map(|it| batch::read_bytes(&it.join(name)).ok())?;
+            let name = name.display().to_string();
+            (!content.is_empty()).then_some(MasterKey { name, content })
+        };
+        Ok(names.iter().filter_map(read).collect())
     }
 
     fn dismissed(&self) -> BTreeMap<u64, Option<String>> {

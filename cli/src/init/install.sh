@@ -63,6 +63,8 @@ if [ "$(pwd -P)" = "$(cd "$to" && pwd -P)" ]; then
     chmod 0640 "$@"
 else
     for file; do
+        # `consigner apply` has sealed this master key with the TPM.
+        if $is_update && [ -e "$to/$file.tpm" ] && [ ! -s "$to/$file" ]; then continue; fi
         case $is_update:$file in
         # `init` never changes these, but the operator may have renewed the token or bound the sealing key to the machine.
         true:sealing.key | true:credentials.conf | true:vault-* | true:network.yaml)
@@ -92,6 +94,9 @@ if [ -e credentials.conf ] && ! $is_update; then
     install -D -m 0644 credentials.conf $drop_in
 elif [ ! -e sealing.key ] && grep -qs "^LoadCredential=.*:$to/sealing.key" $drop_in; then
     # It is left from an earlier master key, and systemd starts no service whose credential is missing.
+    rm $drop_in
+elif ! $is_update && grep -qs "^LoadCredentialEncrypted=.*:$to/.*\.tpm\$" $drop_in; then
+    # It is left from a former node.
     rm $drop_in
 fi
 

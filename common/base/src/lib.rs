@@ -13,4 +13,5 @@ pub mod pem;
 pub mod task;
 pub mod text;
 pub mod time;
+pub mod tpm;
 pub mod trace;

@@ -2,7 +2,7 @@
 
 use crate::file_user::FileUser;
 use crate::keystore::InsufficientMemory;
-use consigner_base::text;
+use consigner_base::{text, tpm};
 use std::fs::Metadata;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;
@@ -85,6 +85,16 @@ pub(crate) fn read_private_file(
     path: &Path,
     bytes_max: usize,
 ) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
+    if let Some(sealed) = tpm::sealed_file(path) {
+        return tpm::unseal(&sealed).map_err(|error| {
+            let problem = format!(
+                "is sealed with a TPM, and cannot be opened: {error}. Only root can open it, and \
+                 only on its host. If the TPM was cleared, run `consigner apply`"
+            );
+            KeyFileError::invalid(path, &problem)
+        });
+    }
+
     let read_error = |cause| KeyFileError::Read(path.to_owned(), cause);
     let (file, metadata) = crate::file::open(path).map_err(read_error)?;
     if !metadata.is_file() {

@@ -2,6 +2,9 @@
 //! cluster again.
 
 mod restart;
+mod secrets;
+
+pub(crate) use secrets::seal_spare_copies;
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
@@ -9,8 +12,9 @@ use crate::formation::{self, Formation};
 use crate::goal::{
     BALANCER_SETTINGS, Goal, MASTER_KEY, NODE_SETTINGS, Orders, PROFILE, STARTED_FOR, Service,
 };
+use crate::plan::sealing::{Keeping, key_files, why_stuck};
 use crate::plan::{Action, Delivery, Step};
-use crate::remote::{LONG_TASK_TIMEOUT, OLD_FILES, TASK_TIMEOUT};
+use crate::remote::{LONG_TASK_TIMEOUT, TASK_TIMEOUT};
 use crate::settings::exits;
 use crate::survey::look_at;
 use crate::tools::{JOIN_TOKEN, Tools};
@@ -18,6 +22,7 @@ use crate::{checksum, revisions};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::{bail, file, time};
 use consigner_client::retry;
+use consigner_base::tpm;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::hosts::Capacity;
 use std::time::Duration;
@@ -37,6 +42,15 @@ pub(crate) struct Actor<'a> {
 }
 
 type Files<'a> = Vec<(&'a str, &'a [u8])>;
+
+/// A file on its way to a machine.
+struct Entry<'a> {
+    name: &'a str,
+    content: &'a [u8],
+    /// Its owner, group and mode.
+    access: String,
+    is_sealed: bool,
+}
 
 impl Actor<'_> {
     pub async fn take(&mut self, step: &Step) -> Result<()> {
@@ -85,6 +99,8 @@ impl Actor<'_> {
                 self.dismiss(*id, host).await;
                 Ok(())
             }
+            Action::Erase(id) => self.erase(*id, host).await,
+            Action::Seal(..) => seal_spare_copies(&self.tools.login, self.goal, host).await,
             Action::Repair => {
                 self.tools
                     .order(self.goal, "keys repair", &self.tools.repair_flags)
@@ -124,19 +140,17 @@ impl Actor<'_> {
         // A node watches its files, and the timer reads them for each backup.
         let needs_signal = found.state == State::Running
             && matches!(service, Service::Sidecar(_) | Service::Balancer);
-        self.put(
-            service,
-            if needs_signal {
-                "put-and-reload"
-            } else {
-                "put"
-            },
-            files,
-        )
-        .await
+        let task = if needs_signal {
+            "put-and-reload"
+        } else {
+            "put"
+        };
+        self.put_sealed(service, task, files, &delivery.sealed)
+            .await?;
+        self.give_keyholder_key(service, "put", delivery).await
     }
 
-    async fn set_aside(&mut self, id: u64, former: Option<u64>) -> Result<()> {
+    async fn set_aside(&self, id: u64, former: Option<u64>) -> Result<()> {
         // If the cluster refuses the new id, the old node must still run.
         self.tools.make_token(self.goal, id).await?;
         self.await_cluster(|it| {
@@ -151,13 +165,20 @@ impl Actor<'_> {
             .login
             .data_task(self.goal, host, &["set-aside", ""], &[])
             .await?;
-        self.notes
-            .push(format!("Erase {OLD_FILES} on {host} once node {id} serves"));
         Ok(())
     }
 
     async fn install(&self, id: u64) -> Result<()> {
         let node = &Service::Node(id);
+        let host = self.goal.host_of(id);
+        // Only the program tells whether the TPM works, and it may have come since the plan.
+        let found = look_at(&self.tools.login, self.goal, host, node).await?;
+        let sealed = match Keeping::of(&found) {
+            Keeping::Sealed => key_files(self.goal, id, &found),
+            Keeping::Plain => Vec::new(),
+            Keeping::Stuck => bail!("{}", why_stuck()),
+        };
+
         let token = if self.goal.node(id).is_some_and(|it| it.joins) {
             Some(self.tools.make_token(self.goal, id).await?)
         } else {
@@ -167,13 +188,16 @@ impl Actor<'_> {
 
         let mut files = self.contents(node, self.goal.targets[node].files.keys());
         files.extend(token.as_ref().map(|token| (JOIN_TOKEN, token.as_slice())));
-        self.put(node, "put", files).await?;
+        self.put_sealed(node, "put", files, &sealed).await?;
+        if !sealed.is_empty() {
+            seal_spare_copies(&self.tools.login, self.goal, host).await?;
+        }
         for task in ["check-node", "enable", "restart"] {
             self.task(node, &[task]).await?;
         }
         self.tools
             .login
-            .data_task(self.goal, self.goal.host_of(id), &["date-old-files"], &[])
+            .data_task(self.goal, host, &["date-old-files"], &[])
             .await
             .map(drop)
     }
@@ -297,6 +321,17 @@ impl Actor<'_> {
     }
 
     async fn put(&self, service: &Service, task: &str, files: Files<'_>) -> Result<()> {
+        self.put_sealed(service, task, files, &[]).await
+    }
+
+    /// The files named in `sealed` never reach the disk as they are.
+    async fn put_sealed(
+        &self,
+        service: &Service,
+        task: &str,
+        files: Files<'_>,
+        sealed: &[String],
+    ) -> Result<()> {
         let name = service.own_file(revisions::FILE);
         let revisions = self.goal.revisions.to_string();
         // No file arrives before its revision, and going back to former settings keeps that.
@@ -308,7 +343,13 @@ impl Actor<'_> {
 
         // The names are for the log of `sudo`.
         let words = Vec::from_iter([task].into_iter().chain(all.iter().map(|(name, _)| *name)));
-        self.task_with(service, &words, &pack(service, &all)).await
+        let entries = Vec::from_iter(all.iter().map(|&(name, content)| Entry {
+            name,
+            content,
+            access: access(service, name),
+            is_sealed: sealed.iter().any(|it| it == name),
+        }));
+        self.task_with(service, &words, &pack(&entries)).await
     }
 }
 
@@ -319,20 +360,38 @@ fn until_lull(clock: SlotClock, now_ms: u64) -> Duration {
     Duration::from_millis((lull_ms + slot_ms - now_ms) % slot_ms)
 }
 
-/// The input of the script's `receive`.
-fn pack(service: &Service, files: &[(&str, &[u8])]) -> Zeroizing<Vec<u8>> {
+fn access(service: &Service, name: &str) -> String {
     let user = service.unit();
-    let heads = Vec::from_iter(files.iter().map(|(name, content)| {
-        let (owner, mode) = match service {
-            Service::Node(_) if *name == MASTER_KEY => (user, "0400"),
-            Service::BackupTimer(_) => (user, "0600"),
-            Service::Node(_) | Service::Sidecar(_) | Service::Balancer => ("root", "0640"),
-        };
-        format!("{owner} {user} {mode} {} {name}\n", content.len())
-    }));
+    let (owner, mode) = match service {
+        Service::Node(_) if name == MASTER_KEY => (user, "0400"),
+        Service::BackupTimer(_) => (user, "0600"),
+        Service::Node(_) | Service::Sidecar(_) | Service::Balancer => ("root", "0640"),
+    };
+    format!("{owner} {user} {mode}")
+}
+
+/// The input of the script's `receive`.
+fn pack(entries: &[Entry<'_>]) -> Zeroizing<Vec<u8>> {
+    let mut files = Vec::new();
+    for Entry {
+        name,
+        content,
+        access,
+        is_sealed,
+    } in entries
+    {
+        let size = content.len();
+        if *is_sealed {
+            // The sealed key is in place before the file becomes empty.
+            let head = format!("root root sealed {size} {name}{}\n", tpm::SUFFIX);
+            files.extend([(head, *content), (format!("{access} 0 {name}\n"), &[][..])]);
+        } else {
+            files.push((format!("{access} {size} {name}\n"), *content));
+        }
+    }
 
     let mut parts = Vec::new();
-    for (head, (_, content)) in heads.iter().zip(files) {
+    for (head, content) in &files {
         parts.extend([head.as_bytes(), content]);
     }
     parts.push(b"end\n");

@@ -1,9 +1,10 @@
 //! Restarts one node, and gives it its former settings again if it does not come back.
 
-use super::{Actor, NOT_SPARE};
+use super::{Actor, NOT_SPARE, seal_spare_copies};
 use crate::cluster::Cluster;
 use crate::facts::State;
 use crate::goal::Service;
+use crate::plan::sealing::Keeping;
 use crate::plan::{Delivery, Waiver};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
@@ -31,30 +32,44 @@ impl Actor<'_> {
     ) -> Result<()> {
         let node = &Service::Node(id);
         // After an interrupted run, the process may have other settings than the files.
-        let was_unconfirmed = self.found(node)?.is_unconfirmed;
-        let has_new_settings = was_unconfirmed || !delivery.files.is_empty();
-        self.put(node, "try", self.contents(node, &delivery.files))
+        let found = self.found(node)?;
+        let was_unconfirmed = found.is_unconfirmed;
+        let has_new_settings = was_unconfirmed || !delivery.is_empty();
+        let with_keyholder = Self::changes_keyholder(found, delivery);
+        let files = self.contents(node, &delivery.files);
+        self.put_sealed(node, "try", files, &delivery.sealed)
             .await?;
+        self.give_keyholder_key(node, "try", delivery).await?;
 
         let mut report = match self.prepare(id, waiver).await {
             Err(error) => {
-                self.task(node, &["revert"]).await?;
+                self.end_trial(node, "revert", with_keyholder).await?;
                 if !was_unconfirmed {
-                    self.task(node, &["confirm"]).await?;
+                    self.end_trial(node, "confirm", with_keyholder).await?;
                 }
                 format!("{error}. The node keeps its former settings, and was not restarted")
             }
             Ok(before) => {
-                let Err(error) = self.restart_and_wait(id, has_new_program, &before).await else {
-                    return self.task(node, &["confirm"]).await;
+                let both = has_new_program || with_keyholder;
+                let Err(error) = self.restart_and_wait(id, both, &before).await else {
+                    self.end_trial(node, "confirm", with_keyholder).await?;
+                    if Keeping::of(found) != Keeping::Sealed {
+                        return Ok(());
+                    }
+                    let host = self.goal.host_of(id);
+                    return seal_spare_copies(&self.tools.login, self.goal, host).await;
                 };
                 let mut report =
                     format!("it has not come back: {error}. See `journalctl -u consigner` there");
                 if has_new_settings {
-                    report += &match self.revert(id, &before).await {
+                    report += &match self.revert(id, with_keyholder, &before).await {
                         Ok(()) => ". It runs with its former settings again".to_owned(),
                         Err(error) => format!(". Its former settings have not helped: {error}"),
                     };
+                }
+                if !delivery.sealed.is_empty() {
+                    report += ". If the TPM is at fault, see \
+                               docs/reference/apply.md#the-master-key-and-the-tpm";
                 }
                 report
             }
@@ -106,12 +121,20 @@ impl Actor<'_> {
         false
     }
 
-    async fn revert(&self, id: u64, before: &Before<'_>) -> Result<()> {
+    async fn revert(&self, id: u64, with_keyholder: bool, before: &Before<'_>) -> Result<()> {
         let node = &Service::Node(id);
-        self.task(node, &["revert"]).await?;
-        let result = self.restart_and_wait(id, false, before).await;
-        self.task(node, &["confirm"]).await?;
+        self.end_trial(node, "revert", with_keyholder).await?;
+        let result = self.restart_and_wait(id, with_keyholder, before).await;
+        self.end_trial(node, "confirm", with_keyholder).await?;
         result
+    }
+
+    /// The node's folder comes last, because it tells the next run that something is unconfirmed.
+    async fn end_trial(&self, node: &Service, task: &str, with_keyholder: bool) -> Result<()> {
+        if with_keyholder {
+            self.task(node, &["keyholder", task]).await?;
+        }
+        self.task(node, &[task]).await
     }
 
     async fn restart_and_wait(

@@ -53,8 +53,12 @@ impl Planner<'_> {
 
     pub(super) fn copy_files(&mut self, service: &Service, found: &Found) {
         let target = &self.goal.targets[service];
-        let delivery = Differences::between(target, found).at_once;
-        let is_needed = !delivery.files.is_empty();
+        let delivery = if let Service::Node(id) = service {
+            self.differences(*id, found).at_once
+        } else {
+            Differences::between(target, found).at_once
+        };
+        let is_needed = !delivery.is_empty();
         let copy = Action::Copy(service.clone(), delivery);
         if is_needed && !self.has_step(|it| *it == copy) {
             self.on(&target.host, copy);

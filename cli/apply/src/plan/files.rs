@@ -37,6 +37,11 @@ impl Differences {
         differences
     }
 
+    pub fn remove(&mut self, name: &str) {
+        self.at_once.files.retain(|it| it != name);
+        self.with_restart.files.retain(|it| it != name);
+    }
+
     fn compare_settings(&mut self, wanted: &str, found: &Found) {
         let installed = found.text(NODE_SETTINGS);
         let reloads_exits = !found.version.starts_with("0.3.") && !found.runs_old_program;

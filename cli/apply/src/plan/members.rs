@@ -145,21 +145,50 @@ impl Planner<'_> {
             self.remove(id)?;
         }
 
-        if self.orders.scope != Scope::All {
-            return Ok(());
-        }
-        for (id, host) in &self.goal.dismissed {
-            let is_reused = |host: &String| {
-                self.goal
-                    .nodes
-                    .iter()
-                    .any(|it| self.goal.host_of(it.id) == host)
-            };
-            if let Some(host) = host.as_ref().filter(|host| !is_reused(host)) {
-                self.on(host, Action::Dismiss(*id));
+        for (id, host) in self.former_nodes() {
+            if !self.goal.has_node_on(&host) && !self.goal.stopped.contains(&id) {
+                self.on(&host, Action::Dismiss(id));
             }
         }
         Ok(())
+    }
+
+    /// Only once the others are known to have all that these nodes had.
+    pub(super) fn erase_nodes(&mut self) {
+        if !self.changes_members() {
+            return;
+        }
+        let lacks_repair =
+            self.facts.cluster.needs_repair && !self.has_step(|it| *it == Action::Repair);
+
+        for (id, host) in self.former_nodes() {
+            let reason = match self.capacity.may_stop(&[]) {
+                Ok(()) if !lacks_repair => {
+                    self.on(&host, Action::Erase(id));
+                    continue;
+                }
+                Ok(()) => "some keys need a repair".to_owned(),
+                Err(shortfall) => shortfall.to_string(),
+            };
+            self.plan.left.push(format!(
+                "node {id} keeps its secrets on {host}, because {reason}. Mend that, and repeat this"
+            ));
+        }
+    }
+
+    /// The nodes that are no members after the steps so far, and may still be on their hosts.
+    fn former_nodes(&self) -> Vec<(u64, String)> {
+        let dismissed = self.goal.dismissed.iter();
+        dismissed
+            .filter(|(id, _)| !self.facts.cluster.members.contains_key(id) || self.takes_out(**id))
+            .filter_map(|(id, host)| Some((*id, host.clone()?)))
+            .collect()
+    }
+
+    fn takes_out(&self, id: u64) -> bool {
+        self.has_step(
+            |it| matches!(it, Action::Remove(old) | Action::Replace { old, .. } if *old == id),
+        )
     }
 
     pub(super) fn repair_keys(&mut self) -> Verdict {
@@ -262,11 +291,8 @@ impl Planner<'_> {
         let mut leaving = Vec::from_iter(self.goal.dismissed.keys().copied());
         leaving.retain(|id| {
             let is_replaced = self.goal.nodes.iter().any(|it| it.replaces.contains(id));
-            let has_left = self.has_step(
-                |it| matches!(it, Action::Remove(old) | Action::Replace { old, .. } if old == id),
-            );
             cluster.members.contains_key(id)
-                && !has_left
+                && !self.takes_out(*id)
                 && (is_replaced || self.orders.scope == Scope::All)
         });
         leaving.sort_by_key(|id| cluster.is_ready(*id));

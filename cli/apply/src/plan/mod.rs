@@ -1,10 +1,12 @@
 //! Turns the directory and the facts into steps, or into a refusal. Nothing here does any I/O.
 
 mod clients;
+pub(crate) mod erasure;
 mod files;
 mod guards;
 mod members;
 mod nodes;
+pub(crate) mod sealing;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -74,6 +76,7 @@ pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, 
     planner.remove_nodes().map_err(offer_files)?;
     planner.update_nodes();
     planner.repair_keys().map_err(offer_files)?;
+    planner.erase_nodes();
     planner.restart_nodes();
     planner.upgrade_sidecars();
     planner.report_unreached();

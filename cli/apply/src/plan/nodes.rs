@@ -1,6 +1,7 @@
 //! The steps for nodes that stay: their files, and their restarts.
 
 use super::files::Differences;
+use super::sealing::{Keeping, why_stuck};
 use super::{Action, Planner, Waiver};
 use crate::facts::{Found, State};
 use crate::goal::{Scope, Service};
@@ -22,6 +23,7 @@ impl<'a> Planner<'a> {
             if self.orders.scope != Scope::Files
                 && self.is_down(id, found)
                 && self.has_news(id, found)
+                && self.keeping(found) != Keeping::Stuck
                 && self.may_be_member(id)
             {
                 self.push_restart(id, found, Some(Waiver::IsDown));
@@ -32,6 +34,7 @@ impl<'a> Planner<'a> {
     pub(super) fn update_nodes(&mut self) {
         for (id, found) in self.unsettled_nodes() {
             self.copy_files(&Service::Node(id), found);
+            self.seal_spare_copies(id, found);
         }
 
         for id in self.goal.nodes.iter().map(|node| node.id) {
@@ -100,6 +103,9 @@ impl<'a> Planner<'a> {
         }
         if !self.may_be_member(id) {
             return Err("it is no member yet. `consigner apply` lets it join".to_owned());
+        }
+        if self.keeping(found) == Keeping::Stuck {
+            return Err(why_stuck());
         }
         self.check_most_hosts_answer()?;
 
@@ -181,16 +187,18 @@ impl<'a> Planner<'a> {
         self.capacity.ready.insert(id);
     }
 
-    fn differences(&self, id: u64, found: &Found) -> Differences {
-        Differences::between(&self.goal.targets[&Service::Node(id)], found)
+    pub(super) fn differences(&self, id: u64, found: &Found) -> Differences {
+        let mut differences = Differences::between(&self.goal.targets[&Service::Node(id)], found);
+        self.compare_keys(id, found, &mut differences);
+        differences
     }
 
     pub(super) fn has_news(&self, id: u64, found: &Found) -> bool {
-        self.needs_restart(id, found) || !self.differences(id, found).at_once.files.is_empty()
+        self.needs_restart(id, found) || !self.differences(id, found).at_once.is_empty()
     }
 
     fn needs_restart(&self, id: u64, found: &Found) -> bool {
-        !self.differences(id, found).with_restart.files.is_empty()
+        !self.differences(id, found).with_restart.is_empty()
             || found.is_unconfirmed
             || found.runs_old_program
             || self.needs_package(found)

@@ -1,6 +1,6 @@
 //! The steps of a plan, and how they read.
 
-use crate::goal::Service;
+use crate::goal::{KEYHOLDER_KEY, Service};
 use crate::remote::OLD_FILES;
 use crate::settings::Change;
 use serde::{Serialize, Serializer};
@@ -44,6 +44,10 @@ pub(crate) enum Action {
     Remove(u64),
     /// Stops a node that is no member any more.
     Dismiss(u64),
+    /// Erases the secrets of such a node.
+    Erase(u64),
+    /// Takes these plain copies of master keys off the host of a node.
+    Seal(u64, Vec<String>),
     Repair,
     StartSidecar {
         service: Service,
@@ -65,6 +69,32 @@ pub(crate) enum Waiver {
 pub(crate) struct Delivery {
     pub files: Vec<String>,
     pub changes: Vec<Change>,
+    /// The name of the master key that a keyholder with its own unit gets.
+    pub keyholder_key: Option<String>,
+    /// Those of the files, and the keyholder's by its path, that the host seals with its TPM.
+    pub sealed: Vec<String>,
+}
+
+impl Delivery {
+    pub fn is_empty(&self) -> bool {
+        self.files.is_empty() && self.keyholder_key.is_none()
+    }
+
+    fn labels(&self) -> Vec<String> {
+        let keyholder = self
+            .keyholder_key
+            .as_ref()
+            .map(|_| KEYHOLDER_KEY.to_owned());
+        let names = self.files.iter().cloned().chain(keyholder);
+        let label = |name: String| {
+            if self.sealed.contains(&name) {
+                name + " (sealed with the TPM)"
+            } else {
+                name
+            }
+        };
+        names.map(label).collect()
+    }
 }
 
 impl Step {
@@ -90,7 +120,8 @@ impl Step {
                 id,
                 waiver: Some(Waiver::IsDown),
                 ..
-            } => Some(Service::Node(*id)),
+            }
+            | Action::Seal(id, _) => Some(Service::Node(*id)),
             Action::Package(Service::Node(_))
             | Action::Restart { .. }
             | Action::SetAside { .. }
@@ -101,6 +132,7 @@ impl Step {
             | Action::Replace { .. }
             | Action::Remove(_)
             | Action::Dismiss(_)
+            | Action::Erase(_)
             | Action::Repair => None,
             Action::Record(service)
             | Action::Package(service)
@@ -115,9 +147,9 @@ impl Step {
         match &self.action {
             Action::Record(service) => ("record", format!("note the directory's revision for {service}")),
             Action::Package(_) => ("package", "install the package".to_owned()),
-            Action::Copy(service, delivery) => ("copy", format!("give {service} {}", delivery.files.join(", "))),
+            Action::Copy(service, delivery) => ("copy", format!("give {service} {}", delivery.labels().join(", "))),
             Action::Restart { id, delivery, has_new_program, waiver } => {
-                let mut news = delivery.files.clone();
+                let mut news = delivery.labels();
                 news.extend(has_new_program.then(|| "program".to_owned()));
                 let mut text = format!("restart node {id}");
                 if !news.is_empty() {
@@ -142,6 +174,8 @@ impl Step {
             Action::Replace { old, new } => ("replace", format!("let node {new} join in the place of node {old}")),
             Action::Remove(id) => ("remove", format!("remove node {id} for good")),
             Action::Dismiss(id) => ("stop", format!("stop node {id} for good, if it is found there")),
+            Action::Erase(id) => ("erase", format!("erase the secrets of node {id}, and keep its audit log in {OLD_FILES}")),
+            Action::Seal(_, files) => ("seal", format!("leave no plain master key in {}", files.join(", "))),
             Action::Repair => (
                 "repair",
                 "repair the keys; each that gets new shares misses about an epoch. Any other signer \

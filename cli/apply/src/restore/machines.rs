@@ -5,11 +5,12 @@ use super::job::Job;
 use super::plan::Plan;
 use super::record::PREDECESSORS_FILE;
 use super::site::{ByHand, SUCCESSOR, Site};
-use crate::act::Actor;
+use crate::act::{Actor, seal_spare_copies};
+use crate::checksum;
 use crate::facts::{Facts, Found, State};
 use crate::goal::{LOCALHOST, NODE_SETTINGS, PROFILE, Service, Target};
 use crate::plan::{Action, Step};
-use crate::remote::{Lock, Login, OLD_FILES, TASK_TIMEOUT};
+use crate::remote::{Lock, Login, OLD_FILES, RESTORE_FILES as WORK, TASK_TIMEOUT};
 use crate::survey::look_at;
 use crate::tools::Tools;
 use consigner_base::error::{Context as _, Error, Result};
@@ -24,9 +25,7 @@ use std::net::IpAddr;
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
 
-/// Where the first node's host gets the sources.
-const WORK: &str = "/var/lib/consigner-setup";
-/// In memory, so that an interrupted run leaves no passphrase on a disk.
+/// In memory, so that no passphrase and no master key reaches a disk.
 const SECRETS: &str = "/run/consigner-restore";
 const SOURCE_BYTES_MAX: u64 = 4 << 30;
 
@@ -241,6 +240,8 @@ impl Site for Machines<'_> {
         } else if !self.job.reads_disk_of(host) {
             self.task(host, &["forget-watermarks"]).await?;
         }
+        // The new cluster may not use this host, and a failing TPM must not hold up a restore.
+        let _stays_as_it_was = seal_spare_copies(self.login(host), &self.job.goal, host).await;
         Ok(())
     }
 
@@ -257,10 +258,14 @@ impl Site for Machines<'_> {
         let mut flags = flags.to_vec();
         flags.extend(told.archive.then(|| format!("--archive={config}")));
 
-        let own_files = target.files.iter();
-        let mut files = Files::from_iter(
-            own_files.map(|(name, it)| (format!("node/{name}"), it.content.clone())),
-        );
+        let (mut files, mut secrets) = (Files::new(), Files::new());
+        for (name, file) in &target.files {
+            if self.job.goal.master_key(&checksum(&file.content)).is_some() {
+                secrets.insert(name.clone(), file.content.clone());
+            } else {
+                files.insert(format!("node/{name}"), file.content.clone());
+            }
+        }
         files.insert(
             format!("node/{PREDECESSORS_FILE}"),
             Vec::from(predecessors).into(),
@@ -287,13 +292,11 @@ impl Site for Machines<'_> {
             flags.push(format!("--survivor={name}"));
         }
         if let Some(backup) = plan.backup {
-            let passphrase = [(
-                "passphrase".to_owned(),
-                batch::read_bytes(&backup.passphrase_file)?,
-            )];
-            self.send(host, &[SECRETS], &passphrase.into()).await?;
+            let passphrase = batch::read_bytes(&backup.passphrase_file)?;
+            secrets.insert("passphrase".to_owned(), passphrase);
             flags.push(format!("--passphrase-file={SECRETS}/passphrase"));
         }
+        self.send(host, &[SECRETS], &secrets).await?;
 
         // On standard input, because thousands of deleted keys exceed the command line of `ssh`.
         let task = ["restore", WORK, SECRETS, &config];
@@ -344,7 +347,10 @@ fn newer_file(target: &Target, found: &Found) -> Option<String> {
         }
         let is_master_key =
             name.starts_with("shared/master-") && found.text(NODE_SETTINGS).contains(*name);
+        // A cleared TPM gives nothing back.
+        let is_lost = found.has_content(name, b"") && target.files.contains_key(*name);
         is_master_key
+            && !is_lost
             && !target
                 .files
                 .values()

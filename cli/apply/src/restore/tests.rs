@@ -46,6 +46,8 @@ fn job() -> Job {
             data_dir: String::new(),
             nodes: vec![node],
             dismissed: [].into(),
+            stopped: [].into(),
+            master_keys: Vec::new(),
             targets: [(Service::Node(1), target)].into(),
         },
         orders: Orders::default(),

@@ -63,8 +63,9 @@ stop() {
     fi
 }
 
-# The file "environment" has the host's credentials for KMS or Vault, which the next node needs too.
-files_in() { find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name environment "$2"; }
+# The file "environment" has the host's credentials for KMS or Vault, which the next node needs too. And "no-tpm"
+# is about the host.
+files_in() { find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name environment ! -name no-tpm "$2"; }
 
 # move_out DIR NAME: empties DIR into OLD/NAME, which appears only when it is whole. If that exists, DIR holds what an
 # interrupted run has left.
@@ -91,6 +92,7 @@ move_back() {
     if [ ! -d "$old/$2" ] || [ -z "$(files_in "$old/$2" -print)" ]; then return; fi
     move_out "$1" "$2"
     [ ! -e "$1/environment" ] || rm -f "$old/$2/environment"
+    rm -f "$old/$2/no-tpm"
     cp -al "$old/$2/." "$1/" 2>/dev/null || cp -a --remove-destination "$old/$2/." "$1/"
     sync -f "$1"
     rm -rf "$old/$2.part"
@@ -129,7 +131,7 @@ set_aside() {
     [ -d "$data" ] || install -d -m 0700 -o consigner -g consigner "$data"
 }
 
-# restore WORK SECRETS CONFIG: reads the further flags, one on each line.
+# restore WORK SECRETS CONFIG: reads the further flags, one on each line. The master keys are in SECRETS.
 restore() {
     work=$1 secrets=$2 new_config=$3
     trap 'rm -rf "$secrets" "$work"' EXIT
@@ -138,7 +140,7 @@ restore() {
     IFS='
 '
     # shellcheck disable=SC2046
-    set -- consigner cluster restore --config "$new_config" $(cat)
+    set -- env CREDENTIALS_DIRECTORY="$secrets" consigner cluster restore --config "$new_config" $(cat)
 
     hidden_key=/etc/consigner-keyholder/sealing.key
     if [ -e $hidden_key ] && ! grep -q key-file "$new_config"; then

@@ -5,10 +5,18 @@ umask 077
 unit=$1 task=$2
 shift 2
 to=/etc/$unit
+keyholder=/etc/consigner-keyholder
+# With this word before it, a node's task is for the files of a keyholder that has its own unit.
+if [ "$task" = keyholder ]; then
+    to=$keyholder task=$1
+    shift
+fi
 # The files that a change has replaced. The folder exists until the service is known to run with the new ones.
 former=$to/.former
 not_reloaded=/run/$unit.not-reloaded
 drop_in=/etc/systemd/system/consigner.service.d/credentials.conf
+keyholder_drop_in=/etc/systemd/system/consigner-keyholder.service.d/sealed-key.conf
+old_files=/var/lib/consigner-old
 
 fact() { printf 'fact %s\n' "$*"; }
 checksum() { sha256sum | cut -c -64; }
@@ -43,10 +51,33 @@ survey() {
             ;;
         esac
     done
+    if [ "$unit" = consigner ]; then survey_secrets "$1"; fi
     fact end
 }
 
-# Reads a line "OWNER GROUP MODE SIZE NAME" and the content of each file, and then the line "end".
+# survey_secrets DATA_DIR
+survey_secrets() {
+    if [ -c /dev/tpmrm0 ]; then fact tpm-device; fi
+    if consigner config seal-key --help >/dev/null 2>&1; then
+        fact program-unseals
+        if echo test | timeout 20 consigner config seal-key >/dev/null 2>&1; then fact tpm-works; fi
+    fi
+
+    # The node's user chooses some of these names, and a line break would begin another fact.
+    find -H "$to" $keyholder "$1" /var/lib/consigner-keyholder $old_files /var/lib/consigner-setup \
+        \( -name '*[[:cntrl:]]*' -o -type d \( -name audit -o -name archive \) \) -prune -o -type f \
+        \( -size -65k -exec sha256sum {} + -o -exec printf -- '- %s\n' {} + \) 2>/dev/null | sed 's/^/fact stored /'
+    for file in "$old_files"/*/config/consigner.yaml; do
+        if [ -f "$file" ]; then fact text "$(base64 -w 0 "$file")" "$file"; fi
+    done
+    for file in "$to"/*.tpm "$to"/shared/*.tpm "$keyholder"/*.tpm; do
+        [ -f "$file" ] || continue
+        fact sealed "$(timeout 10 systemd-creds decrypt --name= "$file" - 2>/dev/null | checksum)" "${file%.tpm}"
+    done
+}
+
+# Reads a line "OWNER GROUP MODE SIZE NAME" and the content of each file, and then the line "end". With the mode
+# "sealed", the content reaches the disk only as the TPM has sealed it.
 receive() {
     new=$to/.new
     trap 'rm -rf "$new"' EXIT
@@ -55,7 +86,12 @@ receive() {
     mkdir "$new"
     : >"$new/.names"
     while read -r owner group mode size name || exit; [ "$owner" != end ]; do
-        head -c "$size" | install -D -o "$owner" -g "$group" -m "$mode" /dev/stdin "$new/$name"
+        if [ "$mode" = sealed ]; then
+            mkdir -p "$(dirname "$new/$name")"
+            head -c "$size" | consigner config seal-key >"$new/$name"
+        else
+            head -c "$size" | install -D -o "$owner" -g "$group" -m "$mode" /dev/stdin "$new/$name"
+        fi
         sync "$new/$name"
         printf '%s\n' "$name" >>"$new/.names"
     done
@@ -85,9 +121,68 @@ move_former() {
     sync -f "$to"
 }
 
-# A drop-in may be left from an earlier master key, and systemd starts no service whose credential is missing.
-drop_unused_credential() {
-    if [ ! -e "$to/sealing.key" ] && grep -qs "^LoadCredential=.*:$to/sealing.key" $drop_in; then rm $drop_in; fi
+# erase FILE [REPLACEMENT]: the name goes first, so that an interruption leaves no damaged key.
+erase() {
+    exec 3<>"$1"
+    if [ $# = 2 ]; then mv -T "$2" "$1"; else rm "$1"; fi
+    sync "$(dirname "$1")"
+    # Under another name, the file may still be in use.
+    if [ "$(stat -c %h - <&3)" = 0 ]; then shred -n 1 - >&3; fi
+    exec 3>&-
+}
+
+# seal FILE
+seal() {
+    consigner config seal-key <"$1" >"$1.tpm.new"
+    sync "$1.tpm.new"
+    mv -T "$1.tpm.new" "$1.tpm"
+    sync "$(dirname "$1")"
+    cp -p --attributes-only "$1" "$1.empty"
+    erase "$1" "$1.empty"
+}
+
+is_sealed() { [ -f "$1.tpm" ] && [ ! -s "$1" ]; }
+
+# write_drop_in FILE TEXT
+write_drop_in() {
+    if [ "$2" = "$(cat "$1" 2>/dev/null)" ]; then return; fi
+    if printf '%s\n' "$2" | grep -q '^[^#].*='; then
+        printf '%s\n' "$2" | install -D -m 0644 /dev/stdin "$1.new"
+        sync "$1.new"
+        mv -T "$1.new" "$1"
+    else
+        rm -f "$1"
+    fi
+    sync -f /etc
+    systemctl daemon-reload
+}
+
+# Older versions of systemd keep a unit with private devices from the TPM.
+allow_tpm='DeviceAllow=/dev/tpmrm0 rw'
+
+# systemd starts no service whose credential is missing, so the drop-ins follow the files. The operator's lines stay.
+pass_keys() {
+    [ "$unit" = consigner ] || return 0
+    node=/etc/consigner first='# The sealed master keys, as consigner apply finds them.' last='# End of the sealed keys.'
+    keys=$(for file in "$node"/*.tpm "$node"/shared/*.tpm; do
+        key=${file%.tpm}
+        if is_sealed "$key" && grep -qsF "${key##*/}" $node/consigner.yaml $node/environment; then
+            echo "LoadCredentialEncrypted=$(echo "${key#"$node"/}" | tr / _):$file"
+        fi
+    done)
+    write_drop_in $drop_in "$(
+        gone=
+        [ -s $node/sealing.key ] || gone="\\|^LoadCredential=.*:$node/sealing.key\$|d"
+        # grep ends the last line, if an editor has not.
+        grep -s '' $drop_in | sed -e "/^$first/,/^$last/d" -e "$gone"
+        [ -z "$keys" ] || printf '%s\n' "$first" '[Service]' "$allow_tpm" "$keys" "$last"
+    )"
+
+    # This one is read after the operator's, and replaces the credential of the same name.
+    write_drop_in $keyholder_drop_in "$(
+        is_sealed $keyholder/sealing.key || exit 0
+        printf '%s\n' '[Service]' "$allow_tpm" "LoadCredentialEncrypted=sealing.key:$keyholder/sealing.key.tpm"
+    )"
 }
 
 # A lost connection does not cut a task in two.
@@ -97,6 +192,7 @@ survey) survey "$@" ;;
 put)
     receive
     each_received put_in_place
+    pass_keys
     ;;
 put-and-reload)
     receive
@@ -111,8 +207,21 @@ try)
     each_received keep_former
     sync "$former/shared" "$former" "$to"
     each_received put_in_place
+    pass_keys
     ;;
-revert) move_former "" none ;;
+revert)
+    move_former "" none
+    pass_keys
+    ;;
+dispose)
+    while read -r how file; do
+        case $how in
+        seal) seal "$file" ;;
+        erase) if [ -f "$file" ]; then erase "$file"; fi ;;
+        esac
+    done
+    pass_keys
+    ;;
 confirm)
     # One of them may be the last copy of a master key.
     move_former .old numbered
@@ -125,12 +234,13 @@ check-node)
 check-balancer) haproxy -c -f "$to/haproxy.cfg" >&2 ;;
 enable)
     if [ -e "$to/credentials.conf" ]; then install -D -m 0644 "$to/credentials.conf" $drop_in; fi
+    pass_keys
     systemctl enable "$unit"
     sync -f /etc
     ;;
 restart)
     if [ "$unit" = consigner ]; then
-        drop_unused_credential
+        pass_keys
         systemctl daemon-reload
     fi
     # A further unit comes second, because a node needs its keyholder until it has stopped.

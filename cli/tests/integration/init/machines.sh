@@ -2,6 +2,7 @@
 # machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.5 and 10.0.0.8. Each has its own
 # network, /etc, /run, /var/lib and /var/cache. Start it in new network, mount and process namespaces, which end
 # everything with it. Under the names ssh, scp, sudo, apt-get, dpkg-query and systemctl it stands in for those programs.
+# A host has a software TPM while its folder has a folder tpm, and under the name systemd-creds it reaches only that.
 set -eu -o pipefail
 site=/mnt
 
@@ -16,6 +17,8 @@ boot() {
     mount --bind "$root/lib" /var/lib
     mount -t tmpfs -o mode=755 run /run
     mount -t tmpfs -o mode=755 cache /var/cache
+    ln -s "$root/tpm" /run/tpm
+    [ ! -e /dev/tpmrm0 ] || mount --bind "$root/etc/hosts" /dev/tpmrm0
     ip link set lo up
 }
 
@@ -33,13 +36,41 @@ start() {
     local line name
     if is_active "$1"; then return; fi
     export CREDENTIALS_DIRECTORY=/run/credentials/$1.service
+    rm -rf "$CREDENTIALS_DIRECTORY"
     install -d -m 0500 -o "$1" "$CREDENTIALS_DIRECTORY"
+    # The unit has failed, unless it gets its credentials.
+    echo 0 >"/run/$1.pid"
     while IFS='=' read -r name line; do
         [ "$name" != LoadCredential ] || install -m 0400 -o "$1" "${line#*:}" "$CREDENTIALS_DIRECTORY/${line%%:*}"
+        [ "$name" = LoadCredentialEncrypted ] || continue
+        [ ! -e /run/tpm/not-for-units ]
+        systemd-creds decrypt --name="${line%%:*}" "${line#*:}" - |
+            install -m 0400 -o "$1" /dev/stdin "$CREDENTIALS_DIRECTORY/${line%%:*}"
     done < <(grep -rhs = "/etc/systemd/system/$1.service.d")
     line=$(sed -n 's/^ExecStart=//p' "$site/units/$1.service")
     setsid setpriv --reuid "$1" --regid "$1" --clear-groups sh -c "cd / && exec $line" &>>/var/lib/consigner.log &
     echo $! >"/run/$1.pid"
+}
+
+# with_tpm COMMAND...: the TPM starts for each command, as after a boot. So it needs no resource manager either.
+with_tpm() {
+    local code=0 digest
+    exec 8</run/tpm/
+    flock 8
+    swtpm socket --tpm2 --tpmstate dir=/run/tpm/ --server type=tcp,port=2321 --ctrl type=tcp,port=2322 \
+        --flags not-need-init,startup-clear </dev/null >&2 &
+    until { exec 7<>/dev/tcp/127.0.0.1/2321; } 2>/dev/null; do kill -0 $!; sleep 0.01; done
+
+    # TPM2_PCR_Extend measures the firmware into PCR 7.
+    digest=$(sha256sum </run/tpm/firmware | cut -c -64)
+    tr a-f A-F <<<"80020000004100000182000000070000000940000009000000000000000001000b$digest" | basenc -d --base16 >&7
+    head -c 19 <&7 >/dev/null
+    exec 7>&-
+
+    SYSTEMD_TPM2_DEVICE=swtpm:host=127.0.0.1,port=2321 "$@" || code=$?
+    kill $!
+    wait $! || true
+    return $code
 }
 
 take_backup() {
@@ -84,6 +115,7 @@ ssh)
     [ -e "$site/machines/${1#*@}.pid" ] || { echo "ssh: no route to $1" >&2; exit 255; }
     on "$@"
     ;;
+systemd-creds) with_tpm /usr/bin/systemd-creds "$@" ;;
 dpkg-query)
     [ "$1" = -W ] || exec cat /var/lib/package/md5sums
     sed -n 's/^Version:/installed/p' /var/lib/package/control
@@ -146,7 +178,7 @@ host)
     cp "$0" bin/host
     cp -r "$2" units
     cp "$2/../tests/interrupt" bin/
-    for name in sudo ssh scp apt-get dpkg-query systemctl; do ln -s host bin/$name; done
+    for name in sudo ssh scp apt-get dpkg-query systemctl systemd-creds; do ln -s host bin/$name; done
     touch bin/consigner
     mount --bind "$1" bin/consigner
     mount --rbind . $site

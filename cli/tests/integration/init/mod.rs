@@ -26,6 +26,7 @@ mod revocation;
 mod runbooks;
 mod running;
 mod scripts;
+mod secrets;
 mod sidecar;
 mod site;
 mod stand_in;

@@ -30,10 +30,17 @@ impl Directories<'_> {
 
     /// The systemd credential that `text` names, if there is one; else the path.
     fn credential_or_path(self, text: &str) -> PathBuf {
-        let credential = self.credentials.map(|dir| dir.join(text));
-        credential
-            .filter(|file| file.exists())
-            .unwrap_or_else(|| self.path(text))
+        let path = self.path(text);
+        let Some(credentials) = self.credentials else {
+            return path;
+        };
+
+        // The name of a credential has no slash.
+        let relative = path.strip_prefix(self.base).ok().and_then(Path::to_str);
+        let name = relative.map(|it| it.replace('/', "_"));
+        let names = name.as_deref().into_iter().chain([text]);
+        let mut files = names.map(|it| credentials.join(it));
+        files.find(|file| file.exists()).unwrap_or(path)
     }
 }
 

@@ -1,3 +1,4 @@
+mod secrets;
 mod world;
 
 use super::{Plan, Refusal};
@@ -79,13 +80,13 @@ fn every_job_finishes_wherever_it_is_killed() {
         ),
         (
             |it| it.add("host5", Some(2)),
-            "install 5, replace, stop 2, repair",
+            "install 5, replace, stop 2, repair, erase 2",
         ),
         (
             |it| it.add("host2", Some(2)),
-            "set-aside 2, install 2, replace, repair",
+            "set-aside 2, install 2, replace, repair, erase 2",
         ),
-        (|it| drop(it.remove(1)), "remove, stop 1, repair"),
+        (|it| drop(it.remove(1)), "remove, stop 1, repair, erase 1"),
     ];
 
     for (job, expected) in jobs {

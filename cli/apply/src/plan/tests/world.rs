@@ -37,6 +37,8 @@ impl Directory {
             data_dir: String::new(),
             nodes: Vec::new(),
             dismissed: BTreeMap::new(),
+            stopped: [].into(),
+            master_keys: Vec::new(),
             targets: BTreeMap::new(),
         };
         let mut directory = Self {
@@ -251,9 +253,16 @@ impl World {
             self.start(host);
         } else if let Action::Dismiss(id) = action {
             assert!(!self.is_member(*id), "a member is stopped");
-            directory.goal.dismissed.insert(*id, None);
+            directory.goal.stopped.insert(*id);
             if occupant == Some(*id) {
                 self.host(host).found.state = State::Stopped;
+            }
+        } else if let Action::Erase(id) = action {
+            assert!(!self.is_member(*id), "a member is erased");
+            assert!(self.signs(), "what is erased may still be needed");
+            directory.goal.dismissed.insert(*id, None);
+            if occupant == Some(*id) && !self.host(host).is_off && !self.host(host).refuses_ssh {
+                *self.host(host) = Host::default();
             }
         } else {
             assert!(matches!(action, Action::SetAside { .. }), "{action:?}");

@@ -1,0 +1,134 @@
+//! Seals and erases the secrets on a host. Earlier steps may have moved them, so each looks again.
+
+use super::{Actor, Entry, pack};
+use crate::facts::Found;
+use crate::goal::{Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, MASTER_KEY, NO_MEMBER, Service};
+use crate::plan::Delivery;
+use crate::plan::erasure::Erasure;
+use crate::plan::sealing::{Disposal, spare_copies};
+use crate::remote::{LONG_TASK_TIMEOUT, Login, OLD_FILES};
+use crate::survey::look_at;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::output::shell_path;
+
+/// How many kept files a note names.
+const NAMED_MAX: usize = 10;
+
+/// Seals or erases the plain copies of the master keys that nothing on `host` reads.
+pub(crate) async fn seal_spare_copies(login: &Login, goal: &Goal, host: &str) -> Result<()> {
+    let found = look_at(login, goal, host, &ANY_NODE).await?;
+    dispose(login, host, &spare_copies(goal, &found)).await
+}
+
+/// All nodes have the same folders.
+const ANY_NODE: Service = Service::Node(0);
+
+async fn dispose(login: &Login, host: &str, files: &[(Disposal, String)]) -> Result<()> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    let lines = files.iter().map(|(disposal, path)| match disposal {
+        Disposal::Seal => format!("seal {path}\n"),
+        Disposal::Erase => format!("erase {path}\n"),
+    });
+    let input = String::from_iter(lines).into_bytes();
+    login
+        .task(host, &ANY_NODE, &["dispose"], &input, LONG_TASK_TIMEOUT)
+        .await
+        .map(drop)
+}
+
+impl Actor<'_> {
+    /// `task` is `put` or `try`.
+    pub(super) async fn give_keyholder_key(
+        &self,
+        node: &Service,
+        task: &str,
+        delivery: &Delivery,
+    ) -> Result<()> {
+        let Some(name) = &delivery.keyholder_key else {
+            return Ok(());
+        };
+        let key = self.goal.master_keys.iter().find(|it| it.name == *name);
+        let entry = Entry {
+            name: MASTER_KEY,
+            content: &key.context("no such master key")?.content,
+            access: "root root 0400".to_owned(),
+            is_sealed: delivery.sealed.iter().any(|it| it == KEYHOLDER_KEY),
+        };
+        self.task_with(node, &["keyholder", task], &pack(&[entry]))
+            .await
+    }
+
+    /// Whether this restart or an interrupted one changes the keyholder's key.
+    pub(super) fn changes_keyholder(found: &Found, delivery: &Delivery) -> bool {
+        let former = format!("{KEYHOLDER_FOLDER}/.former/");
+        delivery.keyholder_key.is_some() || found.stored.keys().any(|it| it.starts_with(&former))
+    }
+
+    /// Its host is often lost, so this is tried only once.
+    pub(super) async fn erase(&mut self, id: u64, host: &str) -> Result<()> {
+        self.await_cluster(|it| {
+            if it.leader.is_none() || it.members.contains_key(&id) {
+                bail!("the cluster does not confirm that node {id} has left");
+            }
+            let signs = self.relevant(it).may_stop(&[]);
+            signs.context("the other nodes do not sign with every key")
+        })
+        .await?;
+
+        match self.erase_files(id, host).await {
+            Ok(kept) if kept.is_empty() => {}
+            Ok(mut kept) => {
+                let more = kept.len().saturating_sub(NAMED_MAX);
+                kept.truncate(NAMED_MAX);
+                kept.extend((more > 0).then(|| format!("and {more} more")));
+                self.notes.push(format!(
+                    "Of node {id} on {host}, these may be the only copies, and were not erased: {}. \
+                     Save what you need from {OLD_FILES} and {KEYHOLDER_FOLDER} there, and erase them",
+                    kept.join(", ")
+                ));
+            }
+            Err(error) => self.notes.push(format!(
+                "Node {id} may still have its secrets on {host}: {error}. Destroy that disk. Or, once \
+                 the host answers without a password for sudo, delete {}, and repeat this",
+                shell_path(&self.goal.dir.join(format!("node{id}/{NO_MEMBER}")))
+            )),
+        }
+        Ok(())
+    }
+
+    /// Returns what was kept.
+    async fn erase_files(&self, id: u64, host: &str) -> Result<Vec<String>> {
+        let goal = self.goal;
+        let wary = self.tools.login.without_password();
+        let login = if goal.has_node_on(host) {
+            &self.tools.login
+        } else {
+            &wary
+        };
+
+        let look = async || -> Result<Erasure> {
+            let found = look_at(login, goal, host, &Service::Node(id)).await?;
+            Ok(Erasure::of(goal, id, &found))
+        };
+        let mut erasure = look().await?;
+        if erasure.is_installed {
+            // A node's files are final only once it has stopped.
+            login.data_task(goal, host, &["stop"], &[]).await?;
+            erasure = look().await?;
+        }
+
+        let files = erasure.files.into_iter().map(|it| (Disposal::Erase, it));
+        dispose(login, host, &Vec::from_iter(files)).await?;
+        // Last, because a repeated run knows the node by its settings.
+        if erasure.is_installed {
+            login.data_task(goal, host, &["set-aside", ""], &[]).await?;
+            login
+                .data_task(goal, host, &["date-old-files"], &[])
+                .await?;
+        }
+        Ok(Vec::from_iter(erasure.kept))
+    }
+}

@@ -1,0 +1,229 @@
+//! Which master keys a host seals with its TPM, and when the plain ones go.
+//!
+//! A plain key goes only if the directory has the same. One that a unit reads goes like a former
+//! setting: after the node has come back without it.
+
+use super::files::Differences;
+use super::{Action, Delivery, Planner};
+use crate::checksum;
+use crate::facts::{Found, Tpm};
+use crate::goal::{Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, NODE_FOLDER, NODE_SETTINGS, Service};
+use crate::remote::{OLD_FILES, RESTORE_FILES};
+use consigner_base::tpm;
+use std::path::Path;
+
+/// With this file in its folder, the operator keeps a node's keys in plain files.
+const NO_TPM: &str = "no-tpm";
+
+/// How a host keeps its master keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keeping {
+    Sealed,
+    Plain,
+    /// Its TPM has failed. That may pass, so the key does not return to the disk by itself.
+    Stuck,
+}
+
+/// What becomes of a plain copy of a master key that nothing reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disposal {
+    Seal,
+    Erase,
+}
+
+impl Keeping {
+    pub fn of(found: &Found) -> Self {
+        let has_sealed_keys = !found.sealed.is_empty();
+        let is_too_old = found.program.is_some() && !found.program_unseals;
+        if is_too_old || found.has(NO_TPM) {
+            Self::Plain
+        } else if found.tpm == Tpm::Works {
+            Self::Sealed
+        } else if found.sealed.keys().any(|path| found.is_locked_out(path)) {
+            Self::Stuck
+        } else if has_sealed_keys {
+            Self::Sealed
+        } else {
+            Self::Plain
+        }
+    }
+}
+
+pub(crate) fn why_stuck() -> String {
+    format!(
+        "its TPM does not work, so the node cannot open its master key at the next start. Mend the \
+         TPM, or create the file {NODE_FOLDER}/{NO_TPM} there to keep the key in a plain file. Then \
+         repeat this"
+    )
+}
+
+/// The files of a node that a host with a TPM gets only sealed.
+pub(crate) fn key_files(goal: &Goal, id: u64, found: &Found) -> Vec<String> {
+    // The name becomes that of a credential, and a word in a unit.
+    let is_simple = |c: char| c.is_ascii_alphanumeric() || "./_-".contains(c);
+    let files = goal.targets[&Service::Node(id)].files.iter();
+    let keys = files.filter(|(name, file)| {
+        let is_key = goal.master_key(&checksum(&file.content)).is_some()
+            || found.sealed.contains_key(&path_of(name));
+        is_key && name.chars().all(is_simple)
+    });
+    keys.map(|(name, _)| name.clone()).collect()
+}
+
+/// The plain copies of the directory's master keys that can go without a restart.
+pub(crate) fn spare_copies(goal: &Goal, found: &Found) -> Vec<(Disposal, String)> {
+    if Keeping::of(found) != Keeping::Sealed {
+        return Vec::new();
+    }
+    let copies = found.stored.iter();
+    copies
+        .filter(|(_, content)| goal.master_key(content).is_some())
+        .filter_map(|(path, _)| Some((disposal(found, path)?, path.clone())))
+        .collect()
+}
+
+/// Whether `init` or `apply` would give this name to a master key, or to a former version of one.
+pub(super) fn has_key_name(path: &str) -> bool {
+    let name = file_name(path);
+    name.starts_with("sealing.key") || (name.starts_with("master-") && name.contains(".key"))
+}
+
+fn disposal(found: &Found, path: &str) -> Option<Disposal> {
+    let file = Path::new(path);
+    let folder = file.parent()?.to_str()?;
+    let is_installed = [NODE_FOLDER, &path_of("shared"), KEYHOLDER_FOLDER].contains(&folder);
+    let is_spare = is_installed && path != KEYHOLDER_KEY && !is_in_use(found, path);
+    let name = file_name(path);
+    let is_former = name.ends_with(".old") || name.contains(".old.~");
+
+    if file.starts_with(RESTORE_FILES) || (is_spare && is_former) {
+        return Some(Disposal::Erase);
+    }
+    // A restore that is taken back starts the former node from there.
+    (is_spare || file.starts_with(OLD_FILES)).then_some(Disposal::Seal)
+}
+
+fn is_in_use(found: &Found, path: &str) -> bool {
+    found.text(NODE_SETTINGS).contains(file_name(path))
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn path_of(name: &str) -> String {
+    format!("{NODE_FOLDER}/{name}")
+}
+
+impl Planner<'_> {
+    pub(super) fn keeping(&self, found: &Found) -> Keeping {
+        let package = self.orders.package.as_ref();
+        // An older program may not open a sealed key. If it does, the next plan seals again.
+        if self.needs_package(found) && package.is_some_and(|it| it.may_downgrade) {
+            return Keeping::Plain;
+        }
+        Keeping::of(found)
+    }
+
+    /// Adds the keys that must change their form, and marks those that arrive sealed.
+    pub(super) fn compare_keys(&self, id: u64, found: &Found, differences: &mut Differences) {
+        let keeping = self.keeping(found);
+        let files = &self.goal.targets[&Service::Node(id)].files;
+
+        for name in key_files(self.goal, id, found) {
+            let path = path_of(&name);
+            let is_same = found.has_content(&name, &files[&name].content);
+            let is_sealed = found.sealed.contains_key(&path);
+            let is_plain = !is_sealed && found.stored.contains_key(&path);
+
+            if keeping == Keeping::Stuck {
+                differences.remove(&name);
+            } else if found.is_locked_out(&path)
+                || (keeping == Keeping::Plain && is_sealed && is_same)
+            {
+                // A node that runs has the key already.
+                differences.remove(&name);
+                differences.at_once.files.push(name.clone());
+            } else if keeping == Keeping::Sealed && is_plain && is_same && is_in_use(found, &path) {
+                differences.with_restart.files.push(name.clone());
+            }
+
+            for delivery in [&mut differences.at_once, &mut differences.with_restart] {
+                if keeping == Keeping::Sealed && delivery.files.contains(&name) {
+                    delivery.sealed.push(name.clone());
+                }
+            }
+        }
+        self.compare_keyholder_key(found, keeping, differences);
+    }
+
+    /// The operator has put this key there, so it stays the same key.
+    fn compare_keyholder_key(&self, found: &Found, keeping: Keeping, all: &mut Differences) {
+        let goal = self.goal;
+        let key_in = |content: Option<&String>| goal.master_key(content?);
+        let (delivery, key): (&mut Delivery, _) = match keeping {
+            Keeping::Stuck => return,
+            Keeping::Sealed | Keeping::Plain if found.is_locked_out(KEYHOLDER_KEY) => {
+                (&mut all.at_once, goal.master_keys.first())
+            }
+            Keeping::Sealed => (
+                &mut all.with_restart,
+                key_in(found.stored.get(KEYHOLDER_KEY)),
+            ),
+            Keeping::Plain => (&mut all.at_once, key_in(found.sealed.get(KEYHOLDER_KEY))),
+        };
+
+        delivery.keyholder_key = key.map(|it| it.name.clone());
+        if key.is_some() && keeping == Keeping::Sealed {
+            delivery.sealed.push(KEYHOLDER_KEY.to_owned());
+        }
+    }
+
+    /// Plans what needs no restart, and reports each key that stays plain beside a TPM.
+    pub(super) fn seal_spare_copies(&mut self, id: u64, found: &Found) {
+        let goal = self.goal;
+        let host = goal.host_of(id);
+        match self.keeping(found) {
+            Keeping::Sealed => {}
+            Keeping::Stuck => {
+                let text = format!("node {id} on {host}: {}", why_stuck());
+                return self.plan.left.push(text);
+            }
+            Keeping::Plain => return self.report_unusable_tpm(host, found),
+        }
+
+        let copies = spare_copies(goal, found);
+        let spare = Vec::from_iter(copies.into_iter().map(|(_, path)| path));
+        let delivered = Vec::from_iter(key_files(goal, id, found).iter().map(|it| path_of(it)));
+        let nothing = checksum("");
+        for (path, content) in &found.stored {
+            let is_known = goal.master_key(content).is_some();
+            let is_handled = spare.contains(path)
+                || delivered.contains(path)
+                || (is_known && path == KEYHOLDER_KEY)
+                || path.contains("/.former/");
+            let is_key = has_key_name(path) && !path.contains(tpm::SUFFIX) && *content != nothing;
+            if (is_known || is_key) && !is_handled {
+                self.plan.notes.push(format!(
+                    "{path} on {host} may be a master key, and is not sealed, because {} lacks it or \
+                     the node may read it there. Move it to your safe, or to {0}/shared if it is in use",
+                    self.dir
+                ));
+            }
+        }
+        if !spare.is_empty() {
+            self.on(host, Action::Seal(id, spare));
+        }
+    }
+
+    fn report_unusable_tpm(&mut self, host: &str, found: &Found) {
+        let mut contents = found.stored.values();
+        let has_key = contents.any(|it| self.goal.master_key(it).is_some());
+        if has_key && found.tpm == Tpm::Unusable && found.program_unseals && !found.has(NO_TPM) {
+            self.plan.notes.push(format!(
+                "{host} has a TPM, but systemd cannot use it, so a copy of its disk opens the keys. \
+                 See docs/reference/apply.md#the-master-key-and-the-tpm"
+            ));
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Which secrets are sealed, and which are erased.
+
+use super::world::{Directory, World};
+use super::{installed, orders, outline};
+use crate::checksum;
+use crate::facts::{Found, Tpm};
+use crate::goal::{File, FileKind, MASTER_KEY, MasterKey, NODE_SETTINGS, Orders};
+use crate::package::{Build, Package};
+use crate::plan::erasure::Erasure;
+use crate::plan::{Action, Plan};
+
+const KEY: &str = "the master key";
+const PATH: &str = "/etc/consigner/sealing.key";
+
+/// A cluster whose first host has a TPM and a plain key.
+fn with_a_key() -> (World, Directory) {
+    let (mut world, mut directory) = installed(3, false);
+    let content = || Vec::from(KEY).into();
+    directory.goal.master_keys.push(MasterKey {
+        name: MASTER_KEY.to_owned(),
+        content: content(),
+    });
+    for target in directory.goal.targets.values_mut() {
+        let file = File {
+            content: content(),
+            kind: FileKind::InstalledOnce,
+        };
+        target.files.insert(MASTER_KEY.to_owned(), file);
+    }
+
+    let found = &mut world.host("host1").found;
+    found.tpm = Tpm::Works;
+    found.program_unseals = true;
+    found.checksums.insert(MASTER_KEY.to_owned(), checksum(KEY));
+    store(found, PATH, KEY);
+    let settings = found.texts.get_mut(NODE_SETTINGS).unwrap();
+    settings.push_str("\n# sealing.key");
+    (world, directory)
+}
+
+fn store(found: &mut Found, path: &str, content: &str) {
+    found.stored.insert(path.to_owned(), checksum(content));
+}
+
+fn seal(found: &mut Found, opens_to: &str) {
+    store(found, PATH, "");
+    store(found, &format!("{PATH}.tpm"), "sealed");
+    found.sealed.insert(PATH.to_owned(), checksum(opens_to));
+    found
+        .checksums
+        .insert(MASTER_KEY.to_owned(), checksum(opens_to));
+}
+
+fn steps_on_first(plan: &Plan) -> Vec<String> {
+    let steps = plan.steps.iter().filter(|it| it.place() == "host1");
+    steps.map(ToString::to_string).collect()
+}
+
+#[test]
+fn a_key_takes_the_form_that_its_host_can_open() {
+    type Change = fn(&mut Found);
+    const PLAIN: &str = "give node 1 sealing.key";
+    let cases: [(Change, &[&str]); 9] = [
+        (
+            |_| {},
+            &["restart node 1 with the new sealing.key (sealed with the TPM)"],
+        ),
+        (|it| it.tpm = Tpm::Absent, &[]),
+        (|it| it.program_unseals = false, &[]),
+        (|it| seal(it, KEY), &[]),
+        (
+            |it| seal(it, ""),
+            &["give node 1 sealing.key (sealed with the TPM)"],
+        ),
+        (
+            |it| {
+                seal(it, KEY);
+                it.tpm = Tpm::Unusable;
+            },
+            &[],
+        ),
+        (
+            |it| {
+                seal(it, "");
+                it.tpm = Tpm::Absent;
+                it.runs_old_program = true;
+            },
+            &[],
+        ),
+        (
+            |it| {
+                seal(it, KEY);
+                it.program_unseals = false;
+            },
+            &[PLAIN],
+        ),
+        (
+            |it| {
+                seal(it, "");
+                it.checksums.insert("no-tpm".to_owned(), checksum(""));
+            },
+            &[PLAIN],
+        ),
+    ];
+
+    for (number, (change, expected)) in cases.into_iter().enumerate() {
+        let (mut world, directory) = with_a_key();
+        change(&mut world.host("host1").found);
+
+        let plan = world.plan(&directory, &orders()).unwrap();
+
+        assert_eq!(steps_on_first(&plan), expected, "case {number}");
+    }
+}
+
+#[test]
+fn the_plain_key_returns_before_an_older_program_starts() {
+    let (mut world, directory) = with_a_key();
+    seal(&mut world.host("host1").found, KEY);
+    let package = Some(Package {
+        file: "old.deb".into(),
+        build: Some(Build {
+            version: "0.5.0".to_owned(),
+            files: String::new(),
+        }),
+        may_downgrade: true,
+    });
+
+    let plan = world
+        .plan(
+            &directory,
+            &Orders {
+                package,
+                ..orders()
+            },
+        )
+        .unwrap();
+
+    assert_eq!(
+        steps_on_first(&plan),
+        [
+            "give node 1 sealing.key",
+            "install the package",
+            "restart node 1 with the new program"
+        ]
+    );
+}
+
+#[test]
+fn only_copies_of_the_directorys_keys_go() {
+    let (mut world, directory) = with_a_key();
+    let found = &mut world.host("host1").found;
+    seal(found, KEY);
+    let copies = [
+        "/etc/consigner/key.bak",
+        "/var/lib/consigner-old/a/config/sealing.key",
+    ];
+    for path in copies {
+        store(found, path, KEY);
+    }
+    store(found, "/etc/consigner/.former/sealing.key", KEY);
+    store(found, "/etc/consigner/shared/master-2.key", "another");
+
+    let plan = world.plan(&directory, &orders()).unwrap();
+
+    let actions = Vec::from_iter(plan.steps.into_iter().map(|it| it.action));
+    assert_eq!(actions, [Action::Seal(1, copies.map(str::to_owned).into())]);
+    assert!(matches!(&plan.notes[..], [note] if note.contains("master-2.key")));
+
+    seal(&mut world.host("host1").found, "another");
+    assert!(world.plan(&directory, &orders()).is_err());
+}
+
+#[test]
+fn a_former_node_keeps_its_shares_until_the_keys_are_repaired() {
+    let (mut world, mut directory) = installed(5, true);
+    directory.remove(5);
+    world.voters.remove(&5);
+
+    let plan = world.plan(&directory, &Orders::default()).unwrap();
+
+    assert_eq!(outline(&plan), "stop 5");
+    assert!(plan.left.iter().any(|it| it.contains("keeps its secrets")));
+}
+
+#[test]
+fn nothing_is_erased_that_may_exist_only_there() {
+    const OLD: &str = "/var/lib/consigner-old";
+    let (mut world, mut directory) = with_a_key();
+    directory.remove(1);
+    directory.goal.data_dir = "/data/".to_owned();
+    directory.goal.former_clusters.push("lost".to_owned());
+    let goal = &directory.goal;
+
+    let found = &mut world.host("host1").found;
+    seal(found, KEY);
+    for (folder, cluster, id) in [
+        ("left", goal.cluster.as_str(), 9),
+        ("lost", "lost", 1),
+        ("other", "other", 1),
+    ] {
+        let settings = format!("node.id: {id}\ncluster.id: {cluster}");
+        found.texts.insert(
+            format!("{OLD}/{folder}/config/{NODE_SETTINGS}"),
+            settings.into(),
+        );
+    }
+    let of_former = [
+        "left/data/log/1.wal",
+        "left/unfinished.1/config.part/tls/a.key",
+    ]
+    .map(|it| format!("{OLD}/{it}"));
+    let mut erased = Vec::from(
+        [
+            "/data/keyholder-watermarks",
+            "/data/snapshots/1",
+            "/etc/consigner/environment",
+            "/etc/consigner/sealing.key.tpm",
+            "/etc/consigner/tls/node1-api.key",
+            "/var/lib/consigner-keyholder/watermarks",
+            "/var/lib/consigner-old/lost/keyholder/watermarks",
+        ]
+        .map(str::to_owned),
+    );
+    erased.extend(of_former.clone());
+    erased.sort();
+    let others = [
+        "/data/initialized",
+        "/etc/consigner/consigner.yaml",
+        "/etc/consigner/keys/keystore.json",
+        "/etc/consigner/shared/master-2.key",
+        "/etc/consigner/shared/master-3.key.tpm",
+        "/etc/shadow",
+        "/var/lib/consigner-old/lost/data/log/1.wal",
+        "/var/lib/consigner-old/other/config/sealing.key",
+    ];
+    for path in erased.iter().map(String::as_str).chain(others) {
+        store(found, path, "something");
+    }
+
+    let erasure = Erasure::of(goal, 1, found);
+
+    assert_eq!(erasure.files, erased);
+    assert_eq!(
+        Vec::from_iter(erasure.kept),
+        [
+            "/var/lib/consigner-old/lost",
+            "/var/lib/consigner-old/other",
+            "keys/keystore.json",
+            "shared/master-2.key",
+            "shared/master-3.key.tpm"
+        ]
+    );
+    // The host has another node than the one that has left.
+    assert_eq!(Erasure::of(goal, 9, found).files, of_former);
+}
