@@ -199,7 +199,7 @@ const fn admin(
 
 /// Reloads, the status, members and backups.
 fn cluster_administration() -> Vec<Endpoint> {
-    use AdminVerb::{Cluster, Reload, Status};
+    use AdminVerb::{Backup, Cluster, Reload, Status};
     let membership = |path, parse_body: members::BodyParser| {
         admin(
             path,
@@ -253,7 +253,7 @@ fn cluster_administration() -> Vec<Endpoint> {
             LONG,
             post(join_tokens::revoke),
         ),
-        admin(path::BACKUP, Cluster, LONG, get(backup::get)),
+        admin(path::BACKUP, Backup, LONG, get(backup::get)),
         admin(path::RESUME, Cluster, LONG, post(resume::post)),
     ]
 }

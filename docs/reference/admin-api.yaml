@@ -210,7 +210,7 @@ paths:
   /admin/v1/cluster/backup:
     get:
       summary: "The content of a backup, not yet encrypted."
-      x-permission: [admin.cluster]
+      x-permission: [admin.backup]
       responses:
         "200":
           description: Done.

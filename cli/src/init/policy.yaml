@@ -6,7 +6,6 @@ roles:
   # These cannot be undone. Grant the role only for as long as it is needed.
   exits: {keys: all, operations: [VOLUNTARY_EXIT, DEPOSIT]}
   operator: {keys: all, operations: ["admin.*", "keymanager.*", list-keys]}
-  # A backup needs the same right as a change of the members.
-  backup: {keys: all, operations: [admin.cluster]}
+  backup: {keys: all, operations: [admin.backup]}
   viewer: {operations: [admin.status]}
 clients:

@@ -30,11 +30,14 @@ bootstrap:
   # clients: ["*"], there is none, and they may sign everything. A cluster that holds keys is never changed.
   policy: true
 
-# A CronJob that writes encrypted backups to a volume, as the first administrator. Copy them to another site.
+# A CronJob that writes encrypted backups to a volume. Copy them to another site.
 backup:
   enabled: false
   schedule: "17 3 * * *"
-  # How many stay on the volume.
+  # With false it has the certificate daily-backup, to which the first policy allows nothing but backups. With true it is
+  # the first administrator. null means false, unless the values have no policy, or the running CronJob is an administrator.
+  asAdmin: null
+  # How many stay on the volume, beside any that is the last with some key.
   keep: 30
   # A Secret of yours with the key `passphrase`, 16 bytes or more. Keep a copy outside of Kubernetes.
   passphraseSecret: ""
@@ -109,6 +112,8 @@ tls:
     api: ""
     # The first administrator's. Its ca.crt holds the administrators' CA, and is all that the nodes see of it.
     admin: ""
+    # With backup.enabled: one from the administrators' CA, with the common name daily-backup.
+    backup: ""
 
 # Each listener has a NetworkPolicy, which admits the peers in `from`; an empty list admits nobody. The peer listener
 # (9001) admits only the nodes. Services pass TLS through: nothing in front of them may end it.

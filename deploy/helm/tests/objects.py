@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from chart import CHART, DEPLOY, DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
+from chart import BACKUP, CHART, DEPLOY, DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
 
 RESTRICTED = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
 # Kubernetes gives each pod of a StatefulSet this label.
@@ -258,3 +258,20 @@ class Security(unittest.TestCase):
         self.assertEqual(pod["spec"]["containers"][0]["securityContext"], RESTRICTED)
         [rule] = rendered.all("NetworkPolicy")[f"{NAME}-admin"]["spec"]["ingress"]
         self.assertIn({"podSelector": {"matchLabels": pod["metadata"]["labels"]}}, rule["from"])
+
+    def test_the_certificate_of_the_backup_can_only_take_backups(self):
+        def secret(rendered):
+            [tls, *_] = rendered.spec("CronJob")["jobTemplate"]["spec"]["template"]["spec"]["volumes"]
+            return tls["projected"]["sources"][-1]["secret"]["name"]
+
+        rendered = Rendered({"backup": BACKUP})
+        name = rendered.all("Certificate")[secret(rendered)]["spec"]["commonName"]
+        policy = yaml.safe_load(rendered.all("ConfigMap")[NAME]["data"]["policy"])
+        [[role]] = [client["roles"] for client in policy["clients"] if client["certificate"]["common-name"] == name]
+        self.assertEqual(policy["roles"][role]["operations"], ["admin.backup"])
+        self.assertNotIn(name, rendered.config(0)["api"]["admins"])
+
+        own = OWN_SECRETS | {"secrets": OWN_SECRETS["secrets"] | {"backup": "nightly"}}
+        self.assertEqual(secret(Rendered({"backup": BACKUP, "tls": own})), "nightly")
+        for values in ({"backup": BACKUP | {"asAdmin": True}}, {"backup": BACKUP, "bootstrap": {"policy": False}}):
+            self.assertEqual(secret(Rendered(values)), f"{NAME}-admin-admin")

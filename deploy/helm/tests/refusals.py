@@ -4,7 +4,7 @@ import os
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from chart import KMS, NAME, OWN_SECRETS, REQUIRED, VAULT, template
+from chart import BACKUP, KMS, NAME, OWN_SECRETS, REQUIRED, VAULT, template
 
 HOUSE = {"kind": "ClusterIssuer", "name": "house"}
 
@@ -47,6 +47,8 @@ MISTAKES = [
     ({"bootstrap": {"until": "2027-02-30T00:00:00Z"}}, "bootstrap.until"),
     ({"backup": {"enabled": True}}, "backup.passphraseSecret is not set"),
     ({"backup": {"enabled": True}}, "backup.claim is not set"),
+    ({"backup": BACKUP, "tls": OWN_SECRETS}, "tls.secrets.backup is not set"),
+    ({"admins": ["daily-backup"]}, "the name of the backups' certificate"),
     ({"config": {"api": {"clients": ["teku"]}}}, "config.api.clients is set by the chart"),
     ({"restore": ["--yes"], "bootstrap": {"enabled": False}}, "restore is set and replicas is 3"),
     ({"restore": ["--yes"], "replicas": 1}, "restore is set and so is bootstrap.enabled"),

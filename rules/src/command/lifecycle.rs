@@ -3,7 +3,7 @@
 
 use super::Command;
 use crate::message::SigningType;
-use crate::policy::{Grant, Operation, Policy};
+use crate::policy::{AdminVerb, Grant, Operation, Policy};
 use crate::primitives::Root;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,9 @@ pub const RULES_WITH_SPLIT: u32 = 8;
 /// The first rules version whose nodes can decode a policy that grants
 /// [`SigningType::CommitBoost`].
 const RULES_WITH_COMMIT_BOOST: u32 = 5;
+
+/// The first rules version whose nodes can decode a policy that names [`AdminVerb::Backup`].
+pub const RULES_WITH_BACKUP_RIGHT: u32 = 8;
 
 /// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its
 /// disk.
@@ -79,7 +82,16 @@ impl Command {
     #[must_use]
     pub fn rules_needed(&self) -> u32 {
         match self {
-            Self::SetPolicy { policy, .. } if grants_commitments(policy) => RULES_WITH_COMMIT_BOOST,
+            Self::SetPolicy { policy, .. }
+                if names(policy, Operation::Admin(AdminVerb::Backup)) =>
+            {
+                RULES_WITH_BACKUP_RIGHT
+            }
+            Self::SetPolicy { policy, .. }
+                if names(policy, Operation::Sign(SigningType::CommitBoost)) =>
+            {
+                RULES_WITH_COMMIT_BOOST
+            }
             Self::ImportKey { sealed, .. } | Self::ImportKeyWithFloor { sealed, .. }
                 if sealed.is_shared() =>
             {
@@ -117,8 +129,8 @@ impl Command {
     }
 }
 
-fn grants_commitments(policy: &Policy) -> bool {
-    let grant = Grant::One(Operation::Sign(SigningType::CommitBoost));
+fn names(policy: &Policy, operation: Operation) -> bool {
+    let grant = Grant::One(operation);
     policy
         .roles
         .values()

@@ -22,7 +22,7 @@ use crate::timeline::{Correction, TimeNote};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{
     AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition,
-    RULES_WITH_SHARED_KEYS, RULES_WITH_SPLIT, RULES_WITH_TIMELINE,
+    RULES_WITH_BACKUP_RIGHT, RULES_WITH_SHARED_KEYS, RULES_WITH_SPLIT, RULES_WITH_TIMELINE,
 };
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};

@@ -81,6 +81,8 @@ verbs!(
         Reload = "admin.reload",
         /// Reading the audit log anchors.
         Audit = "admin.audit",
+        /// Taking backups.
+        Backup = "admin.backup",
     }
 );
 
@@ -149,7 +151,12 @@ impl Grant {
         match (self, operation) {
             (Self::Duties, Operation::Sign(signing_type)) => signing_type.is_duty(),
             (Self::AnyKeyManager, Operation::KeyManager(_))
-            | (Self::AnyAdmin, Operation::Admin(_)) => true,
+            | (Self::AnyAdmin, Operation::Admin(_))
+            // The policies of 0.5.0 and before have no other way to allow backups.
+            | (
+                Self::One(Operation::Admin(AdminVerb::Cluster)),
+                Operation::Admin(AdminVerb::Backup),
+            ) => true,
             (Self::One(granted), requested) => granted == requested,
             (
                 Self::Duties,

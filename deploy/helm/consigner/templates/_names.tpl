@@ -24,6 +24,32 @@ app.kubernetes.io/component: bootstrap
 app.kubernetes.io/component: backup
 {{- end -}}
 
+{{/* The common name of the backups' certificate. */}}
+{{- define "consigner.backupCaller" -}}
+daily-backup
+{{- end -}}
+
+{{- define "consigner.backupJob" -}}
+{{- /* Kubernetes adds 11 characters for each Job, and allows 63. */ -}}
+{{ include "consigner.name" . | trunc 45 | trimSuffix "-" }}-backup
+{{- end -}}
+
+{{/*
+Not empty if the backups use the first administrator's certificate. An upgrade leaves a CronJob with that one, because
+the chart cannot change the policy, which would refuse the other.
+*/}}
+{{- define "consigner.backsUpAsAdmin" -}}
+{{- if kindIs "bool" .Values.backup.asAdmin -}}
+{{- .Values.backup.asAdmin | ternary "true" "" -}}
+{{- else if not (include "consigner.policy" .) -}}
+true
+{{- else -}}
+{{- with lookup "batch/v1" "CronJob" .Release.Namespace (include "consigner.backupJob" .) -}}
+{{- if ne (dig "metadata" "annotations" "consigner/caller" "" .) (include "consigner.backupCaller" .) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* An object's metadata. Takes (list $ NAME) or (list $ NAME LABELS). */}}
 {{- define "consigner.metadata" -}}
 {{- $ := first . -}}
@@ -91,6 +117,7 @@ api: {port: 9000, service: {{ $name }}}
 {{- $given := .Values.tls.secrets -}}
 api: {{ $given.api | default (print $name "-api") | quote }}
 admin: {{ $given.admin | default (print $name "-admin-" (first .Values.admins)) | quote }}
+backup: {{ $given.backup | default (print $name "-admin-" (include "consigner.backupCaller" .)) | quote }}
 peers:
 {{- range until 7 }}
   - {{ if lt . (len $given.peers) }}{{ index $given.peers . | quote }}{{ else }}{{ $name }}-peer-{{ . }}{{ end }}

@@ -32,9 +32,9 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end -}}
 
-{{/* The volume with which a Job calls the nodes as the first administrator. */}}
-{{- define "consigner.adminVolume" -}}
-{{- $secrets := include "consigner.secrets" . | fromYaml -}}
+{{/* The volume with which a Job calls the nodes. Takes (list $ "admin") or (list $ "backup"). */}}
+{{- define "consigner.callerVolume" -}}
+{{- $secrets := include "consigner.secrets" (first .) | fromYaml -}}
 - name: tls
   projected:
     defaultMode: 288
@@ -44,7 +44,7 @@ securityContext:
           items:
             - {key: ca.crt, path: ca.crt}
       - secret:
-          name: {{ $secrets.admin | quote }}
+          name: {{ get $secrets (last .) | quote }}
           items:
             - {key: tls.crt, path: tls.crt}
             - {key: tls.key, path: tls.key}

@@ -2,7 +2,7 @@
 {{- define "consigner.policy" -}}
 {{- if and .Values.bootstrap.policy (not (has "*" (concat .Values.clients .Values.admins))) -}}
 {{ .Files.Get "files/policy.yaml" | trim }}
-{{- range $role, $names := dict "validator" .Values.clients "operator" .Values.admins }}
+{{- range $role, $names := dict "validator" .Values.clients "operator" .Values.admins "backup" (list (include "consigner.backupCaller" .)) }}
 {{- range $names }}
   - name: {{ regexReplaceAll "[^A-Za-z0-9._@/-]" . "-" | quote }}
     certificate: {common-name: {{ quote . }}}

@@ -43,6 +43,12 @@
 {{- if not .Values.backup.claim }}
   backup.claim is not set: name the PersistentVolumeClaim that keeps the backups
 {{- end }}
+{{- if and (eq .Values.tls.source "secrets") (not .Values.tls.secrets.backup) (not (include "consigner.backsUpAsAdmin" .)) }}
+  tls.secrets.backup is not set: name the Secret with the certificate of {{ include "consigner.backupCaller" . }}, which deploy/helm/issue-certificates makes too
+{{- end }}
+{{- end }}
+{{- if has (include "consigner.backupCaller" .) (concat .Values.clients .Values.admins) }}
+  clients or admins has {{ include "consigner.backupCaller" . }}, which is the name of the backups' certificate: choose another
 {{- end }}
 {{- $pods := dict }}
 {{- range until (int .Values.replicas) }}

@@ -1,5 +1,6 @@
 {{- if (.Values.backup).enabled }}
 {{- $backup := .Values.backup }}
+{{- $asAdmin := not (empty (include "consigner.backsUpAsAdmin" .)) }}
 {{- /* The pods' own names, because a Service routes to no pod that is not ready, and a paused cluster needs backups too. */}}
 {{- $endpoints := list }}
 {{- range until (int .Values.replicas) }}
@@ -9,8 +10,9 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  {{- /* Kubernetes adds 11 characters for each Job, and allows 63. */}}
-  {{- include "consigner.metadata" (list . (print (include "consigner.name" . | trunc 45 | trimSuffix "-") "-backup")) | nindent 2 }}
+  {{- include "consigner.metadata" (list . (include "consigner.backupJob" .)) | nindent 2 }}
+  annotations:
+    consigner/caller: {{ $asAdmin | ternary (first .Values.admins) (include "consigner.backupCaller" .) | quote }}
 spec:
   schedule: {{ $backup.schedule | default "17 3 * * *" | quote }}
   concurrencyPolicy: Forbid
@@ -51,7 +53,7 @@ spec:
                 - {name: passphrase, mountPath: /etc/consigner/backup, readOnly: true}
                 - {name: backups, mountPath: /var/lib/consigner-backup}
           volumes:
-            {{- include "consigner.adminVolume" . | nindent 12 }}
+            {{- include "consigner.callerVolume" (list . ($asAdmin | ternary "admin" "backup")) | nindent 12 }}
             - name: passphrase
               secret: {secretName: {{ $backup.passphraseSecret | quote }}, defaultMode: 288}
             - name: backups

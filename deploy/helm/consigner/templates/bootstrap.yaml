@@ -44,7 +44,7 @@ template:
     volumes:
       - name: config
         configMap: {name: {{ include "consigner.name" . }}}
-      {{- include "consigner.adminVolume" . | nindent 6 }}
+      {{- include "consigner.callerVolume" (list . "admin") | nindent 6 }}
 {{- end -}}
 
 {{- $name := print (include "consigner.name" .) "-init" -}}

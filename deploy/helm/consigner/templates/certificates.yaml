@@ -61,7 +61,7 @@ spec:
   "commonName" $name "dnsNames" $names "ipAddresses" $addresses "issuerRef" $issuers.client
   "usages" (list "digital signature" "server auth"))) }}
 
-{{- range $role, $callers := dict "client" .Values.clients "admin" .Values.admins }}
+{{- range $role, $callers := dict "client" .Values.clients "admin" (append .Values.admins (include "consigner.backupCaller" .)) }}
 {{- range $callers }}
 {{- $spec := dict "commonName" . "issuerRef" (get $issuers $role) "usages" (list "digital signature" "client auth") }}
 {{- with eq $role "client" | ternary $.Values.tls.certManager.pkcs12PasswordSecret "" }}

@@ -171,6 +171,16 @@ fn a_client_has_its_roles_and_nothing_else() {
 }
 
 #[test]
+fn the_right_to_take_backups_includes_no_other() {
+    let [backup, cluster] = [AdminVerb::Backup, AdminVerb::Cluster].map(Operation::Admin);
+    let included =
+        |granted| Vec::from_iter(Operation::all().filter(|it| Grant::One(granted).includes(*it)));
+
+    assert_eq!(included(backup), [backup]);
+    assert_eq!(included(cluster), [cluster, backup]);
+}
+
+#[test]
 fn duties_are_all_signing_types_but_four() {
     for signing_type in SigningType::ALL {
         let special = [

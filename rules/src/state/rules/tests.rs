@@ -125,6 +125,10 @@ fn a_policy_that_older_nodes_cannot_decode_waits_for_newer_rules() {
         (needed("duties"), needed("DEPOSIT"), needed("COMMIT_BOOST")),
         (1, 1, 5)
     );
+    assert_eq!(
+        ["admin.cluster", "\"admin.*\"", "COMMIT_BOOST, admin.backup"].map(needed),
+        [1, 1, 8]
+    );
 }
 
 #[test]
