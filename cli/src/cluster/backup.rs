@@ -3,6 +3,7 @@
 //! The backup is encrypted locally, so the nodes never learn the passphrase. The written file is
 //! read back and compared before success is reported.
 
+use super::backup_contents::Contents;
 use super::backup_dir;
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
 use super::backup_newer::NewerBackup;
@@ -25,6 +26,7 @@ use consigner_rules::State;
 use http::Method;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 #[derive(Debug, Args)]
@@ -39,7 +41,7 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
     /// After a fully checked backup into a directory, keep only this many of the automatically named
-    /// backups there, and delete the rest
+    /// backups there. An older one stays if it is the last with some key or history
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
     /// File with the passphrase, 16 bytes or more, readable only by its owner (chmod 600)
@@ -105,7 +107,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
         to.clone()
     };
     let client = args.access.admin_client()?;
-    let passphrase = read_new_passphrase(passphrase_file)?;
+    let passphrase = Arc::new(read_new_passphrase(passphrase_file)?);
     if file.exists() {
         return Err(failed(format!(
             "{} exists; a backup never overwrites a file",
@@ -120,7 +122,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     let content = response.response.body;
 
     if let Some(newer) = NewerBackup::detect(&content).context(&response.url)? {
-        write_backup(&file, passphrase, content).await?;
+        write_backup(&file, &passphrase, content).await?;
         newer.report(&file, args.access.json);
         if args.keep.is_some() {
             output::stderr_line(&format!(
@@ -133,13 +135,15 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     }
 
     let (summary, state) = read_backup(&content).context(&response.url)?;
-    write_backup(&file, passphrase, content).await?;
+    write_backup(&file, &passphrase, content).await?;
     print_summary(&file, &summary, &state, false, args.access.json);
 
-    // Do not prune after a backup without keys: a cluster that was re-initialised on empty disks
-    // would otherwise rotate out the real cluster's backups.
+    // Do not prune after a backup without keys: deleting all of them may have been a mistake.
     if let Some(keep) = args.keep.filter(|_| summary.keys > 0) {
-        backup_dir::prune(to, &file, keep)?;
+        backup_dir::prune(to, (&file, Contents::of(&state)), keep, |old| {
+            let (content, _) = decrypt(&passphrase, &read_file(old)?)?;
+            Ok(Contents::of(&read_backup(&content)?.1))
+        })?;
     }
     Ok(Exit::Done)
 }
@@ -157,7 +161,12 @@ fn read_new_passphrase(passphrase_file: &Path) -> Result<BackupPassphrase> {
     Ok(passphrase)
 }
 
-async fn write_backup(file: &Path, passphrase: BackupPassphrase, content: Bytes) -> Result<()> {
+async fn write_backup(
+    file: &Path,
+    passphrase: &Arc<BackupPassphrase>,
+    content: Bytes,
+) -> Result<()> {
+    let passphrase = Arc::clone(passphrase);
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
     let Ok(encrypted) = encrypted else {
         bail!("the encryption of the backup panicked")

@@ -1,5 +1,7 @@
 //! A directory of scheduled backups, whose file names contain their creation time.
 
+use super::backup_contents::Contents;
+use crate::output;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use std::num::NonZeroUsize;
@@ -21,9 +23,15 @@ pub(super) fn new_backup_path(dir: &Path, now_ms: u64) -> PathBuf {
     dir.join(backup_file_name(now_ms))
 }
 
-/// Deletes the oldest backups until `keep` are left. The backup `new_backup` is always kept, even
-/// if a wrong clock gave it a name that sorts before the others.
-pub(super) fn prune(dir: &Path, new_backup: &Path, keep: NonZeroUsize) -> Result<()> {
+/// Deletes all but the newest `keep` backups, unless one is the last with some key or history. The
+/// backup `new_backup` always stays, even if a wrong clock gave it a name that sorts before the
+/// others.
+pub(super) fn prune(
+    dir: &Path,
+    (new_backup, contents): (&Path, Contents),
+    keep: NonZeroUsize,
+    open: impl Fn(&Path) -> Result<Contents>,
+) -> Result<()> {
     let read_error = || {
         format!(
             "the backup is written, but {} cannot be read",
@@ -40,7 +48,17 @@ pub(super) fn prune(dir: &Path, new_backup: &Path, keep: NonZeroUsize) -> Result
     }
     older_backups.sort();
 
+    let mut kept = vec![contents];
     for old in older_backups.iter().rev().skip(keep.get() - 1) {
+        let is_empty = old.metadata().is_ok_and(|it| it.is_file() && it.len() == 0);
+        if !is_empty && let Some(reason) = reason_to_keep(open(old), &mut kept) {
+            output::stderr_line(&format!(
+                "--keep leaves {}, because {reason}. Delete it yourself once you do not need it",
+                old.display()
+            ));
+            continue;
+        }
+
         std::fs::remove_file(old).with_context(|| {
             format!(
                 "the backup is written, but {} cannot be deleted",
@@ -51,9 +69,26 @@ pub(super) fn prune(dir: &Path, new_backup: &Path, keep: NonZeroUsize) -> Result
     Ok(())
 }
 
+/// Adds a backup that must stay to `kept`, where it can make older ones needless.
+fn reason_to_keep(backup: Result<Contents>, kept: &mut Vec<Contents>) -> Option<String> {
+    let contents = match backup {
+        Ok(contents) => contents,
+        Err(error) => return Some(format!("its keys are unknown: {error}")),
+    };
+
+    let only_here = contents.only_here(kept);
+    let first = only_here.first()?;
+    kept.push(contents);
+    Some(format!(
+        "the new backup lacks the key or history of {} of its validators, such as {first}",
+        only_here.len()
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_rules::State;
 
     const DAY_MS: u64 = 86_400_000;
 
@@ -63,10 +98,15 @@ mod tests {
         let scheduled = [1, 2, 3, 4].map(|day| new_backup_path(dir.path(), day * DAY_MS));
         let by_hand = dir.path().join("backup-1970-before-upgrade.consigner");
         for file in scheduled.iter().chain([&by_hand]) {
-            std::fs::write(file, "").unwrap();
+            std::fs::write(file, "a backup").unwrap();
         }
 
-        prune(dir.path(), &scheduled[0], NonZeroUsize::new(2).unwrap()).unwrap();
+        let no_keys = || Contents::of(&State::default());
+        let keep = NonZeroUsize::new(2).unwrap();
+        prune(dir.path(), (&scheduled[0], no_keys()), keep, |_| {
+            Ok(no_keys())
+        })
+        .unwrap();
 
         assert_eq!(
             scheduled.map(|file| file.exists()),

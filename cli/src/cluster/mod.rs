@@ -2,6 +2,7 @@
 
 mod accept_restart;
 pub(crate) mod backup;
+mod backup_contents;
 mod backup_dir;
 mod backup_keys;
 mod backup_newer;
