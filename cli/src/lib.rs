@@ -31,6 +31,7 @@ mod platform;
 pub mod policy;
 pub mod progress;
 mod records;
+mod retired;
 pub mod restore;
 pub mod run;
 mod sidecar_metrics;

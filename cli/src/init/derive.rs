@@ -139,6 +139,7 @@ pub(super) fn regenerate_files(
     sidecar::add_installers(plan, batch);
     scripts::add(plan, batch);
     revoke::copy_crls(plan, batch)?;
+    revoke::list_retired(plan, batch)?;
 
     // Write the plan last, so that after an interruption the old plan is still there to tell which
     // files were edited.

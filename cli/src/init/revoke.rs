@@ -10,6 +10,8 @@
 use super::holder::{API_CRL, Ca, Holder, PEER_CRL};
 use super::plan::Plan;
 use crate::exit::{CommandResult, usage};
+use crate::retired::Retired;
+use consigner_apply::checksum;
 use consigner_base::durable::PUBLIC;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{pem, time};
@@ -160,6 +162,32 @@ fn sign_crl(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> R
     authority
         .revocation_list(revoked)
         .with_context(|| format!("{} cannot sign a revocation list", cert_file.display()))
+}
+
+/// Lists the retired callers in each node's folder. Unlike a revocation list, this needs no CA's key
+/// and no restart.
+pub(super) fn list_retired(plan: &Plan, batch: &mut Batch) -> Result<()> {
+    if plan.retired.is_empty() {
+        return Ok(());
+    }
+
+    let replaced = batch.files_in(REPLACED)?;
+    let certificates = Vec::from_iter(
+        replaced
+            .values()
+            .filter_map(|der| CertificateInfo::parse(der)),
+    );
+    let with_fingerprints = |name: &String| {
+        let own = certificates.iter().filter(|it| it.name == *name);
+        (name.clone(), own.map(|it| checksum(&it.der)).collect())
+    };
+    let retired = Retired(plan.retired.iter().map(with_fingerprints).collect());
+
+    let text = serde_json::to_string_pretty(&retired)? + "\n";
+    for node in &plan.nodes {
+        batch.replace(&format!("{}/{}", node.name(), Retired::FILE), &text, PUBLIC);
+    }
+    Ok(())
 }
 
 /// Puts the lists into each node's folder.

@@ -15,6 +15,7 @@ mod sources;
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
+use crate::retired::Retired;
 use crate::run::load_config;
 use consigner_base::error::Context as _;
 use consigner_base::time::now_ms;
@@ -171,7 +172,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         rules_max: config.rules_max.map_or(u32::MAX, NonZeroU32::get),
     };
     let mut state = state.into_restored(input);
-    let administrators = policy::replace_and_check(&mut state, args.policy.as_deref())?;
+    let retired = Retired::beside(&args.config)?;
+    let administrators = policy::replace_and_check(&mut state, args.policy.as_deref(), &retired)?;
     if let Some(resumption) = &floor {
         apply_floor(&mut state, resumption.floor)?;
     }

@@ -1,12 +1,13 @@
-//! Checks that somebody can administer the new cluster: tokens are not restored, and the policy may
-//! admit only tokens.
+//! Settles the restored policy. It admits no retired caller, and somebody can administer the new
+//! cluster: tokens are not restored, and the policy may admit only tokens.
 
 use crate::policy::read;
+use crate::retired::Retired;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
 use consigner_rules::policy::{AdminVerb, Operation};
-use consigner_rules::{Command, CommandBatch, Outcome, State};
+use consigner_rules::{Command, CommandBatch, Outcome, Policy, State};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,6 +21,9 @@ pub(super) struct Administrators {
     hosts: Option<Vec<String>>,
     /// The addresses that administrators may call from, if restricted.
     addresses: Option<Vec<String>>,
+    /// The entries that were taken out of the policy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    retired: Vec<String>,
 }
 
 impl Administrators {
@@ -31,44 +35,32 @@ impl Administrators {
         };
         let hosts = describe_restriction("when connecting to the hosts", &self.hosts);
         let addresses = describe_restriction("from", &self.addresses);
+        let retired = Some(self.retired.clone()).filter(|names| !names.is_empty());
+        let retired = describe_restriction("and without the retired", &retired);
         format!(
-            "administrated by {}{hosts}{addresses}; use --policy to apply a different policy",
+            "administrated by {}{hosts}{addresses}{retired}; use --policy to apply a different policy",
             self.clients.join(", ")
         )
     }
 }
 
-/// Replaces the restored policy with the one in `file`, if given, and returns the administrators.
-/// Returns `None` if there is no policy; each node's configuration then names the administrators.
+/// Replaces the restored policy with the one in `file`, if given, takes the retired callers out, and
+/// returns the administrators. Returns `None` if there is no policy; each node's configuration then
+/// names all callers.
 pub(super) fn replace_and_check(
     state: &mut State,
     file: Option<&Path>,
+    retired: &Retired,
 ) -> Result<Option<Administrators>> {
-    if let Some(file) = file {
-        let (_, policy) = read(file).map_err(Error::new).context("--policy")?;
-        let command = Command::SetPolicy {
-            policy: Box::new(policy),
-            replaces: state.cluster().policy_version,
-        };
-        let batch = CommandBatch {
-            proposed_at_ms: now_ms(),
-            checkpoint: None,
-            commands: vec![command],
-        };
-
-        let applied = state.apply(&batch);
-        if !matches!(applied.outcomes.first(), Some(Outcome::PolicyRenewed(_))) {
-            bail!(
-                "--policy: {} was rejected: {:?}",
-                file.display(),
-                applied.outcomes
-            );
-        }
-    }
-
-    let Some(policy) = state.policy() else {
-        return Ok(None);
+    let mut policy = match (file, state.policy()) {
+        (Some(file), _) => read(file).map_err(Error::new).context("--policy")?.1,
+        (None, Some(policy)) => Policy::clone(policy),
+        (None, None) => return Ok(None),
     };
+    let retired = retired.withdraw_from(&mut policy);
+    if file.is_some() || !retired.is_empty() {
+        set_policy(state, policy.clone())?;
+    }
 
     let required_verbs = [AdminVerb::Cluster, AdminVerb::PolicyWrite];
     let mut clients = BTreeSet::new();
@@ -80,9 +72,10 @@ pub(super) fn replace_and_check(
         let allowed: Vec<String> = allowed.map(|client| client.name.clone()).collect();
         if allowed.is_empty() {
             bail!(
-                "the policy does not give admin.cluster and admin.policy-write to any client, \
-                 and the old cluster's tokens are not restored: nobody could resume the new \
-                 cluster. Use --policy FILE with a policy that grants both permissions"
+                "the policy does not give admin.cluster and admin.policy-write to any client \
+                 that is not retired, and the old cluster's tokens are not restored: nobody could resume the new \
+                 cluster. Use --policy FILE with a policy that grants both permissions, such as the \
+                 directory's admin/policy.yaml"
             );
         }
         clients.extend(allowed);
@@ -93,5 +86,23 @@ pub(super) fn replace_and_check(
         clients,
         hosts: policy.hosts.clone(),
         addresses: policy.addresses.admin.clone(),
+        retired,
     }))
+}
+
+fn set_policy(state: &mut State, policy: Policy) -> Result<()> {
+    let command = Command::SetPolicy {
+        policy: Box::new(policy),
+        replaces: state.cluster().policy_version,
+    };
+    let applied = state.apply(&CommandBatch {
+        proposed_at_ms: now_ms(),
+        checkpoint: None,
+        commands: vec![command],
+    });
+
+    if !matches!(applied.outcomes.first(), Some(Outcome::PolicyRenewed(_))) {
+        bail!("the policy was rejected: {:?}", applied.outcomes);
+    }
+    Ok(())
 }
