@@ -50,7 +50,7 @@ services:
     healthcheck: {disable: true}
     working_dir: /compose
     volumes: [".:/compose"]
-    entrypoint: [/usr/bin/consigner, init, --no-steps, --to, cluster, --host, "node1,node2,node3"]
+    entrypoint: [/usr/bin/consigner, init, --no-steps, --no-backups, --to, cluster, --host, "node1,node2,node3"]
 
   # Any command, as the administrator: docker compose run --rm cli cluster status
   cli:

@@ -33,6 +33,8 @@ pub(crate) struct Found {
     /// Whether the program was replaced after the service had started.
     pub runs_old_program: bool,
     pub has_data: bool,
+    /// Whether a timer of systemd starts it.
+    pub has_active_timer: bool,
     /// Whether a run has changed its settings, and has not seen it come back.
     pub is_unconfirmed: bool,
     /// Whether it has got files, and has failed to load them.
@@ -91,6 +93,7 @@ impl Found {
                 "runs" => found.runs_old_program = value.ends_with(" (deleted)"),
                 "state" => state = value,
                 "enabled" => is_enabled = true,
+                "timer" => found.has_active_timer = true,
                 "data" => found.has_data = true,
                 "unconfirmed" => found.is_unconfirmed = true,
                 "not-reloaded" => found.awaits_reload = state == "active",

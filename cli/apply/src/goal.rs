@@ -16,6 +16,7 @@ pub const LOCALHOST: &str = "localhost";
 pub const NODE_SETTINGS: &str = "consigner.yaml";
 pub const BALANCER_SETTINGS: &str = "haproxy.cfg";
 pub const MASTER_KEY: &str = "sealing.key";
+pub const BACKUP_PASSPHRASE: &str = "backup.pass";
 
 pub const NODE_FOLDER: &str = "/etc/consigner";
 /// The operator puts the master key here for a keyholder that has its own unit.
@@ -110,6 +111,8 @@ pub enum FileKind {
     ReadAtStart,
     /// After the installation it is the operator's, who may renew a token or move a key elsewhere.
     InstalledOnce,
+    /// It is written where it is missing, and never replaced, because older data may need it.
+    Irreplaceable,
 }
 
 /// The flags of one run.
@@ -147,6 +150,13 @@ pub enum Repair {
 impl Goal {
     pub(crate) fn host_of(&self, id: u64) -> &str {
         &self.targets[&Service::Node(id)].host
+    }
+
+    /// The timer that is to be installed. The others are only updated where they are found.
+    pub(crate) fn backup_timer(&self) -> Option<(&Service, &Target)> {
+        self.targets
+            .iter()
+            .find(|(it, target)| matches!(it, Service::BackupTimer(_)) && !target.is_optional)
     }
 
     pub(crate) fn node(&self, id: u64) -> Option<&Node> {

@@ -13,7 +13,7 @@ use crate::init::{Directory, pending};
 use crate::overview::join_escaped;
 use crate::{durations, output};
 use clap::{Args, ValueEnum};
-use consigner_apply::goal::{Goal, Orders, Repair, Scope, Service};
+use consigner_apply::goal::{Goal, LOCALHOST, Orders, Repair, Scope, Service};
 use consigner_apply::package::{Build, Package};
 use consigner_apply::{Outcome, Stop};
 use report::Terminal;
@@ -47,7 +47,8 @@ pub struct ApplyArgs {
     /// Do only a part of the work
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
-    /// Machines of sidecars or of the balancer that you keep current yourself, comma-separated
+    /// Machines of sidecars or of the balancer that you keep current yourself, comma-separated;
+    /// `localhost` for the backup timer
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     skip: Vec<String>,
     /// Restart every node in turn, even if nothing differs; one or two nodes then pause the signing
@@ -120,7 +121,16 @@ pub async fn main(args: ApplyArgs) -> CommandResult {
 async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     let directory = Directory::open(&args.dir)?;
     let mut goal = directory.goal()?;
-    skip_machines(&mut goal, &args.skip)?;
+    let skips_this_machine = args
+        .skip
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(LOCALHOST));
+    let mut lacks_timer = None;
+    if args.only.is_none() && !skips_this_machine {
+        // A copy of the directory without the timer's files must still be able to mend the nodes.
+        lacks_timer = directory.add_backup_timer(&mut goal).err();
+    }
+    skip_machines(&mut goal, &args.skip, directory.has_daily_backups())?;
     let orders = args.orders(&goal, directory.has_threshold_keys())?;
     if orders.scope == Scope::All {
         directory.check_is_updated()?;
@@ -141,6 +151,9 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
         return Err(explain_stop(stop, !outcome.done.is_empty()));
     }
 
+    outcome.rest.left.extend(lacks_timer.map(|error| {
+        format!("daily backups are not set up: {error}. To leave them as they are, add --skip {LOCALHOST}")
+    }));
     if !args.dry_run {
         pending::clear(&args.dir, &outcome.rest)?;
     }
@@ -184,13 +197,14 @@ fn reminders(args: &ApplyArgs, directory: &Directory<'_>) -> Vec<String> {
     notes
 }
 
-fn skip_machines(goal: &mut Goal, hosts: &[String]) -> CommandResult<()> {
+fn skip_machines(goal: &mut Goal, hosts: &[String], has_timer: bool) -> CommandResult<()> {
     for host in hosts {
         let count = goal.targets.len();
         goal.targets.retain(|service, target| {
             matches!(service, Service::Node(_)) || !target.host.eq_ignore_ascii_case(host)
         });
-        if goal.targets.len() == count {
+        let is_for_timer = has_timer && host.eq_ignore_ascii_case(LOCALHOST);
+        if goal.targets.len() == count && !is_for_timer {
             return Err(usage(format!(
                 "--skip {host}: the directory has no sidecar or balancer there, and a node cannot be skipped"
             )));

@@ -9,7 +9,7 @@ use super::plan::{
 };
 use super::sidecar::{self, Client};
 use super::steps::Steps;
-use super::{derive, shared, threshold};
+use super::{backups, derive, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_apply::formation::{self, Formation};
@@ -87,6 +87,9 @@ pub(super) struct CreateArgs {
     )]
     #[arg(value_delimiter = ',', conflicts_with = "no_policy", value_parser = parse_fee_recipient)]
     fee_recipients: Vec<Address>,
+    /// Do without the daily backups that `apply` starts on its own machine for whole keys
+    #[arg(long)]
+    no_backups: bool,
     /// Address at which validator clients reach HAProxy; by default it runs on each client's
     /// machine
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
@@ -178,6 +181,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         admin: args.admin.clone(),
         further_admins: Vec::new(),
         limited_roles: BTreeMap::new(),
+        backup_admin: None,
         retired: BTreeSet::new(),
         has_policy: !args.no_policy,
         fee_recipients: args.fee_recipients.iter().copied().collect(),
@@ -214,6 +218,9 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         plan.balancer.port = Some(plan.balancer.port() + 10);
     }
     plan.check().map_err(usage)?;
+    if !args.no_backups && !args.threshold && backups::obstacle(&plan).is_none() {
+        backups::turn_on(&mut plan, &mut batch)?;
+    }
 
     let issuers = plan
         .days

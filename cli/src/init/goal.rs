@@ -5,12 +5,13 @@ use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, VAULT_CA, VA
 use super::{lockout, master_key, pending, shared, texts};
 use crate::exit::{CommandResult, failed, usage};
 use crate::output::shell_path;
+use crate::retired::Retired;
 use crate::sidecar_metrics;
 use consigner_api::wire::HOLDER_LIST_FILE;
 use consigner_apply::formation::{self, Formation};
 use consigner_apply::goal::{
-    self, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, MasterKey, NO_MEMBER, NODE_FOLDER,
-    NODE_SETTINGS, Service, Target,
+    self, BACKUP_PASSPHRASE, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, MasterKey,
+    NO_MEMBER, NODE_FOLDER, NODE_SETTINGS, Service, Target,
 };
 use consigner_apply::revisions::Revisions;
 use consigner_apply::{checksum, restore, settings};
@@ -322,17 +323,44 @@ impl<'a> Directory<'a> {
         // Only on this machine: any other could ask for an operator's key by showing its certificate.
         for name in plan.active_admins() {
             let timer = Service::BackupTimer(name.clone());
-            let names = CALLER_FILES
-                .into_iter()
-                .chain(plan.has_threshold_keys.then_some(HOLDER_LIST_FILE));
             if Path::new(&timer.folder()).exists()
-                && self.check_credentials(&Holder::admin(plan, name)).is_ok()
-                && let Ok(files) = self.read(&plan.admin_folder(name), names, FileKind::Reloaded)
+                && let Ok(files) = self.timer_files(name)
             {
                 add(timer, LOCALHOST, files, true);
             }
         }
         Ok(targets)
+    }
+
+    /// Adds the timer that `apply` installs on this machine, if the directory has daily backups.
+    pub fn add_backup_timer(&self, goal: &mut Goal) -> CommandResult<()> {
+        let Some(name) = self.plan.daily_backups() else {
+            return Ok(());
+        };
+
+        let mut files = self.timer_files(name)?;
+        files.extend(self.read("", [BACKUP_PASSPHRASE], FileKind::Irreplaceable)?);
+        let target = Target {
+            host: LOCALHOST.to_owned(),
+            files,
+            is_optional: false,
+        };
+        goal.targets
+            .insert(Service::BackupTimer(name.clone()), target);
+        Ok(())
+    }
+
+    pub fn has_daily_backups(&self) -> bool {
+        self.plan.daily_backups().is_some()
+    }
+
+    fn timer_files(&self, admin: &str) -> CommandResult<Files> {
+        let plan = &self.plan;
+        self.check_credentials(&Holder::admin(plan, admin))?;
+        let names = CALLER_FILES
+            .into_iter()
+            .chain(plan.has_threshold_keys.then_some(HOLDER_LIST_FILE));
+        Ok(self.read(&plan.admin_folder(admin), names, FileKind::Reloaded)?)
     }
 
     /// A service that runs ignores unusable files, and would fail only at its next start.
@@ -413,6 +441,12 @@ impl<'a> Directory<'a> {
                 .any(|it| is_named(file, it))
         });
         reloaded.extend(tls.iter().map(|file| format!("tls/{file}")));
+        reloaded.extend(
+            folder
+                .join(Retired::FILE)
+                .exists()
+                .then(|| Retired::FILE.to_owned()),
+        );
         at_start.push(NODE_SETTINGS.to_owned());
         let once = INSTALLED_ONCE
             .into_iter()

@@ -6,6 +6,7 @@
 //!           ^------- plan.json, shared.yaml ---------'   for the subcommands
 //! ```
 
+mod backups;
 mod certificates;
 mod create;
 mod derive;

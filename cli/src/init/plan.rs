@@ -48,6 +48,9 @@ pub(super) struct Plan {
     /// The roles of the administrators that are not an [`OPERATOR`].
     #[serde(default)]
     pub limited_roles: BTreeMap<String, String>,
+    /// The administrator whose backup timer `apply` installs, unless it is retired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_admin: Option<String>,
     /// Clients and administrators that were retired. Their certificates may still be valid, so
     /// their names cannot be reused.
     #[serde(default)]
@@ -280,6 +283,13 @@ impl Plan {
         [&self.admin]
             .into_iter()
             .chain(&self.further_admins)
+            .filter(|name| !self.retired.contains(*name))
+    }
+
+    /// The administrator that takes the daily backups, if there are any.
+    pub fn daily_backups(&self) -> Option<&String> {
+        self.backup_admin
+            .as_ref()
             .filter(|name| !self.retired.contains(*name))
     }
 

@@ -14,7 +14,7 @@ use super::{derive, lockout, master_key, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_apply::goal::NO_MEMBER;
+use consigner_apply::goal::{BACKUP_PASSPHRASE, NO_MEMBER};
 use consigner_apply::restore::{RECORD_FILE, Record};
 use consigner_apply::settings::{admits, peer_allowlist};
 use consigner_base::durable::{PUBLIC, SECRET};
@@ -264,7 +264,7 @@ fn is_inside(path: &Path, dir: &Path) -> Result<bool> {
 /// The files to copy to the new directory because they cannot be regenerated. Data directories and
 /// join tokens belong to the old cluster and are not copied.
 fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
-    let mut files = BTreeSet::from([shared::SETTINGS_FILE.to_owned()]);
+    let mut files = BTreeSet::from([shared::SETTINGS_FILE, BACKUP_PASSPHRASE].map(str::to_owned));
     files.extend(plan.common_files().into_iter().map(str::to_owned));
     files.extend(Holder::all(plan).iter().flat_map(Holder::files));
     files.extend(shared::list_files(source.dir())?);

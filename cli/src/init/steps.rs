@@ -5,6 +5,7 @@
 
 mod clients;
 
+use super::backups;
 use super::holder::{Ca, Holder};
 use super::host::Host;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
@@ -12,6 +13,7 @@ use super::shared::{self, SETTINGS_FILE};
 use super::texts::{config_file, profile_file, uses_ipv6};
 use crate::output;
 use crate::output::shell_word;
+use consigner_apply::goal::BACKUP_PASSPHRASE;
 use consigner_apply::remote::{PRINTED_SCP, PRINTED_SSH};
 use consigner_rules::threshold::threshold;
 use std::net::IpAddr;
@@ -68,6 +70,14 @@ impl Steps<'_> {
                     "They may direct builders' payments to any address. To prevent that, give --fee-recipient.",
                 );
             }
+        }
+
+        if plan.daily_backups().is_some() {
+            output::line(
+                "`consigner apply` starts daily backups on its own machine, in /var/lib/consigner-backup.",
+            );
+        } else if let Some(obstacle) = backups::obstacle(plan).filter(|_| !plan.is_trial()) {
+            output::line(&format!("There are no daily backups: {obstacle}."));
         }
 
         output::line(&format!(
@@ -142,7 +152,26 @@ impl Steps<'_> {
             );
         }
 
+        if plan.daily_backups().is_some() {
+            add_row(BACKUP_PASSPHRASE, "the passphrase of the daily backups");
+        }
+
         output::print_table(&["WRITTEN", "FOR"], rows);
+    }
+
+    /// Prints what follows once the daily backups have got an administrator, or have lost it.
+    pub fn print_changed_backups(&self) {
+        let Some(name) = self.plan.daily_backups() else {
+            return print_step(
+                "There are no more daily backups, until `consigner init update --daily-backups`. Stop their timer:",
+                ["sudo systemctl disable --now consigner-backup.timer".to_owned()],
+            );
+        };
+
+        if self.plan.days.is_none() {
+            self.print_sign_requests(&[Holder::admin(self.plan, name)]);
+        }
+        self.print_admit_admin(name);
     }
 
     /// Prints how to get these holders' certificates from the operator's own CA.
@@ -669,7 +698,7 @@ impl Steps<'_> {
             "With Consigner installed on each host, restore the first node. Fill in your backup \
              and its passphrase file, and\nadd every other source that is left (consigner cluster \
              restore --help). The backup's policy is restored too, with\nevery client that it \
-             allowed. If you have revoked access since, pass the current policy with --policy.",
+             allowed, except the retired ones. If you have changed it otherwise, pass the current policy with --policy.",
             self.restore_commands(first),
         );
 

@@ -1,13 +1,14 @@
 //! `consigner init update`: regenerates the folders after the shared settings changed, or to remove
 //! nodes, clients or administrators.
 
+use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::pending::Due;
 use super::plan::{Node, Plan, parse_beacon_urls};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::texts::HAPROXY_FILE;
-use super::{derive, exits, lockout, master_key, pending, revoke, shared, threshold};
+use super::{backups, derive, exits, lockout, master_key, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -59,6 +60,9 @@ pub(super) struct UpdateArgs {
     /// All your beacon nodes, as for `init --beacon-url`, comma-separated; `none` forgets them
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     beacon_url: Vec<String>,
+    /// Let `apply` start daily backups on its own machine. To end them, retire their administrator
+    #[arg(long)]
+    daily_backups: bool,
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
     #[arg(long)]
     new_master_key: bool,
@@ -112,6 +116,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if args.threshold {
         threshold::mark_admins(&plan, &mut batch)?;
     }
+    if args.daily_backups && plan.daily_backups().is_none() {
+        add_backup_admin(&mut plan, &mut batch)?;
+    }
     if args.new_master_key {
         master_key::add(&mut plan, dir)?;
     } else if args.drop_old_master_keys {
@@ -132,6 +139,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     let steps = Steps { plan: &plan, dir };
     if !args.retire.is_empty() {
         steps.print_withdraw(&args.retire);
+    }
+    if plan.daily_backups() != old_plan.daily_backups() {
+        steps.print_changed_backups();
     }
 
     if edited_count > 0 {
@@ -156,6 +166,16 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
         tokio::time::sleep(EXITS_READ_AFTER).await;
     }
     Ok(Exit::Done)
+}
+
+fn add_backup_admin(plan: &mut Plan, batch: &mut Batch) -> CommandResult<()> {
+    let name = backups::turn_on(plan, batch)?;
+    let holders = [Holder::admin(plan, &name)];
+    let issuers = plan
+        .days
+        .map(|days| Issuers::open(&holders, days, batch))
+        .transpose()?;
+    Ok(enroll(&holders, issuers.as_ref(), batch)?)
 }
 
 /// Whether the settings that `init` itself chooses have changed.

@@ -142,7 +142,7 @@ impl Terminal<'_> {
         sources.push(match &told.policy {
             Some(file) => format!("the policy in {}", file.display()),
             None => {
-                "the policy of the first, with everybody that it admits, unless you give --policy"
+                "the policy of the first, with everybody that it admits and that is not retired, unless you give --policy"
                     .to_owned()
             }
         });
@@ -157,6 +157,11 @@ fn reminders(job: &Job, directory: &Directory<'_>) -> Vec<String> {
         "Take a new backup. If the archive is in Postgres, let it adopt the new cluster (docs/runbooks/postgres.md)".to_owned(),
         format!("Let {dir} replace the old directory, also in your safe, and replace each copy of an administrator's folder"),
     ];
+    if directory.has_daily_backups() {
+        notes.push(format!(
+            "Run `consigner apply --dir {dir}`, which starts the daily backups if this machine lacks them"
+        ));
+    }
     let unknown = directory.clients_without_host();
     if !unknown.is_empty() {
         notes.push(format!(

@@ -167,6 +167,7 @@ impl Volume {
         let mut init = vec![
             "init".to_owned(),
             format!("--to={UNFINISHED}"),
+            "--no-backups".to_owned(),
             format!("--host=127.0.0.1:{port}"),
             format!("--network={}", network.name_or_file),
         ];

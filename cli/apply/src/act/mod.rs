@@ -20,9 +20,8 @@ use crate::survey::look_at;
 use crate::tools::{JOIN_TOKEN, Tools};
 use crate::{checksum, revisions};
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_base::{bail, file, time};
+use consigner_base::{bail, file, time, tpm};
 use consigner_client::retry;
-use consigner_base::tpm;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::hosts::Capacity;
 use std::time::Duration;
@@ -111,6 +110,7 @@ impl Actor<'_> {
                 is_running,
             } => self.start_sidecar(service, *is_running).await,
             Action::ConfigureBalancer { is_new } => self.configure_balancer(*is_new).await,
+            Action::StartBackups(admin) => self.start_backups(admin).await,
         }
     }
 
@@ -243,6 +243,18 @@ impl Actor<'_> {
         let identity = format!("{}\n", profile.lines().next().unwrap_or_default());
         self.put(sidecar, "put", vec![(STARTED_FOR, identity.as_bytes())])
             .await
+    }
+
+    async fn start_backups(&self, admin: &str) -> Result<()> {
+        let timer = &Service::BackupTimer(admin.to_owned());
+        // Unlike a start, a restart does not wait for the retry after an earlier failure.
+        if self.task(timer, &["restart"]).await.is_err() {
+            bail!(
+                "the backup has failed: see `journalctl -u consigner-backup`. Its administrator \
+                 needs the role backup, which `consigner policy apply --grant {admin}=backup` gives"
+            );
+        }
+        self.task(timer, &["start-timer"]).await
     }
 
     async fn configure_balancer(&self, is_new: bool) -> Result<()> {

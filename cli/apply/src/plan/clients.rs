@@ -15,7 +15,10 @@ impl Planner<'_> {
                 Service::Node(_) => {}
                 Service::Sidecar(_) => self.update_sidecar(service, target, found),
                 Service::Balancer => self.update_balancer(target, found),
-                Service::BackupTimer(_) => self.copy_files(service, found),
+                Service::BackupTimer(_) if !self.is_free_for_timer(service, found) => {
+                    self.copy_files(service, found);
+                }
+                Service::BackupTimer(_) => {}
             }
         }
     }

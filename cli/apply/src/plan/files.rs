@@ -28,9 +28,13 @@ impl Differences {
                 FileKind::ReadAtStart if found.has(name) => &mut differences.with_restart,
                 // A power cut after the installer of 0.4.0 has left such files empty.
                 FileKind::InstalledOnce if !found.has_content(name, b"") => continue,
-                FileKind::Reloaded | FileKind::ReadAtStart | FileKind::InstalledOnce => {
-                    &mut differences.at_once
+                FileKind::Irreplaceable if found.has(name) && !found.has_content(name, b"") => {
+                    continue;
                 }
+                FileKind::Reloaded
+                | FileKind::ReadAtStart
+                | FileKind::InstalledOnce
+                | FileKind::Irreplaceable => &mut differences.at_once,
             };
             delivery.files.push(name.clone());
         }

@@ -20,7 +20,10 @@ impl Planner<'_> {
         }
 
         let reached = self.reached();
-        if reached.is_empty() {
+        if reached
+            .iter()
+            .all(|(it, ..)| matches!(it, Service::BackupTimer(_)))
+        {
             let errors = self.facts.services.iter().filter_map(|(service, found)| {
                 let host = &self.goal.targets[service].host;
                 Some(format!("\n{host}: {}", found.as_ref().err()?))
@@ -51,18 +54,22 @@ impl Planner<'_> {
         if let Service::BackupTimer(admin) = service
             && common_name(found.text("cert.pem")).as_ref() != Some(admin)
         {
-            return false;
+            return !target.is_optional && self.is_free_for_timer(service, found);
         }
 
         // A restore keeps all keys, so those decide only where no cluster is named.
         if let Some(cluster) = found.cluster_of_client(service) {
-            return cluster == self.goal.cluster || self.goal.former_clusters.contains(&cluster);
+            return self.is_our_cluster(&cluster);
         }
         ["key.pem", "ca.pem"].into_iter().any(|name| {
             let name = service.own_file(name);
             let file = target.files.get(&name);
             file.is_some_and(|file| found.has_content(&name, &file.content))
         })
+    }
+
+    pub(super) fn is_our_cluster(&self, id: &String) -> bool {
+        *id == self.goal.cluster || self.goal.former_clusters.contains(id)
     }
 
     fn other_directory(&self) -> String {
@@ -189,7 +196,7 @@ fn has_other_master_key(target: &Target, found: &Found) -> bool {
     })
 }
 
-fn common_name(certificate: &str) -> Option<String> {
+pub(super) fn common_name(certificate: &str) -> Option<String> {
     let chain = pem::certificates_in(Path::new("cert.pem"), certificate.as_bytes()).ok()?;
     Some(CertificateInfo::parse(chain.first()?)?.name)
 }

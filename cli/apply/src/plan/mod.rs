@@ -1,5 +1,6 @@
 //! Turns the directory and the facts into steps, or into a refusal. Nothing here does any I/O.
 
+mod backups;
 mod clients;
 pub(crate) mod erasure;
 mod files;
@@ -79,6 +80,7 @@ pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, 
     planner.erase_nodes();
     planner.restart_nodes();
     planner.upgrade_sidecars();
+    planner.start_backups();
     planner.report_unreached();
     if orders.scope != Scope::Files {
         planner.report_health();
@@ -129,11 +131,12 @@ impl<'a> Planner<'a> {
             .map_or(Occupant::Unknown, |it| it.occupant(&self.goal.cluster, id))
     }
 
-    /// The services whose machines have answered, without the optional ones of others.
+    /// The services whose machines have answered, without the timers and optional ones of others.
     fn reached(&self) -> Vec<(&'a Service, &'a Target, &'a Found)> {
         let reached = self.goal.targets.iter().filter_map(|(service, target)| {
             let found = self.facts.services[service].as_ref().ok()?;
-            let is_wanted = !target.is_optional || self.is_ours(service, target, found);
+            let may_be_foreign = target.is_optional || matches!(service, Service::BackupTimer(_));
+            let is_wanted = !may_be_foreign || self.is_ours(service, target, found);
             is_wanted.then_some((service, target, found))
         });
         reached.collect()
@@ -194,7 +197,7 @@ impl<'a> Planner<'a> {
                 self.plan.notes.push(text);
                 continue;
             }
-            self.plan.left.push(text);
+            self.plan.left.push(text + &self.advice_for_timer(service));
             self.plan.misses_files = true;
             self.plan.misses_settings |= matches!(service, Service::Node(_));
         }

@@ -56,6 +56,8 @@ pub(crate) enum Action {
     ConfigureBalancer {
         is_new: bool,
     },
+    /// With the certificate of this administrator.
+    StartBackups(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,6 +141,7 @@ impl Step {
             | Action::Copy(service, _)
             | Action::StartSidecar { service, .. } => Some(service.clone()),
             Action::ConfigureBalancer { .. } => Some(Service::Balancer),
+            Action::StartBackups(admin) => Some(Service::BackupTimer(admin.clone())),
         }
     }
 
@@ -186,6 +189,7 @@ impl Step {
             Action::StartSidecar { service, is_running: true } => {
                 ("restart", format!("restart {service} between two duties"))
             }
+            Action::StartBackups(_) => ("backup", "take a backup, and start the daily timer".to_owned()),
             Action::ConfigureBalancer { .. } => {
                 ("configure", "replace haproxy.cfg, and let HAProxy load it".to_owned())
             }

@@ -35,6 +35,7 @@ survey() {
     fi
     fact state "$state"
     if systemctl --quiet is-enabled "$unit" 2>/dev/null; then fact enabled; fi
+    if [ "$unit" = consigner-backup ] && systemctl --quiet is-active "$unit.timer"; then fact timer; fi
     if [ -e "$1/initialized" ]; then fact data; fi
     if [ -d "$former" ]; then fact unconfirmed; fi
     if [ -e "$not_reloaded" ]; then fact not-reloaded; fi
@@ -247,6 +248,10 @@ restart)
     [ $# = 0 ] || systemctl --quiet is-active "$1" || shift
     systemctl restart "$unit" "$@"
     ;;
+start-timer)
+    systemctl enable --now "$unit.timer"
+    sync -f /etc
+    ;;
 reload) systemctl try-reload-or-restart "$unit" ;;
 call)
     curl -fsS --noproxy '*' --max-time 10 --retry "$2" --cacert "$to/ca.pem" --cert "$to/cert.pem" --key "$to/key.pem" \
@@ -269,6 +274,12 @@ package)
     # Its output goes to a file, because a broken pipe would end dpkg halfway.
     DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get install -y "$folder/consigner.deb" --reinstall \
         -o DPkg::Lock::Timeout=300 "$@" >"$folder/log" 2>&1 || { cat "$folder/log" >&2 && exit 1; }
+    # systemd needs these libraries for the TPM. A host without a mirror goes on without, and the next survey names it.
+    if [ "$unit" = consigner ] && [ -c /dev/tpmrm0 ]; then
+        libraries=$(dpkg-query -W -f '${Suggests}' consigner)
+        DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get satisfy -y --no-install-recommends --no-remove \
+            -o Acquire::Retries=0 -o Acquire::http::Timeout=10 "$libraries" >"$folder/log" 2>&1 || true
+    fi
     sync -f /etc
     ;;
 *) exit 2 ;;

@@ -52,6 +52,14 @@ start() {
     echo $! >"/run/$1.pid"
 }
 
+# tell_tpm HEX
+tell_tpm() {
+    exec 7<>/dev/tcp/127.0.0.1/2321
+    tr a-f A-F <<<"$1" | basenc -d --base16 >&7
+    head -c 10 <&7 >/dev/null
+    exec 7>&-
+}
+
 # with_tpm COMMAND...: the TPM starts for each command, as after a boot. So it needs no resource manager either.
 with_tpm() {
     local code=0 digest
@@ -59,15 +67,15 @@ with_tpm() {
     flock 8
     swtpm socket --tpm2 --tpmstate dir=/run/tpm/ --server type=tcp,port=2321 --ctrl type=tcp,port=2322 \
         --flags not-need-init,startup-clear </dev/null >&2 &
-    until { exec 7<>/dev/tcp/127.0.0.1/2321; } 2>/dev/null; do kill -0 $!; sleep 0.01; done
+    until { : <>/dev/tcp/127.0.0.1/2321; } 2>/dev/null; do kill -0 $!; sleep 0.01; done
 
     # TPM2_PCR_Extend measures the firmware into PCR 7.
     digest=$(sha256sum </run/tpm/firmware | cut -c -64)
-    tr a-f A-F <<<"80020000004100000182000000070000000940000009000000000000000001000b$digest" | basenc -d --base16 >&7
-    head -c 19 <&7 >/dev/null
-    exec 7>&-
+    tell_tpm "80020000004100000182000000070000000940000009000000000000000001000b$digest"
 
     SYSTEMD_TPM2_DEVICE=swtpm:host=127.0.0.1,port=2321 "$@" || code=$?
+    # TPM2_Shutdown. Without it, each start counts as a failed guess, and three of those lock this TPM.
+    tell_tpm 80010000000c000001450000
     kill $!
     wait $! || true
     return $code
@@ -77,7 +85,10 @@ take_backup() {
     local line
     install -d -m 0700 -o consigner-backup /var/lib/consigner-backup
     line=$(sed -n 's/^ExecStart=//p' $site/units/consigner-backup.service)
-    setpriv --reuid consigner-backup --regid consigner-backup --clear-groups sh -c "exec $line"
+    setpriv --reuid consigner-backup --regid consigner-backup --clear-groups sh -c "exec $line" && rm -f /run/consigner-backup.pid && return
+    # A unit whose process is gone counts as failed.
+    echo 0 >/run/consigner-backup.pid
+    return 1
 }
 
 stop() {
@@ -136,9 +147,8 @@ apt-get)
         exit
     fi
     dpkg-deb --control "$3" /var/lib/package
-    if grep -q consigner /etc/passwd; then exit; fi
+    if grep -q ^consigner: /etc/passwd; then exit; fi
     add_user consigner 990
-    add_user consigner-backup 989
     add_user consigner-connect 988
     install -d -m 0750 -g consigner /etc/consigner
     install -d -m 0700 -o consigner -g consigner /var/lib/consigner
@@ -154,8 +164,8 @@ systemctl)
     "disable --now consigner") stop consigner ;;
     "restart consigner" | "restart consigner-connect") stop "$2" && start "$2" ;;
     "reload consigner" | "reload consigner-connect") kill -HUP "$(cat "/run/$2.pid")" ;;
-    "enable --now consigner-backup.timer") ;;
-    "start consigner-backup") take_backup ;;
+    "enable --now consigner-backup.timer") echo 1 >/run/consigner-backup.timer.pid ;;
+    "start consigner-backup" | "restart consigner-backup") take_backup ;;
     "restart haproxy" | "reload haproxy" | "try-reload-or-restart haproxy")
         touch /run/haproxy.pid
         mapfile -t running </run/haproxy.pid
@@ -194,7 +204,10 @@ host)
         on 10.0.0.$n "ip address add 10.0.0.$n/24 dev eth0 && ip link set eth0 up"
     done
     boot own
+    # The administrator's machine has the package, and so the timer's user.
+    add_user consigner-backup 989
     export -f ends
-    bash -eu -o pipefail script || { tail -n 20 machines/*/lib/consigner.log; exit 1; }
+    echo "trap 'echo \"failed: \$BASH_COMMAND\" >&2' ERR" | cat - script >traced
+    bash -eu -o pipefail traced || { tail -n 20 machines/*/lib/consigner.log; exit 1; }
     ;;
 esac

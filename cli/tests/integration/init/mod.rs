@@ -3,6 +3,7 @@
 
 mod access;
 mod apply;
+mod backups;
 pub(crate) mod beacon;
 mod credentials;
 mod dishonest;

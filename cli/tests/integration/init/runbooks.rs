@@ -117,7 +117,7 @@ fn the_runbooks_lose_no_duty() {
         &format!("{{\n{}}} >explained\n", commands("duty")),
         &commands("backup"),
         &commands("members"),
-        "cmp cluster/admins/backup/profile.yaml /etc/consigner-backup/profile.yaml
+        "cmp cluster/admins/daily-backup/profile.yaml /etc/consigner-backup/profile.yaml
         cmp cluster/haproxy/haproxy.cfg /etc/haproxy/haproxy.cfg
         ",
     ];
@@ -128,7 +128,7 @@ fn the_runbooks_lose_no_duty() {
         block("install: haproxy"),
         START_POSTGRES,
         &while_a_client_signs(&before_the_restore.concat()),
-        "cp /var/lib/consigner-backup/backup-*.consigner backup.consigner\n",
+        "cp $(ls /var/lib/consigner-backup/backup-* | tail -n 1) backup.consigner\n",
         block("restore: directory"),
         &block("restore: restore").replace("--backup", "--replace-running-cluster --backup"),
         block("restore: finish"),
