@@ -179,7 +179,7 @@ impl ImportRequest {
         let (existing_keys, new_keys): (Vec<_>, Vec<_>) = admin.app.cluster.read(|state| {
             with_newer_history
                 .into_iter()
-                .partition(|key| state.holds(key))
+                .partition(|key| state.signs_with(key))
         });
         let mut permitted = admin.key_access()?.filter_allowed(new_keys);
         let history_import = KeyAccess::new(

@@ -1200,6 +1200,12 @@ components:
         sealer: {type: [string, "null"], description: Kind of the sealer that wrapped that data key.}
         open: {type: boolean, description: Whether the node that answers has unsealed it.}
         shared: {type: boolean, description: "True for a threshold key, whose `data_key` is empty."}
+        sources:
+          type: string
+          enum: [offered, leaving, withheld, absent]
+          description: >-
+            Whether the key sources have it. A key that is `leaving` has left some of its sources, and one that is `withheld` has left all
+            and signs nothing. Left out in a cluster that follows no source.
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.

@@ -8,6 +8,7 @@ pub mod append;
 pub mod clock;
 pub mod drift;
 pub mod hosts;
+pub mod key_sources;
 pub mod lineage;
 pub mod primitives;
 pub mod proposal;

@@ -11,7 +11,7 @@
 //! | `import` | which keys may come in, and with which history and floor |
 //! | `delete`, `history`, `watermarks` | keys that leave; merged, raised and exported histories |
 //! | `resume` | the one way to lower a floor |
-//! | `stand_in` | keys that are withheld in Web3Signer's place |
+//! | `key_sources` | what the key sources offer, and the keys that have left them |
 //! | `data_key` | the data keys under which keys are sealed |
 //! | `admin` | policy, tokens and members |
 //! | `keys` | the keyring, and what others may know of it |
@@ -22,12 +22,12 @@ mod delete;
 mod error;
 mod history;
 mod import;
+mod key_sources;
 mod keys;
 mod orders;
 mod resume;
 mod sign;
 mod signer;
-mod stand_in;
 mod threshold;
 pub mod waits;
 mod watermarks;

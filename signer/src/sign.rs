@@ -43,6 +43,9 @@ impl Signer {
         if requests.is_empty() {
             return Vec::new();
         }
+        if let Err(error) = self.wait_for_sources().await {
+            return requests.iter().map(|_| Err(error.clone().into())).collect();
+        }
 
         let admit: Admit<'_> = &|state, request| {
             admit(state, request)?;

@@ -12,6 +12,7 @@ use consigner_rules::{Network, PublicKey, Root};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// Signs, and makes every change to keys, histories, floors, policy and members.
 pub struct Signer {
@@ -20,33 +21,29 @@ pub struct Signer {
     pub(crate) floor: KeyFloor,
     pub(crate) network: Arc<Network>,
     pub(crate) threshold: Option<Threshold>,
-    pub(crate) stand_in: Option<StandIn>,
+    pub(crate) is_stand_in: bool,
+    pub(crate) has_sources: bool,
+    pub(crate) awaits_sources: watch::Sender<bool>,
+    pub(crate) withheld_here: RwLock<SourceKeys>,
 }
 
 /// Keys, each with how often it had been deleted when a source last had it. After a further deletion
 /// it can only have come back by another way, and no longer depends on a source.
 pub type SourceKeys = BTreeMap<PublicKey, u64>;
 
-#[derive(Default)]
-pub(crate) struct StandIn {
-    pub(crate) withheld: RwLock<SourceKeys>,
-}
-
 impl Signer {
     #[must_use]
-    pub const fn new(
-        cluster: Committer,
-        keys: NodeKeys,
-        floor: KeyFloor,
-        network: Arc<Network>,
-    ) -> Self {
+    pub fn new(cluster: Committer, keys: NodeKeys, floor: KeyFloor, network: Arc<Network>) -> Self {
         Self {
             cluster,
             keys,
             floor,
             network,
             threshold: None,
-            stand_in: None,
+            is_stand_in: false,
+            has_sources: false,
+            awaits_sources: watch::Sender::new(false),
+            withheld_here: RwLock::default(),
         }
     }
 

@@ -115,7 +115,7 @@ async fn dry_run_import(
         let reason = "the cluster signs nothing until `consigner cluster resume` has run";
         let blocked_keys = keys
             .iter()
-            .filter(|key| state.awaiting_floor() && !state.holds(key));
+            .filter(|key| state.awaiting_floor() && !state.signs_with(key));
         for key in blocked_keys {
             objections.entry(*key).or_insert_with(|| reason.to_owned());
         }

@@ -4,9 +4,10 @@ use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::offload::run_blocking;
-use crate::wire::{Data, KeyEntry};
+use crate::wire::{Data, InSources, KeyEntry};
 use axum::response::Response;
-use consigner_rules::PublicKey;
+use consigner_rules::command::RULES_WITH_KEY_SOURCES;
+use consigner_rules::{PublicKey, State};
 use std::collections::BTreeMap;
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
@@ -15,9 +16,16 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let memory = app.reserve_per_key(Item::Entry)?;
 
     let (keys, sealers) = app.cluster.read(|state| {
-        let keys: BTreeMap<PublicKey, [u8; 16]> = state
+        let mut records = state.key_sources().values();
+        let follows_sources = state.rules_version() >= RULES_WITH_KEY_SOURCES
+            && (app.signer.has_sources() || records.any(|it| it.offering().next().is_some()));
+        let keys: BTreeMap<PublicKey, _> = state
             .keys()
-            .map(|sealed| (sealed.public_key, sealed.data_key))
+            .map(|sealed| {
+                let sources = in_sources(state, &sealed.public_key)
+                    .or(follows_sources.then_some(InSources::Absent));
+                (sealed.public_key, (sealed.data_key, sources))
+            })
             .collect();
         let sealers: BTreeMap<[u8; 16], String> = state
             .data_keys()
@@ -42,7 +50,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .key_access()?
             .filter_allowed(keys.keys().copied().collect());
         let to_entry = |pubkey: PublicKey| {
-            let data_key = keys.get(&pubkey)?;
+            let (data_key, sources) = keys.get(&pubkey)?;
             let shared = shared.binary_search(&pubkey).is_ok();
             Some(KeyEntry {
                 pubkey,
@@ -54,6 +62,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 sealer: sealers.get(data_key).cloned(),
                 open: admin.app.signer.keys().is_open(&pubkey) || open_shares.contains(&pubkey),
                 shared,
+                sources: *sources,
             })
         };
 
@@ -62,4 +71,15 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         })
     })
     .await?
+}
+
+fn in_sources(state: &State, key: &PublicKey) -> Option<InSources> {
+    let sources = state.key_sources().get(key)?;
+    Some(if sources.is_withheld() {
+        InSources::Withheld
+    } else if sources.has_left_one() {
+        InSources::Leaving
+    } else {
+        InSources::Offered
+    })
 }

@@ -226,7 +226,7 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
 
     let stated_key = keystore.public_key();
     if let Some(public_key) =
-        stated_key.filter(|stated_key| app.cluster.read(|state| state.holds(stated_key)))
+        stated_key.filter(|stated_key| app.cluster.read(|state| state.signs_with(stated_key)))
     {
         return Item::Held(public_key);
     }

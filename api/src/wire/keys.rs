@@ -19,6 +19,22 @@ pub struct KeyEntry {
     /// Whether it is a threshold key, which has no data key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// `None` in a cluster that follows no key source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sources: Option<InSources>,
+}
+
+/// Whether the key sources have a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum InSources {
+    Offered,
+    /// It has left a source, but signs because another one offers it.
+    Leaving,
+    /// It has left all of its sources, and signs nothing.
+    Withheld,
+    /// No source is known to have had it, so it signs until it is deleted.
+    Absent,
 }
 
 /// Imports secret keys. `S` holds the text of one secret, so that client and server can each erase

@@ -78,6 +78,8 @@ checks! {
         "Credentials are stored in files";
     DEVELOPMENT_KEYS: "keys.development", Keys, "No development keys",
         "Development keys are in use";
+    IN_SOURCES: "keys.sources", Keys, "The key sources have the cluster's keys",
+        "A key is missing from the key sources";
     KEYHOLDER: "keys.keyholder", Keys, "Keys apart from the node, in a keyholder",
         "The keyholder is missing, weak or unverified";
     ENCLAVE: "keys.enclave", Keys, "Keys inside an enclave (experimental)",

@@ -90,6 +90,11 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
             .into_finding(&catalog::ROTATION, CLUSTER),
     );
     findings.push(
+        check_key_sources(client)
+            .await
+            .into_finding(&catalog::IN_SOURCES, CLUSTER),
+    );
+    findings.push(
         check_clocks(client, &status)
             .await
             .into_finding(&catalog::CLOCKS, CLUSTER),
@@ -199,6 +204,13 @@ async fn check_tokens(client: &ClusterClient) -> CheckResult {
     match fetch::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
         Ok(list) => access::check_tokens(&list.data, SystemTime::now()),
         Err(reason) => CheckResult::skip(reason),
+    }
+}
+
+async fn check_key_sources(client: &ClusterClient) -> CheckResult {
+    match consigner_client::keys::list(client).await {
+        Ok(list) => keys::check_key_sources(&list),
+        Err(error) => CheckResult::skip(format!("keys: {}", one_line(&error))),
     }
 }
 

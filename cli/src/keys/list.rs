@@ -5,6 +5,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
+use consigner_api::wire::InSources;
 use consigner_client::keys::IdleFor;
 use consigner_client::together::{KeyList, ListedKey, ListingEndpoint};
 
@@ -72,7 +73,9 @@ fn print_listing(listing: &KeyList) {
     }
 
     let row = |key: &ListedKey| {
-        let open_on = if key.open_on.len() == endpoint_count {
+        let open_on = if key.sources == Some(InSources::Withheld) {
+            "withheld: it has left its sources".to_owned()
+        } else if key.open_on.len() == endpoint_count {
             "all".to_owned()
         } else {
             key.open_on.join(" ")

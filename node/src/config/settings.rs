@@ -49,7 +49,8 @@ pub struct Settings {
 /// A node in Web3Signer's place.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StandIn {
-    /// The file that lists the keys which sign only while a key source has them.
+    /// The register of the keys that came from sources under earlier rules. `None` for a grown
+    /// stand-in without sources, whose keys sign on as those of an ordinary node do.
     pub source_keys: Option<PathBuf>,
 }
 

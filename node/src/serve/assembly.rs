@@ -205,8 +205,10 @@ pub(super) fn signer(
         is_development: config.is_development(),
         archive: archive.map(archive_reader),
     };
+    let sources = &config.keys.source;
+    let has_sources = !sources.is_empty() && !sources.awaits_history;
     let signer = Signer::new(committer, parts.keys.clone(), floor, chain.clone())
-        .standing_in(config.stand_in.is_some());
+        .following_sources(has_sources, config.stand_in.is_some());
     let Some(settings) = config.keys.threshold.clone() else {
         return Arc::new(signer);
     };

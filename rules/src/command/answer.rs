@@ -87,6 +87,8 @@ pub enum Outcome {
     ArchiveAdvanced,
     /// The timeline has taken the command into account.
     TimelineUpdated,
+    /// The finding about a key source is recorded.
+    KeySourceNoted,
 }
 
 /// Result of a key deletion; matches the statuses of the key manager API.

@@ -16,6 +16,9 @@ pub const RULES_WITH_SHARED_KEYS: u32 = 7;
 /// The first rules version in which the import of a threshold key replaces the whole key.
 pub const RULES_WITH_SPLIT: u32 = 8;
 
+/// The first rules version that withholds a key which has left its sources.
+pub const RULES_WITH_KEY_SOURCES: u32 = 8;
+
 /// The first rules version whose nodes can decode a policy that grants
 /// [`SigningType::CommitBoost`].
 const RULES_WITH_COMMIT_BOOST: u32 = 5;
@@ -125,6 +128,7 @@ impl Command {
             | Self::CorrectFloors(_)
             | Self::VotersReturned { .. }
             | Self::ImportKeyWithFloor { .. } => RULES_WITH_TIMELINE,
+            Self::NoteKeySource { .. } => RULES_WITH_KEY_SOURCES,
         }
     }
 }

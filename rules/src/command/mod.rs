@@ -11,6 +11,7 @@ mod recorded;
 mod tests;
 
 pub use crate::codec::COMMAND_BYTES_MAX;
+use crate::key_sources::{Finding, Source};
 use crate::policy::{Policy, TokenRecord};
 pub use crate::primitives::ClusterIdentity;
 use crate::primitives::{InstanceId, PublicKey, RequestId, Root};
@@ -22,7 +23,8 @@ use crate::timeline::{Correction, TimeNote};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{
     AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition,
-    RULES_WITH_BACKUP_RIGHT, RULES_WITH_SHARED_KEYS, RULES_WITH_SPLIT, RULES_WITH_TIMELINE,
+    RULES_WITH_BACKUP_RIGHT, RULES_WITH_KEY_SOURCES, RULES_WITH_SHARED_KEYS, RULES_WITH_SPLIT,
+    RULES_WITH_TIMELINE,
 };
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
@@ -171,6 +173,12 @@ pub enum Command {
         deletions_seen: u64,
         /// The floor that covers whatever else the key may have signed.
         floor: Floor,
+    },
+    /// Records what a node has found in one of its key sources. That may withhold these keys.
+    NoteKeySource {
+        source: Source,
+        finding: Finding,
+        keys: Vec<PublicKey>,
     },
 }
 

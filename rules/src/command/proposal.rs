@@ -4,6 +4,7 @@ use super::{
     Command, DataKey, Floor, HighWatermark, HistoryImport, JoinToken, KeyDeletion, Outcome,
     ResealedKey, SealedKey,
 };
+use crate::key_sources::{Finding, Source};
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::PublicKey;
 use crate::timeline::Correction;
@@ -80,6 +81,19 @@ pub fn delete_key(public_key: PublicKey, deletions_seen: u64) -> Proposal<KeyDel
         command: Command::DeleteKey {
             public_key,
             deletions_seen,
+        },
+        answer,
+    }
+}
+
+/// [`Command::NoteKeySource`].
+pub fn note_key_source(source: Source, finding: Finding, keys: Vec<PublicKey>) -> Proposal<()> {
+    let answer = |outcome| (outcome == Outcome::KeySourceNoted).then_some(());
+    Proposal {
+        command: Command::NoteKeySource {
+            source,
+            finding,
+            keys,
         },
         answer,
     }

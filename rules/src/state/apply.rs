@@ -130,6 +130,11 @@ impl BatchApplier<'_> {
                 self.state.timeline.voters_returned(*gap);
                 Outcome::TimelineUpdated
             }
+            Command::NoteKeySource {
+                source,
+                finding,
+                keys,
+            } => self.note_key_source(*source, *finding, keys),
         }
     }
 

@@ -9,6 +9,7 @@ use crate::command::{
     Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, RULES_WITH_SPLIT, Rejection,
     ResealedKey, SealedKey,
 };
+use crate::key_sources::KeySources;
 use crate::primitives::PublicKey;
 use crate::slashing::History;
 use std::collections::BTreeMap;
@@ -143,17 +144,26 @@ impl BatchApplier<'_> {
             self.merge_history(history);
         }
 
-        if sealed.is_shared() && self.state.rules_version() >= RULES_WITH_SPLIT {
+        // A withheld key may sign elsewhere, so a split must not start it.
+        let may_split =
+            self.state.rules_version() >= RULES_WITH_SPLIT && !self.state.withholds(&public_key);
+        if sealed.is_shared() && may_split {
             self.drop_whole_key(&public_key);
         }
 
-        let duplicate = self.state.holds(&public_key);
+        // A withheld key keeps its sealed secret, and is new in every other respect.
+        let returns = self.state.withholds(&public_key) && !sealed.is_shared();
+        let duplicate = self.state.holds(&public_key) && !returns;
         if !duplicate {
             self.raise_to_restore_floor(&public_key);
             if let Some(floor) = floor {
                 self.set_key_floor(public_key, floor);
             }
+            self.state
+                .update_key_sources(&public_key, KeySources::imported);
+        }
 
+        if !self.state.holds(&public_key) {
             self.state.digest.replace(None, records::key_record(sealed));
             self.state.validators.entry(public_key).or_default().key =
                 Some(Arc::new(sealed.clone()));
@@ -213,6 +223,8 @@ impl BatchApplier<'_> {
             self.state.digest.remove(&records::key_record(&sealed));
 
             self.state.adjust_key_count(&sealed, -1);
+            self.state
+                .update_key_sources(&public_key, |sources| *sources = KeySources::default());
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyRemoved(public_key));
         }

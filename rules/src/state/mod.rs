@@ -9,6 +9,7 @@ mod apply;
 mod archive;
 mod digest;
 mod floor;
+mod key_sources;
 mod keys;
 mod nodes;
 mod outlook;
@@ -24,6 +25,7 @@ use crate::command::{
     AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, JoinToken,
     NodePosition, Outcome, SealedKey,
 };
+use crate::key_sources::KeySources;
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
 use crate::slashing::{ActiveFloor, History};
@@ -46,6 +48,7 @@ pub struct State {
     cluster: Cluster,
     data_keys: BTreeMap<[u8; 16], DataKey>,
     validators: BTreeMap<PublicKey, Validator>,
+    key_sources: BTreeMap<PublicKey, KeySources>,
     /// How many keys are sealed under each data key. Derived from the records and kept up to date,
     /// so that health probes need not iterate over all validators.
     key_counts: BTreeMap<[u8; 16], u64>,

@@ -169,6 +169,8 @@ impl BatchApplier<'_> {
             },
         );
         self.state.timeline.member_left();
+        self.state
+            .update_all_key_sources(|sources| sources.node_left(node));
         self.changes.push(Change::NodeRetired { node });
 
         Outcome::NodeRetired

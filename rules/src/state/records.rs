@@ -16,18 +16,20 @@
 //! | `n` + node id | [`NodeRecord`] |
 //! | `p` | [`StoredPolicy`] |
 //! | `q` + node id | [`NodePosition`] |
+//! | `s` + public key | [`KeySources`] |
 //! | `t` + token id | [`TokenRecord`] |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
-//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5. A new kind of record
-//! needs a new version of the rules, and a kind never changes its form.
+//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `s` with 8. A new kind of
+//! record needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
 use super::{Cluster, NodeRecord, Record, RestoreFloor, State, StoredPolicy, supported_rules};
 use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
+use crate::key_sources::KeySources;
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
 use crate::slashing::{ActiveFloor, History};
@@ -48,6 +50,7 @@ const ARCHIVE_CURSOR: u8 = b'm';
 const NODE: u8 = b'n';
 const POLICY: u8 = b'p';
 const POSITION: u8 = b'q';
+const KEY_SOURCES: u8 = b's';
 const TOKEN: u8 = b't';
 const DELETIONS: u8 = b'x';
 
@@ -158,6 +161,13 @@ pub(super) fn key_floor_record(public_key: &PublicKey, floor: &ActiveFloor) -> R
     }
 }
 
+pub(super) fn key_sources_record(public_key: &PublicKey, sources: &KeySources) -> Record {
+    Record {
+        key: record_key(KEY_SOURCES, public_key.as_bytes()),
+        value: codec::encode(sources),
+    }
+}
+
 pub(super) fn join_token_record(token: &JoinToken) -> Record {
     Record {
         key: record_key(JOIN_TOKEN, &token.id),
@@ -221,6 +231,11 @@ impl State {
                 .chain(floor)
         });
 
+        let key_sources = self
+            .key_sources
+            .iter()
+            .map(|(public_key, sources)| key_sources_record(public_key, sources));
+
         let policy = self.policy.as_ref().map(policy_record);
         let tokens = self.tokens.values().map(|token| token_record(token));
         let anchors = self.audit_anchors.values().map(audit_anchor_record);
@@ -234,6 +249,7 @@ impl State {
             .chain(cluster)
             .chain(data_keys)
             .chain(validators)
+            .chain(key_sources)
             .chain(access)
             .chain(self.lifecycle_records())
     }
@@ -339,6 +355,10 @@ impl State {
                 let public_key = decode_public_key(id)?;
                 self.validators.entry(public_key).or_default().floor =
                     Some(decode_value(*kind, value)?);
+            }
+            (KEY_SOURCES, PublicKey::LENGTH) => {
+                self.key_sources
+                    .insert(decode_public_key(id)?, decode_value(*kind, value)?);
             }
             (TIMELINE, 0) => self.timeline = decode_value(*kind, value)?,
             (POLICY, 0) => self.policy = Some(decode_value(*kind, value)?),

@@ -990,3 +990,44 @@ fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
     ]);
     assert_eq!(records(&state)[&name('g', "")], format!("01{timeline}"));
 }
+
+#[test]
+fn the_command_and_the_record_of_key_sources_are_pinned() {
+    use consigner_rules::key_sources::{Finding, Source, SourceKind as Kind};
+
+    let note = Command::NoteKeySource {
+        source: Source {
+            node: 2,
+            kind: Kind::Keystores,
+        },
+        finding: Finding::Offered,
+        keys: vec![key(1)],
+    };
+    let source = fields(&["02", &text("Keystores")]);
+    let content = fields(&[&source, &text("Offered"), &fields(&[&bytes(1, 48)])]);
+    assert_bytes(&note, &variant("NoteKeySource", &content));
+
+    assert_bytes(&Finding::Lacking, &text("Lacking"));
+    assert_bytes(&Finding::SourceRemoved, &text("SourceRemoved"));
+    for (kind, name) in [
+        (Kind::KeyConfig, "KeyConfig"),
+        (Kind::AwsSecrets, "AwsSecrets"),
+        (Kind::AzureVault, "AzureVault"),
+        (Kind::GcpSecrets, "GcpSecrets"),
+        (Kind::VaultKv, "VaultKv"),
+    ] {
+        assert_bytes(&kind, &text(name));
+    }
+
+    let mut state = State::default();
+    state.apply(&batch(vec![
+        Command::Initialise(identity().0),
+        Command::RaiseRules { version: 8 },
+        note,
+    ]));
+    let record = fields(&[&format!("81{source}c3"), "c2"]);
+    assert_eq!(
+        records(&state)[&name('s', &"01".repeat(48))],
+        format!("01{record}")
+    );
+}

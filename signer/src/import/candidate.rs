@@ -35,6 +35,13 @@ impl ImportCandidate {
         }
     }
 
+    /// For a withheld key, which the cluster holds after this many deletions.
+    #[must_use]
+    pub const fn returning(mut self, deletions: u64) -> Self {
+        self.deletions_seen = deletions;
+        self
+    }
+
     #[must_use]
     pub const fn public_key(&self) -> &PublicKey {
         &self.public_key

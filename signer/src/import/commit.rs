@@ -4,7 +4,7 @@ use super::candidate::{ImportCandidate, ImportSecret};
 use super::floor::KeyStart;
 use super::result::{ImportResult, ImportStatus, KeyAttempt, failed_result};
 use crate::data_key::{current_data_key, data_key_after_barrier};
-use crate::keys::held::held_keys;
+use crate::keys::held::signing_keys;
 use crate::signer::Signer;
 use crate::threshold::NO_WHOLE_KEYS;
 use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
@@ -54,7 +54,7 @@ impl Signer {
         let is_shared = |it: &ImportCandidate| matches!(it.secret, ImportSecret::Shared);
         let (mut existing, data_key) = match self.threshold {
             None => (
-                held_keys(cluster, &keys),
+                signing_keys(cluster, &keys),
                 current_data_key(cluster, key_loader).await,
             ),
             // New shares are no duplicate, and the log has nothing to seal.

@@ -4,7 +4,7 @@
 use super::candidate::{ImportCandidate, ImportSecret};
 use super::note::Outlook;
 use crate::error::SignerError;
-use crate::keys::held::held_keys;
+use crate::keys::held::signing_keys;
 use consigner_base::error::Error;
 use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
@@ -71,7 +71,7 @@ impl KeyFloor {
             .filter(|it| !matches!(it.secret, ImportSecret::Shared));
         let keys: Vec<PublicKey> = whole.map(|candidate| candidate.public_key).collect();
         // Another node may have imported some of the keys since `existing` was read.
-        let existing_now = held_keys(cluster, &keys);
+        let existing_now = signing_keys(cluster, &keys);
         let now_ms = now_ms().max(newest_committed_ms(cluster).await);
         let (cluster_floor, is_awaiting_floor, highest_vote) = cluster.read(|state| {
             let floor = state.timeline().floor().map(|floor| floor.marks);

@@ -23,7 +23,8 @@ const NEEDS_JUSTIFIED: &str = "every new key gets a floor. The records show that
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
      repair --split`";
 
-const NOT_HELD: &str = "the cluster no longer has this key, and a split adds none";
+const NOT_HELD: &str = "the cluster no longer signs with this key, and a split starts none. If no other \
+     signer has it, run `consigner keys delete` for it, and import it";
 
 const ACCEPT: &str = "list the key in \"accept\" (--accept), or start the tool's sidecar with \
      --keymanager-accept-deleted";
@@ -119,7 +120,7 @@ impl Protection {
     }
 
     fn objection(&self, signer: &Signer, state: &State, key: &PublicKey) -> Option<String> {
-        if self.accepted.contains(key) || (state.holds(key) && !self.doubts_listing) {
+        if self.accepted.contains(key) || (state.signs_with(key) && !self.doubts_listing) {
             return None;
         }
 
@@ -140,7 +141,7 @@ impl Protection {
             .validator(key)
             .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator));
         if may_have_signed_elsewhere && !self.accepts_deleted {
-            let way_out = if signer.stand_in.is_some() {
+            let way_out = if signer.is_stand_in {
                 ACCEPT_IN_STAND_IN
             } else {
                 ACCEPT
@@ -283,7 +284,7 @@ fn check_split(state: &State, key: &PublicKey) -> Result<(), Objection> {
             "a split needs rules version {RULES_WITH_SPLIT}: upgrade every member, and remove raft.rules-max"
         )));
     }
-    if !state.holds(key) {
+    if !state.signs_with(key) {
         return Err(Objection(NOT_HELD.to_owned()));
     }
     Ok(())
@@ -313,7 +314,7 @@ impl Screening<'_> {
 
             let history = self.import.history(key);
             if protection.lacks_justified
-                && (protection.splits_whole_keys || !state.holds_whole(key))
+                && (protection.splits_whole_keys || !state.holds_whole(key) || state.withholds(key))
                 && floor.needs_justified(self.highest_vote, history, protection.is_signer_stopped)
             {
                 return Err(Objection(NEEDS_JUSTIFIED.to_owned()));

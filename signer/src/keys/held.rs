@@ -14,6 +14,16 @@ pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<Publi
     })
 }
 
+/// Those of `keys` whose import would be a duplicate.
+pub(crate) fn signing_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
+    cluster.read(|state| {
+        keys.iter()
+            .filter(|key| state.signs_with(key))
+            .copied()
+            .collect()
+    })
+}
+
 /// A snapshot of how often each key has been deleted.
 pub(crate) struct Deletions(BTreeMap<PublicKey, u64>);
 

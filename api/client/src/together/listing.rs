@@ -3,7 +3,7 @@
 use super::{View, reported_by_nodes};
 use crate::{CallError, ClusterClient, keys};
 use consigner_api::holder_health::STRAYS;
-use consigner_api::wire::KeyEntry;
+use consigner_api::wire::{InSources, KeyEntry};
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::KeyView;
@@ -36,6 +36,8 @@ pub struct ListedKey {
     pub sealer: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sources: Option<InSources>,
     /// Each endpoint says this of itself.
     pub open_on: Vec<String>,
 }
@@ -129,6 +131,7 @@ impl ListedKey {
             data_key: entry.map(|it| it.data_key.clone()).unwrap_or_default(),
             sealer: entry.and_then(|it| it.sealer.clone()),
             shared: entry.is_none_or(|it| it.shared),
+            sources: entry.and_then(|it| it.sources),
             open_on: Vec::new(),
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::holders::{Census, LoggedKeys};
 use crate::{CallError, ClusterClient, keys};
-use consigner_api::wire::KeyEntry;
+use consigner_api::wire::{InSources, KeyEntry};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::{Dispute, KeyView, Listing, is_undisputed, repairable};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,6 +96,14 @@ impl View {
     #[must_use]
     pub fn entry(&self, key: &PublicKey) -> Option<&KeyEntry> {
         self.logged.entries.get(key)
+    }
+
+    /// The keys that have left their sources. They sign again after an import.
+    #[must_use]
+    pub fn withheld(&self) -> BTreeSet<PublicKey> {
+        let entries = self.logged.entries.values();
+        let withheld = entries.filter(|it| it.sources == Some(InSources::Withheld));
+        withheld.map(|it| it.pubkey).collect()
     }
 
     /// The cluster's instance id.

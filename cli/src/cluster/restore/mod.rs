@@ -178,6 +178,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         apply_floor(&mut state, resumption.floor)?;
     }
 
+    state.restore_key_sources_on(config.node.id);
     write(&new_node(config), &state, &restored)?;
     // If this fails, the node records the network on its first boot.
     let _best_effort = consigner_storage::network::write(&config.node.data_dir, &spec);

@@ -3,13 +3,16 @@
 use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
 use consigner_api::cluster_health::{ClusterHealth, failed_sealers};
-use consigner_api::wire::DataKeyEntry;
+use consigner_api::wire::{DataKeyEntry, InSources, KeyEntry};
 use consigner_node::config::Config;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
 
 /// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years
 /// (NIST SP 800-57 part 1, 5.3.6).
 const MASTER_KEY_DAYS_MAX: u64 = 365;
+
+/// Further keys are only counted.
+const NAMED_KEYS_MAX: usize = 20;
 
 /// Checks the sealer that wraps the data keys.
 pub fn check_sealer(config: &Config) -> CheckResult {
@@ -191,6 +194,47 @@ pub fn check_data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
         "{count} data key(s), all under the current master key of {in_use}; their age is not recorded"
     );
     CheckResult::worst_of(keys.iter().map(check_key), pass_reason)
+}
+
+/// Names the keys that an operator may take for stopped although they sign, or the reverse.
+pub fn check_key_sources(keys: &[KeyEntry]) -> CheckResult {
+    if keys.iter().all(|key| key.sources.is_none()) {
+        return CheckResult::skip("no key of the cluster is compared with a key source");
+    }
+
+    let warn = |standing, problem: &str, fix: &str| {
+        let found = Vec::from_iter(keys.iter().filter(|key| key.sources == Some(standing)));
+        let named = found.iter().take(NAMED_KEYS_MAX);
+        let mut names = Vec::from_iter(named.map(|key| key.pubkey.to_string())).join(", ");
+        if found.len() > NAMED_KEYS_MAX {
+            names += " (`consigner keys list --json` has the others)";
+        }
+        let reason = format!("{} key(s) {problem}: {names}", found.len());
+        (!found.is_empty()).then(|| CheckResult::warn(reason, fix))
+    };
+
+    let delete = "if a validator is to sign elsewhere, run `consigner keys delete` for it";
+    let warnings = [
+        warn(
+            InSources::Absent,
+            "sign, although no key source offers them",
+            delete,
+        ),
+        warn(
+            InSources::Leaving,
+            "have left a source, but sign because another one offers them",
+            delete,
+        ),
+        warn(
+            InSources::Withheld,
+            "have left their sources, and sign nothing",
+            "put a withheld key back only if no other signer has it, or else delete it",
+        ),
+    ];
+    CheckResult::worst_of(
+        warnings.into_iter().flatten(),
+        "a key source offers every key",
+    )
 }
 
 /// Checks that each node has unsealed all keys, and that its sealers worked when it last tried

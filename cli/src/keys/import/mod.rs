@@ -174,7 +174,7 @@ async fn import(
         importer: &importer,
         history,
         accept: &additions.accept,
-        signing_here: view.select(KeyView::is_signed_here),
+        signing_here: &view.select(KeyView::is_signed_here) - &view.withheld(),
     };
     let to_send = Vec::from_iter(opening.named.keys().copied());
     let elsewhere = sender

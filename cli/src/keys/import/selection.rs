@@ -60,6 +60,8 @@ impl Selection {
         let whole = view.select(KeyView::is_whole);
         if selection.is_split() {
             selection.to_split = view.select(KeyView::may_split);
+        } else if !view.has_holders() && !selection.is_repair() {
+            selection.complete = &whole - &view.withheld();
         } else if !view.has_holders() || (selection.is_repair() && !wants_fresh_shares) {
             selection.complete.extend(whole);
         } else {

@@ -14,6 +14,7 @@ mod files;
 mod first_cluster;
 mod floors;
 mod front;
+mod key_sources;
 mod key_tools;
 #[cfg(feature = "postgres")]
 mod lies;

@@ -28,7 +28,7 @@ const KURTOSIS: &str = "--http-host-allowlist=* --metrics-enabled=true --metrics
     eth2 --network=config.yaml --keystores-path=teku-keys --keystores-passwords-path=teku-secrets \
     --slashing-protection-enabled=false";
 
-const WITHOUT_SOURCES: &str = "eth2 --network=config.yaml";
+const WITHOUT_SOURCES: &str = "eth2 --network=config.yaml --key-manager-api-enabled=true";
 
 /// Short epochs, so that floors end soon.
 const NETWORK: &str = "PRESET_BASE: minimal\nGENESIS_FORK_VERSION: 0x10000038\n\
@@ -41,6 +41,7 @@ const ROOT: Root = Root([7; 32]);
 const KEYSTORES: &str = "/eth/v1/keystores";
 const PUBLIC_KEYS: &str = "/api/v1/eth2/publicKeys";
 const CLUSTER: &str = "--dir volume/cluster";
+const REGISTER: &str = "volume/cluster/source-keys.json";
 
 /// The files of both launchers, and a volume. Web3Signer's port is at the site's first place, and
 /// the node's at the second.
@@ -212,7 +213,7 @@ fn stop(mut process: Process) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn under_kurtosis_a_rival_is_refused_after_a_kill_and_after_growing_to_three() {
+async fn under_kurtosis_a_rival_is_refused_after_a_kill_and_in_a_stand_in_that_has_grown() {
     wait_for_room();
     let mut launcher = Launcher::new();
     let process = launcher.start(&mut launcher.command(KURTOSIS));
@@ -228,6 +229,13 @@ async fn under_kurtosis_a_rival_is_refused_after_a_kill_and_after_growing_to_thr
     let process = launcher.start(moved.env("CONSIGNER_STAND_IN_HOST", "127.0.0.2"));
     assert_eq!(launcher.vote(epoch, 2).await.0, 412);
 
+    // The stand-in refuses to grow, so its node does that as an ordinary one.
+    stop(process);
+    fs::remove_file(launcher.site.path(REGISTER)).unwrap();
+    let ordinary = "run --config volume/cluster/node1/consigner.yaml";
+    let process = launcher.spawn(&mut launcher.site.command(ordinary));
+    let status = format!("cluster status {CLUSTER} --wait 2m");
+    launcher.site.ends(0, &status);
     for place in [3, 4] {
         let line = format!("init node {CLUSTER} {}", launcher.site.host(place));
         let steps = ended(0, &mut launcher.command(&line));
@@ -254,19 +262,57 @@ async fn under_kurtosis_a_rival_is_refused_after_a_kill_and_after_growing_to_thr
             .read("volume/cluster/node2/consigner.yaml")
             .contains("pause-after")
     );
-    let status = format!("cluster status {CLUSTER} --wait 2m");
     assert_says(&launcher.site.ends(0, &status), &["node2", "node3"]);
     assert_eq!(launcher.vote(epoch, 2).await.0, 412);
 
-    fs::remove_file(launcher.site.path(&format!("teku-keys/{}.json", key()))).unwrap();
+    launcher
+        .site
+        .ends(0, &format!("cluster join-token {CLUSTER} --id 9"));
+
+    let file = launcher.site.path(&format!("teku-keys/{}.json", key()));
+    fs::remove_file(&file).unwrap();
     launcher.until_log_says("no longer in the key sources");
     assert_eq!(launcher.vote(launcher.epoch(), 1).await.0, 403);
+    fs::write(&file, keystore()).unwrap();
+    until("the key", async || launcher.lists_key(PUBLIC_KEYS).await).await;
 
     stop(process);
     let _process = launcher.start(&mut launcher.command(WITHOUT_SOURCES));
     launcher.site.ends(0, &status);
     launcher.site.kill("place3");
     launcher.vote_now().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_stand_in_neither_grows_nor_serves_a_key_manager_unasked() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    let site = &launcher.site;
+    let _process = launcher.start(&mut launcher.command(KURTOSIS));
+
+    let delete = json!({"pubkeys": [key()]}).to_string();
+    let (status, refusal) = launcher
+        .call(Method::DELETE, KEYSTORES, delete.as_bytes())
+        .await;
+    assert_eq!(status, 404, "{refusal}");
+    assert_says(&refusal, &["--key-manager-api-enabled=true"]);
+    assert!(launcher.lists_key(PUBLIC_KEYS).await);
+
+    let host = site.host(3);
+    for (code, line) in [
+        (2, format!("init node {host}")),
+        (1, "cluster join-token --id 2".to_owned()),
+        (1, format!("cluster add --id 2 --peer-addr {host}")),
+        (
+            1,
+            format!("cluster replace --id 1 --with 2 --peer-addr {host}"),
+        ),
+    ] {
+        let refusal = site.ends(code, &format!("{line} {CLUSTER}"));
+        assert_says(&refusal, &["cannot get more nodes", "Install a cluster"]);
+    }
+    assert!(!site.path("volume/cluster/node2").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -362,11 +408,14 @@ async fn a_key_from_a_file_signs_only_while_the_file_is_there() {
     site.ends(0, "init restore --dir volume/cluster --to restored");
     assert_says(&site.read("restored/restore.json"), &[&key().to_string()]);
 
-    // As on a volume of 0.4.0.
-    fs::remove_file(site.path("volume/cluster/source-keys.json")).unwrap();
     let process = launcher.start(&mut launcher.command(KURTOSIS));
     assert_withheld().await;
+    let absent_in = launcher.epoch();
     fs::write(&file, keystore()).unwrap();
+    until("the key", async || launcher.lists_key(PUBLIC_KEYS).await).await;
+    let (status, reason) = launcher.vote(absent_in, 1).await;
+    assert_eq!(status, 412, "{reason}");
+    assert_says(&reason, &["when the key was imported"]);
     launcher.vote_now().await;
     stop(process);
 
@@ -391,6 +440,52 @@ async fn a_key_from_a_file_signs_only_while_the_file_is_there() {
 
     let _process = launcher.start(launcher.command(WITHOUT_SOURCES).env(variable, "true"));
     assert_says(&import().await, &["imported"]);
+    launcher.vote_now().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_stand_in_withholds_by_itself_until_the_rules_of_its_cluster_do() {
+    wait_for_room();
+    let launcher = Launcher::new();
+    let site = &launcher.site;
+    let file = site.path(&format!("teku-keys/{}.json", key()));
+    let start = |rules: &str| {
+        let mut command = launcher.command(KURTOSIS);
+        launcher.start(command.env("CONSIGNER_RAFT_RULES_MAX", rules))
+    };
+    let assert_withheld = async || {
+        assert_eq!(launcher.vote(launcher.epoch(), 1).await.0, 403);
+        launcher.until_log_says("no longer in the key sources");
+    };
+
+    let process = start("7");
+    fs::remove_file(&file).unwrap();
+    launcher.until_log_says("no longer in the key sources");
+    assert_withheld().await;
+    fs::write(&file, keystore()).unwrap();
+    launcher.vote_now().await;
+    stop(process);
+
+    // As on a volume of 0.4.0.
+    fs::remove_file(site.path(REGISTER)).unwrap();
+    fs::remove_file(&file).unwrap();
+    let process = start("7");
+    assert_withheld().await;
+    assert_says(&site.read(REGISTER), &[&key().to_string()]);
+    stop(process);
+
+    for _start in 0..2 {
+        let process = start("8");
+        eventually("an empty register", || {
+            (site.read(REGISTER) == "{}").then_some(())
+        });
+        assert_withheld().await;
+        stop(process);
+    }
+
+    fs::write(&file, keystore()).unwrap();
+    let _process = start("8");
     launcher.vote_now().await;
 }
 

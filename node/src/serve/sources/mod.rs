@@ -1,15 +1,16 @@
 //! Imports new keys from a node's own sources: at startup, on `POST /reload`, and when files
 //! change.
 //!
-//! A source never removes a key, and never brings back one that was deleted from the cluster. Only a
-//! stand-in [withholds](register) the keys that have left. Sources have no slashing history, so a
-//! floor takes its place.
+//! A source never deletes a key, and never brings back one that was deleted from the cluster. The
+//! cluster withholds the keys that have left, once the nodes [report] that. Sources have no slashing
+//! history, so a floor takes its place.
 
 mod access;
 mod fingerprint;
 mod first_run;
 pub mod memory;
 pub mod register;
+mod report;
 mod run;
 mod state;
 mod summary;
@@ -22,6 +23,7 @@ use consigner_base::time::Ticker;
 use consigner_keys::DecryptPool;
 use consigner_keys::source::KeyConfigSource;
 use consigner_raft::Cluster;
+use consigner_rules::PublicKey;
 use consigner_signer::Signer;
 use first_run::FirstRun;
 use parking_lot::{Mutex, MutexGuard};
@@ -40,14 +42,20 @@ const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a node without keys waits to learn whether its cluster has some.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The pause before a report is tried again.
+const REPORT_RETRY: Duration = Duration::from_secs(1);
+
 /// The sources of a node.
 pub struct Sources {
+    node: u64,
     config: SourceConfig,
     cluster: Cluster,
     signer: Arc<Signer>,
     decrypt: DecryptPool,
     audit: Auditor,
     register: Option<Register>,
+    /// The withheld keys that the log has named.
+    announced: Mutex<BTreeSet<PublicKey>>,
     first_run: Mutex<FirstRun>,
     last_run: Mutex<ReloadStatus>,
     reload_requested: Notify,
@@ -71,12 +79,14 @@ impl Sources {
         }
 
         Arc::new(Self {
+            node: config.node.id,
             config: config.keys.source.clone(),
             cluster: signer.cluster().clone(),
             signer,
             decrypt: DecryptPool::clone(&parts.decrypt),
             audit: parts.audit.clone(),
             register,
+            announced: Mutex::default(),
             first_run: Mutex::new(first_run),
             last_run: Mutex::default(),
             reload_requested: Notify::new(),
@@ -92,9 +102,18 @@ impl Sources {
     /// Reads the sources once, and again after each file change, reload request or due retry. Never
     /// returns.
     pub async fn run(self: Arc<Self>) {
-        if self.is_empty() {
-            self.withhold_absent_keys(&[]).await;
-            return std::future::pending().await;
+        tokio::join!(self.follow(), self.limit_wait_for_first_report());
+    }
+
+    async fn follow(self: &Arc<Self>) {
+        // The node may have had sources before.
+        while self.is_empty() {
+            let pause = if self.report(&mut []).await {
+                self.config.poll_interval
+            } else {
+                REPORT_RETRY
+            };
+            tokio::time::sleep(pause).await;
         }
 
         let keyholder = self.signer.keys().keyholder();
@@ -128,12 +147,12 @@ impl Sources {
             }
 
             self.import_new(&mut sources).await;
-            self.withhold_absent_keys(&sources).await;
-            self.register_keys(&sources).await;
+            let status = state::status(&sources);
+            let is_reported = self.report(&mut sources).await;
             *self.first_run.lock() = FirstRun::Ended;
-            *self.last_run() = state::status(&sources);
+            *self.last_run() = status;
             is_retry = self
-                .wait_until_due(&mut sources, &watched, fingerprint_before)
+                .wait_until_due(&mut sources, &watched, fingerprint_before, is_reported)
                 .await;
         }
     }
@@ -179,18 +198,23 @@ impl Sources {
         sources: &mut [SourceState],
         watched: &Arc<[PathBuf]>,
         fingerprint_before: [u8; 32],
+        mut is_reported: bool,
     ) -> bool {
         let mut poll = Ticker::new(self.config.poll_interval);
         // The first tick is due at once, but the sources have just been read.
         poll.tick().await;
 
-        loop {
+        while !sources.iter().any(SourceState::is_due) {
             tokio::select! {
                 () = self.reload_requested.notified() => {
                     sources.iter_mut().for_each(SourceState::reset);
                     return false;
                 }
                 () = poll.tick() => sources.iter_mut().for_each(SourceState::count_poll),
+                () = tokio::time::sleep(REPORT_RETRY), if !is_reported => {
+                    is_reported = self.report(sources).await;
+                    continue;
+                }
             }
 
             if fingerprint_of(watched).await != fingerprint_before {
@@ -202,11 +226,9 @@ impl Sources {
             }
 
             // A key may have been deleted and imported again while its file stayed.
-            self.register_keys(sources).await;
-            if sources.iter().any(SourceState::is_due) {
-                return true;
-            }
+            is_reported = self.report(sources).await;
         }
+        true
     }
 
     /// Every file and directory that a run reads.

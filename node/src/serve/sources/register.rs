@@ -1,7 +1,8 @@
-//! Remembers which of a stand-in's keys belong to its key sources.
+//! The files in which a stand-in lists the keys of its sources.
 //!
-//! Web3Signer's users move a validator away by removing its file. So such a key is withheld from the
-//! start on, and signs only while a source has it.
+//! Until its cluster's rules record key sources, a stand-in keeps a register of their keys, and by
+//! itself withholds each that no source offers. It then hands the register to the cluster, and leaves
+//! the file empty.
 
 use crate::batch::write_error_context;
 use crate::config::Config;
@@ -19,8 +20,11 @@ use std::path::{Path, PathBuf};
 /// Stands in the audit logs of released versions too.
 pub(super) const IMPORT_REASON: &str = "from a source of this node";
 
-/// Beside the register. A backup has these keys, but a restore must leave them out.
+/// Beside the register. An earlier backup would sign with these keys, so a restore leaves them out.
 const WITHHELD_FILE: &str = "withheld-keys.json";
+
+/// Every stand-in's directory has this file from its first start on.
+pub const REGISTER_FILE: &str = "source-keys.json";
 
 /// Room for 100,000 keys, also in UTF-16.
 const WITHHELD_BYTES_MAX: u64 = 32 << 20;
@@ -117,6 +121,17 @@ impl Register {
                 *deletions = state.deletions(key).max(*deletions);
             }
         });
+        self.replace(keys).await
+    }
+
+    /// Call this once the cluster knows the register's keys.
+    pub(super) async fn clear(&self, signer: &Signer) -> Result<()> {
+        self.replace(SourceKeys::new()).await?;
+        signer.withhold_here(SourceKeys::new());
+        Ok(())
+    }
+
+    async fn replace(&self, keys: SourceKeys) -> Result<()> {
         if keys == *self.keys.lock() {
             return Ok(());
         }
@@ -148,7 +163,7 @@ impl Register {
     ) -> Vec<PublicKey> {
         let mut absent = self.keys.lock().clone();
         absent.retain(|key, _| !offered.contains(key));
-        signer.withhold(absent.clone());
+        signer.withhold_here(absent.clone());
 
         signer.cluster().read(|state| {
             Vec::from_iter(

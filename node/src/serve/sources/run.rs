@@ -4,9 +4,9 @@
 //! loses nothing.
 
 use super::register::IMPORT_REASON;
-use super::state::{SourceState, offered_keys};
+use super::state::SourceState;
 use super::summary::{NAMED_MAX, Summary};
-use super::{CATCH_UP_TIMEOUT, Sources, access};
+use super::{Sources, access};
 use crate::source;
 use consigner_api::audit::{self, AuditError};
 use consigner_base::error::one_line;
@@ -14,6 +14,7 @@ use consigner_key_services::fetcher;
 use consigner_keys::KeystoreError;
 use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError};
 use consigner_rules::PublicKey;
+use consigner_rules::key_sources::SourceKind;
 use consigner_signer::{ImportCandidate, ImportResult, ImportStatus};
 use std::sync::Arc;
 use std::time::Instant;
@@ -32,39 +33,17 @@ impl Sources {
             if source.is_due() {
                 self.import_from(source, &mut summary).await;
                 source.record(std::mem::take(&mut summary.reading));
+                if !source.contents().is_complete {
+                    tracing::warn!(
+                        source = ?source.kind,
+                        "a key source was not read in full, so the keys that leave it sign on: mend \
+                         or remove what failed"
+                    );
+                }
             }
         }
 
         summary.log();
-    }
-
-    pub(super) async fn register_keys(&self, sources: &[SourceState]) {
-        if let Some(register) = &self.register
-            && let Err(error) = register.add(&self.signer, &offered_keys(sources)).await
-        {
-            tracing::error!(%error, "the keys of the key sources cannot be registered");
-        }
-    }
-
-    pub(super) async fn withhold_absent_keys(&self, sources: &[SourceState]) {
-        let Some(register) = &self.register else {
-            return;
-        };
-
-        // A node that is behind would withhold the right keys, but name the wrong ones.
-        let _best_effort = self.cluster.barrier(CATCH_UP_TIMEOUT).await;
-        let withheld = register.withhold_all_but(&self.signer, &offered_keys(sources));
-        if let Err(error) = register.note_withheld(withheld.clone()).await {
-            tracing::error!(%error, "the withheld keys cannot be noted, so a restore would bring them back");
-        }
-        for key in withheld.iter().take(NAMED_MAX) {
-            tracing::error!(
-                validator = %key,
-                withheld = withheld.len(),
-                "a key is no longer in the key sources, so this node does not sign with it: put it \
-                 back, or remove it and get its history with `consigner keys delete`"
-            );
-        }
     }
 
     async fn import_from(self: &Arc<Self>, state: &SourceState, summary: &mut Summary) {
@@ -98,7 +77,7 @@ impl Sources {
         let skips_decryption = {
             let sources = self.clone();
             move |public_key: &PublicKey| {
-                sources.cluster_has_key(public_key)
+                sources.cluster_signs_with(public_key)
                     || sources.was_deleted(public_key)
                     || sources.config.awaits_history
             }
@@ -114,7 +93,8 @@ impl Sources {
         while let Some(loaded) = loading.next().await {
             batch.extend(self.select_for_import(loaded, summary));
             if batch.len() >= IMPORT_BATCH_SIZE {
-                self.import_batch(std::mem::take(&mut batch), summary).await;
+                self.import_batch(state.kind, std::mem::take(&mut batch), summary)
+                    .await;
                 let Progress { done, total, .. } = loading.progress();
                 tracing::info!(
                     done,
@@ -125,7 +105,7 @@ impl Sources {
             }
         }
 
-        self.import_batch(batch, summary).await;
+        self.import_batch(state.kind, batch, summary).await;
     }
 
     /// Returns the secret if it should be imported. Otherwise records in `summary` why it was
@@ -142,17 +122,13 @@ impl Sources {
             tracing::warn!(origin, "{warning}");
         }
 
-        if self.register.is_some()
-            && !matches!(outcome, Outcome::Failed(_))
-            && let Some(key) = public_key
-        {
-            summary.reading.offered.insert(key);
-            self.signer.stop_withholding(&key);
+        if !matches!(outcome, Outcome::Failed(_)) {
+            summary.reading.contents.offered.extend(public_key);
         }
 
         match (outcome, public_key) {
             // A keystore without a public key is identified only after decryption.
-            (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.cluster_has_key(&key) => {
+            (Outcome::Secret(_) | Outcome::Known, Some(key)) if self.cluster_signs_with(&key) => {
                 self.first_run.lock().record_progress(Instant::now());
                 summary.held += 1;
             }
@@ -170,13 +146,17 @@ impl Sources {
                 let why = "its history is still in Web3Signer's database: migrate the key and its \
                      history with `consigner keys take-over`. Once all keys are migrated, remove \
                      --slashing-protection-db-url";
-                summary.record_key_failure(&origin, why, true);
+                summary.record_key_failure(&origin, public_key, why, true);
                 return None;
             }
             (Outcome::Secret(secret), _) => {
                 self.expect_keys();
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
-                return Some((origin, ImportCandidate::without_history(public_key, secret)));
+                let mut candidate = ImportCandidate::without_history(public_key, secret);
+                if let Some(deletions) = self.deletions_if_held(&public_key) {
+                    candidate = candidate.returning(deletions);
+                }
+                return Some((origin, candidate));
             }
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
@@ -188,7 +168,7 @@ impl Sources {
                     } | SourceError::InUse { .. }
                         | SourceError::Keystore(KeystoreError::InsufficientMemory(_))
                 );
-                summary.record_key_failure(&origin, &one_line(&error), is_transient);
+                summary.record_key_failure(&origin, public_key, &one_line(&error), is_transient);
                 return None;
             }
         }
@@ -197,18 +177,25 @@ impl Sources {
         None
     }
 
-    async fn import_batch(self: &Arc<Self>, batch: Vec<PendingImport>, summary: &mut Summary) {
+    async fn import_batch(
+        self: &Arc<Self>,
+        kind: SourceKind,
+        batch: Vec<PendingImport>,
+        summary: &mut Summary,
+    ) {
         if batch.is_empty() {
             return;
         }
 
         let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        if let Some(register) = &self.register
-            && let Err(error) = register.add(&self.signer, &summary.reading.offered).await
-        {
-            return origins
-                .iter()
-                .for_each(|origin| summary.record_key_failure(origin, &error.to_string(), true));
+        let public_keys = Vec::from_iter(keys.iter().map(|key| *key.public_key()));
+        let mut fail_all = |reason: &str| {
+            for (origin, key) in origins.iter().zip(&public_keys) {
+                summary.record_key_failure(origin, Some(*key), reason, true);
+            }
+        };
+        if let Err(error) = self.report_offers(kind, &public_keys).await {
+            return fail_all(&error.to_string());
         }
 
         let actor = audit::Actor::node();
@@ -222,9 +209,7 @@ impl Sources {
             .iter()
             .map(|key| begun.with_key(Some(key.public_key())));
         if let Err(error) = self.audit.record_all_begun(events).await {
-            return origins
-                .iter()
-                .for_each(|origin| summary.record_key_failure(origin, &one_line(&error), true));
+            return fail_all(&one_line(&error));
         }
 
         let results = self.signer.import_keys(keys).await;
@@ -235,7 +220,7 @@ impl Sources {
                 ImportStatus::Imported => summary.imported += 1,
                 ImportStatus::Duplicate => summary.held += 1,
                 ImportStatus::Failed(error) => {
-                    summary.record_key_failure(&origin, &error, true);
+                    summary.record_key_failure(&origin, Some(result.public_key), &error, true);
                     continue;
                 }
             }
@@ -272,14 +257,17 @@ impl Sources {
     }
 
     fn was_deleted(&self, public_key: &PublicKey) -> bool {
-        self.cluster.read(|state| state.deletions(public_key) > 0)
+        self.cluster
+            .read(|state| state.deletions(public_key) > 0 && !state.holds(public_key))
     }
 
-    fn cluster_has_key(&self, public_key: &PublicKey) -> bool {
-        self.cluster.read(|state| {
-            state
-                .validator(public_key)
-                .is_some_and(|validator| validator.key.is_some())
-        })
+    fn deletions_if_held(&self, public_key: &PublicKey) -> Option<u64> {
+        self.cluster
+            .read(|state| state.holds(public_key).then(|| state.deletions(public_key)))
+    }
+
+    /// A withheld key is imported like a new one.
+    fn cluster_signs_with(&self, public_key: &PublicKey) -> bool {
+        self.cluster.read(|state| state.signs_with(public_key))
     }
 }

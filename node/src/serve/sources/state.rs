@@ -6,6 +6,7 @@
 use crate::config::SourceConfig;
 use consigner_api::{BulkLoad, ReloadState, ReloadStatus};
 use consigner_rules::PublicKey;
+use consigner_rules::key_sources::{Contents, SourceKind};
 use std::collections::{BTreeSet, HashSet};
 use std::time::SystemTime;
 
@@ -21,6 +22,8 @@ pub(super) struct Entry {
 
 #[derive(Debug)]
 pub(super) struct Failure {
+    /// The key that failed, if that can be told.
+    pub(super) key: Option<PublicKey>,
     pub(super) why: String,
     pub(super) is_transient: bool,
 }
@@ -51,7 +54,7 @@ pub(super) struct Reading {
     /// Set if it could not be read as a whole.
     pub(super) unreadable: Option<Entry>,
     pub(super) keys: Vec<Entry>,
-    pub(super) offered: BTreeSet<PublicKey>,
+    pub(super) contents: Contents,
 }
 
 impl Reading {
@@ -80,6 +83,7 @@ impl Reading {
 /// One source, between its runs.
 #[derive(Debug)]
 pub(super) struct SourceState {
+    pub(super) kind: SourceKind,
     /// A configuration that contains only this source.
     pub(super) config: SourceConfig,
     /// The last full reading, amended by the retries since.
@@ -112,38 +116,54 @@ impl SourceState {
         };
 
         let single_sources = [
-            SourceConfig {
-                key_config,
-                ..base()
-            },
-            SourceConfig {
-                keystores,
-                ..base()
-            },
-            SourceConfig {
-                aws_secrets,
-                ..base()
-            },
-            SourceConfig {
-                azure_vault,
-                ..base()
-            },
-            SourceConfig {
-                gcp_secrets,
-                ..base()
-            },
-            SourceConfig { vault_kv, ..base() },
+            (
+                SourceKind::KeyConfig,
+                SourceConfig {
+                    key_config,
+                    ..base()
+                },
+            ),
+            (
+                SourceKind::Keystores,
+                SourceConfig {
+                    keystores,
+                    ..base()
+                },
+            ),
+            (
+                SourceKind::AwsSecrets,
+                SourceConfig {
+                    aws_secrets,
+                    ..base()
+                },
+            ),
+            (
+                SourceKind::AzureVault,
+                SourceConfig {
+                    azure_vault,
+                    ..base()
+                },
+            ),
+            (
+                SourceKind::GcpSecrets,
+                SourceConfig {
+                    gcp_secrets,
+                    ..base()
+                },
+            ),
+            (SourceKind::VaultKv, SourceConfig { vault_kv, ..base() }),
         ];
 
         single_sources
             .into_iter()
-            .filter(|config| !config.is_empty())
-            .map(Self::new)
+            .filter(|(_, config)| !config.is_empty())
+            .map(|(kind, config)| Self::new(kind, config))
             .collect()
     }
 
-    fn new(config: SourceConfig) -> Self {
+    fn new(kind: SourceKind, config: SourceConfig) -> Self {
         Self {
+            kind,
             config,
             reading: Reading::default(),
             pause: 0,
@@ -158,7 +178,7 @@ impl SourceState {
 
     /// Makes the next run read the whole source.
     pub(super) fn reset(&mut self) {
-        *self = Self::new(self.config.clone());
+        *self = Self::new(self.kind, self.config.clone());
     }
 
     pub(super) fn count_poll(&mut self) {
@@ -167,6 +187,14 @@ impl SourceState {
 
     pub(super) fn is_due(&self) -> bool {
         self.due_in == Some(0)
+    }
+
+    pub(super) const fn will_retry(&self) -> bool {
+        self.due_in.is_some()
+    }
+
+    pub(super) const fn contents(&self) -> &Contents {
+        &self.reading.contents
     }
 
     /// The keys, files and secrets that a retry skips, because nothing in them failed transiently.
@@ -188,7 +216,8 @@ impl SourceState {
     /// Records a reading of everything that was not [settled](Self::settled_origins), and
     /// schedules the next one.
     pub(super) fn record(&mut self, mut reading: Reading) {
-        reading.offered.append(&mut self.reading.offered);
+        let offered = &mut reading.contents.offered;
+        offered.append(&mut self.reading.contents.offered);
         let mut keys = std::mem::take(&mut self.reading.keys);
         if reading.unreadable.is_none() {
             let read_again: HashSet<&String> = reading.keys.iter().map(|key| &key.origin).collect();
@@ -196,6 +225,10 @@ impl SourceState {
         }
         keys.extend(reading.keys);
         self.reading = Reading { keys, ..reading };
+
+        let failed = Vec::from_iter(self.reading.failures().map(|(_, failure)| failure.key));
+        self.reading.contents.is_complete = failed.iter().all(Option::is_some);
+        self.reading.contents.unusable = failed.into_iter().flatten().collect();
 
         self.pause = (self.pause * 2).clamp(1, PAUSE_MAX);
         self.due_in = self
@@ -208,7 +241,7 @@ impl SourceState {
 
 /// The keys that the sources had when they were last read.
 pub(super) fn offered_keys(sources: &[SourceState]) -> BTreeSet<PublicKey> {
-    let keys = sources.iter().flat_map(|source| &source.reading.offered);
+    let keys = sources.iter().flat_map(|source| &source.contents().offered);
     keys.copied().collect()
 }
 
@@ -260,6 +293,7 @@ mod tests {
         Entry {
             origin: origin.to_owned(),
             failure: Some(Failure {
+                key: None,
                 why: "denied".to_owned(),
                 is_transient,
             }),
@@ -276,7 +310,7 @@ mod tests {
 
     #[test]
     fn only_what_failed_is_read_again_and_the_status_still_counts_everything() {
-        let mut source = SourceState::new(SourceConfig::default());
+        let mut source = SourceState::new(SourceKind::VaultKv, SourceConfig::default());
         source.record(reading(vec![
             loaded("v1, line 1"),
             failed("v10", true),

@@ -1,6 +1,7 @@
 //! Counts and logs what a run over the sources did.
 
 use super::state::{Entry, Failure, Reading};
+use consigner_rules::PublicKey;
 
 /// Keys that one run logs by name; the rest are only counted.
 pub(super) const NAMED_MAX: usize = 20;
@@ -26,19 +27,31 @@ impl Summary {
         });
     }
 
-    pub(super) fn record_key_failure(&mut self, origin: &str, reason: &str, is_transient: bool) {
+    pub(super) fn record_key_failure(
+        &mut self,
+        origin: &str,
+        key: Option<PublicKey>,
+        reason: &str,
+        is_transient: bool,
+    ) {
         self.keys_failed += 1;
         self.reading
             .keys
-            .push(self.log_failure(origin, reason, is_transient));
+            .push(self.log_failure(origin, key, reason, is_transient));
     }
 
     pub(super) fn record_source_failure(&mut self, source: &str, reason: &str, is_transient: bool) {
         self.sources_failed += 1;
-        self.reading.unreadable = Some(self.log_failure(source, reason, is_transient));
+        self.reading.unreadable = Some(self.log_failure(source, None, reason, is_transient));
     }
 
-    fn log_failure(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
+    fn log_failure(
+        &self,
+        origin: &str,
+        key: Option<PublicKey>,
+        why: &str,
+        is_transient: bool,
+    ) -> Entry {
         if self.sources_failed + self.keys_failed <= NAMED_MAX {
             tracing::error!(origin, why, "cannot import a key source or one of its keys");
         }
@@ -46,6 +59,7 @@ impl Summary {
         Entry {
             origin: origin.to_owned(),
             failure: Some(Failure {
+                key,
                 why: why.to_owned(),
                 is_transient,
             }),

@@ -324,6 +324,7 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             | Command::RaiseFloor(_)
             | Command::CorrectFloors(_)
             | Command::VotersReturned { .. }
+            | Command::NoteKeySource { .. }
             | Command::ImportKeyWithFloor { .. } => false,
         };
         assert!(
