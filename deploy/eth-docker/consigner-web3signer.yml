@@ -38,6 +38,8 @@ services:
       - --key-store-path=/var/lib/web3signer/keys
       - eth2
       - --network=${NETWORK}
+      # `ethd keys` needs this.
+      - --key-manager-api-enabled=true
       - --slashing-protection-db-url=jdbc:postgresql://${PG_ALIAS:-${NETWORK}-postgres}/web3signer
       - --slashing-protection-db-username=postgres
       - --slashing-protection-db-password=postgres

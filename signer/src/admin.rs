@@ -4,7 +4,7 @@ use crate::signer::Signer;
 use crate::waits::COMMIT_DEADLINE;
 use consigner_raft::{
     AcceptRestartError, Change, InitialiseError, Logged, Member, MembershipChange, MembershipClaim,
-    MembershipError, NewJoinToken, ProposeError,
+    MembershipError, MembershipRefusal, NewJoinToken, ProposeError,
 };
 use consigner_rules::command::{ClusterIdentity, proposal};
 use consigner_rules::{Policy, TokenRecord};
@@ -52,6 +52,9 @@ impl Signer {
         &self,
         change: Change,
     ) -> Result<MembershipChange, MembershipError> {
+        if matches!(change, Change::Add(_) | Change::Replace { .. }) {
+            self.check_may_grow()?;
+        }
         self.cluster.change(change).await
     }
 
@@ -61,7 +64,16 @@ impl Signer {
         node: u64,
         lifetime: Duration,
     ) -> Result<NewJoinToken, MembershipError> {
+        self.check_may_grow()?;
         self.cluster.join_token_create(node, lifetime).await
+    }
+
+    /// A stand-in that has grown already must be able to replace its nodes.
+    fn check_may_grow(&self) -> Result<(), MembershipRefusal> {
+        if self.is_stand_in && self.cluster.other_members().is_empty() {
+            return Err(MembershipRefusal::StandIn);
+        }
+        Ok(())
     }
 
     /// See [`consigner_raft::Committer::join_token_revoke`].

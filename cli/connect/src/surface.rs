@@ -58,7 +58,8 @@ pub(crate) enum RouteError {
     NoSuchPath,
     /// A key manager path on a listener that only signs.
     #[error(
-        "the key manager API is not served here: consigner connect serves it on --keymanager-listen"
+        "the key manager API is not served here: consigner connect serves it on --keymanager-listen, \
+         and a stand-in for Web3Signer with --key-manager-api-enabled=true"
     )]
     NoKeyManager,
     /// Another path on a listener that only manages keys.

@@ -13,6 +13,8 @@ use clap::Args;
 use consigner_apply::goal::NO_MEMBER;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
+use consigner_node::serve::sources::register::REGISTER_FILE;
+use consigner_raft::MembershipRefusal;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -113,6 +115,9 @@ pub(super) fn add_admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandRes
 pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     let dir = &args.dir;
     let (old_plan, _lock) = Plan::open(dir)?;
+    if is_lone_stand_in(&old_plan, dir) {
+        return Err(usage(MembershipRefusal::StandIn));
+    }
     let node = new_node(args, &old_plan)?;
 
     let mut plan = old_plan.clone();
@@ -136,6 +141,11 @@ pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
         unlisted_address,
     );
     Ok(Exit::Done)
+}
+
+/// The stand-in's own node is the first. A directory without it has become an ordinary one.
+fn is_lone_stand_in(plan: &Plan, dir: &Path) -> bool {
+    dir.join(REGISTER_FILE).exists() && plan.nodes.iter().all(|node| node.id == 1)
 }
 
 /// Takes back the `init node` of a node that has not begun to join, or the removal of one that has

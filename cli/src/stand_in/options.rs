@@ -11,6 +11,7 @@ use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{
     self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, StandIn, values,
 };
+use consigner_node::serve::sources::register::REGISTER_FILE;
 use consigner_postgres::database::PasswordSource;
 use std::net::SocketAddr;
 
@@ -75,9 +76,9 @@ impl Options {
         })
     }
 
-    /// The key manager is served unless the options turn it off.
+    /// As with Web3Signer, the options must ask for it. The volume's settings do not count.
     pub(super) fn has_key_manager(&self) -> bool {
-        !self.given.is_set("keymanager.enabled") || self.is_on("keymanager.enabled")
+        self.is_on("keymanager.enabled")
     }
 
     fn is_on(&self, switch: &str) -> bool {
@@ -137,7 +138,7 @@ impl Options {
             config::resolve(&settings).is_ok_and(|it| !it.config.keys.source.is_empty());
         let follows_sources = has_sources || !volume.has_grown()?;
         settings.stand_in = Some(StandIn {
-            source_keys: follows_sources.then(|| volume.cluster().join("source-keys.json")),
+            source_keys: follows_sources.then(|| volume.cluster().join(REGISTER_FILE)),
         });
         Ok(settings)
     }
@@ -158,7 +159,7 @@ impl Options {
         // Web3Signer's key manager would write there, so the folder need not be a source.
         let key_folder = "keys.source.key-config-path";
         if let Some(folder) = self.given.path(key_folder)
-            && self.is_on("keymanager.enabled")
+            && self.has_key_manager()
             && folder.try_exists().is_ok_and(|exists| !exists)
         {
             settings.unset_all(key_folder);

@@ -89,7 +89,7 @@ fn flags(options: &Options, volume: &Volume, config: &Config) -> CommandResult<V
     endpoints.retain(|url| Some(url) != config.api.advertise_url.as_ref());
     endpoints.insert(0, node_url(config));
     if !config.keys.source.is_empty() {
-        // Other nodes do not know which keys have left the sources.
+        // Until all nodes are upgraded, the others do not know which keys have left the sources.
         endpoints.truncate(1);
     }
 
@@ -136,7 +136,7 @@ pub(super) async fn serve(
         }
 
         let powers = match sidecar.key_manager_listen {
-            Some(_) => "sign, and import and delete keys (unless --key-manager-api-enabled=false)",
+            Some(_) => "sign, and import and delete keys",
             None => "sign",
         };
         // No log level may hide this.

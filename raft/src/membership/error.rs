@@ -196,4 +196,11 @@ pub enum MembershipRefusal {
     /// The state machine rejected the command.
     #[error("{0}")]
     Rejected(String),
+    /// The only node is a stand-in for Web3Signer.
+    #[error(
+        "a stand-in for Web3Signer cannot get more nodes: once its volume is removed, it would form \
+         a second cluster and sign beside them. Install a cluster with `consigner init` and \
+         `consigner apply`, and move the keys there (docs/getting-started/try.md#end-the-trial)"
+    )]
+    StandIn,
 }

@@ -22,12 +22,19 @@ until inside consigner health &>/dev/null; do kill -0 $container; sleep 0.2; don
 inside consigner keys import --from ../validator_keys --password-file ../password.txt
 "#;
 
+/// The stand-in refuses to grow, so its node does that as an ordinary one.
 const GROW: &str = r#"
+kill $container; wait $container
+mv volume/cluster/source-keys.json .
+consigner run --config volume/cluster/node1/consigner.yaml 2>>stand-in.log &
+container=$!
+inside consigner cluster status --wait 2m
 for host in 10.0.0.2 10.0.0.3; do
     ssh $host apt-get install -y $PWD/consigner_*.deb
     inside consigner init node --dir cluster $host >steps
     inside sh -ec "$(grep -E "^  (consigner cluster|scp .* cluster/node|ssh .* root@$host)" steps)"
 done
+mv source-keys.json volume/cluster
 "#;
 
 #[test]
