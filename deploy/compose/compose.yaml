@@ -1,5 +1,5 @@
 # Three nodes, HAProxy, the archive in Postgres, and Prometheus, on one machine. See docs/reference/packages.md.
-#   docker compose run --rm --user "$(id -u):$(id -g)" init --network hoodi
+#   docker compose run --rm --user "$(id -u):$(id -g)" init --network hoodi --fee-recipient ADDRESS
 #   docker compose up --wait
 # The first command builds the image below, unless you have built it already (deploy/package --image).
 name: consigner

@@ -494,6 +494,7 @@ class Manual(InNamespace):
             "--out validator_keys --password-file password.txt --mnemonic-out mnemonic"
         )
         self.env["PUBKEY"] = re.search(r"0x\w{96}", said)[0]
+        self.env["FEE_RECIPIENT"] = "0x" + "11" * 20
         self.shell(block("values"))
         self.set_values({name: VALUES[name] for name in ("spread", "resources")} | {"config": {"raft": {"lease": "3s"}}})
         if "cert-manager.io/v1" not in kubectl("api-versions"):

@@ -1,6 +1,7 @@
 //! `consigner init` itself: from flags to a new directory.
 
 use super::certificates::{Issuers, enroll, random_hex};
+use super::fee_recipients::FeeRecipient;
 use super::holder::Holder;
 use super::host::Host;
 use super::plan::{
@@ -15,12 +16,10 @@ use clap::Args;
 use consigner_apply::formation::{self, Formation};
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::one_line;
-use consigner_keys::generate;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::{self, Batch};
 use consigner_node::config::{NetworkConfig, values};
 use consigner_node::serve::network;
-use consigner_rules::policy::FEE_RECIPIENTS_MAX;
 use consigner_rules::primitives::Address;
 use consigner_rules::{Network, Root};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,14 +78,14 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     no_policy: bool,
     /// The only addresses to which validator clients may direct builders' payments,
-    /// comma-separated [default: any]
+    /// comma-separated, or `any`. A public network needs this flag
     #[arg(
         long = "fee-recipient",
         alias = "fee-recipients",
-        value_name = "ADDRESS"
+        value_name = "ADDRESS|any"
     )]
-    #[arg(value_delimiter = ',', conflicts_with = "no_policy", value_parser = parse_fee_recipient)]
-    fee_recipients: Vec<Address>,
+    #[arg(value_delimiter = ',', value_parser = FeeRecipient::parse)]
+    fee_recipients: Vec<FeeRecipient>,
     /// Do without the daily backups that `apply` starts on its own machine for whole keys
     #[arg(long)]
     no_backups: bool,
@@ -155,11 +154,6 @@ struct SealerArgs {
     vault_ca: Option<PathBuf>,
 }
 
-fn parse_fee_recipient(text: &str) -> Result<Address, String> {
-    generate::Address::verify_checksum(text).map_err(|error| error.to_string())?;
-    text.parse::<Address>().map_err(|error| error.to_string())
-}
-
 fn parse_one_line(text: &str) -> Result<String, &'static str> {
     values::text(text.trim()).ok_or("must be one line of text")
 }
@@ -171,9 +165,10 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     check_empty(dir)?;
 
     let mut batch = Batch::new(dir);
+    let (network_setting, network) = add_network(args, network, &mut batch)?;
     let mut plan = Plan {
         cluster_id: random_hex::<16>()?.to_string(),
-        network: add_network(args, network, &mut batch)?,
+        network: network_setting,
         genesis_validators_root: args.genesis_validators_root.map(|root| root.to_string()),
         genesis_time: args.genesis_time,
         nodes: plan_nodes(args)?,
@@ -184,7 +179,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         backup_admin: None,
         retired: BTreeSet::new(),
         has_policy: !args.no_policy,
-        fee_recipients: args.fee_recipients.iter().copied().collect(),
+        fee_recipients: pinned_fee_recipients(args, &network)?,
         balancer: args.balancer.clone(),
         proxy_from: args.proxy_from,
         allow: build_ip_allowlist(args)?,
@@ -206,12 +201,6 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     sidecar::set_hosts(&mut plan, &args.clients)?;
     threshold::check_size(&plan)?;
     parse_allowlist("--metrics-from", &plan.metrics_from)?;
-    if plan.fee_recipients.len() > FEE_RECIPIENTS_MAX {
-        return Err(usage(format!(
-            "--fee-recipient takes at most {FEE_RECIPIENTS_MAX} addresses, which is the limit of \
-             one role: put the others into further roles in admin/policy.yaml"
-        )));
-    }
 
     // A balancer on a node's machine moves to a free port, unless its port was given explicitly.
     while args.balancer.port.is_none() && plan.node_using_port(&plan.balancer).is_some() {
@@ -279,8 +268,12 @@ pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
 }
 
 /// Checks that the network loads as it would on a node, and returns the value for the `network`
-/// setting.
-fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> CommandResult<String> {
+/// setting with it.
+fn add_network(
+    args: &CreateArgs,
+    name_or_file: &str,
+    batch: &mut Batch,
+) -> CommandResult<(String, Network)> {
     let built_in =
         Some(name_or_file.to_ascii_lowercase()).filter(|name| Network::by_name(name).is_some());
     let config = NetworkConfig {
@@ -306,7 +299,27 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
             PUBLIC,
         );
     }
-    Ok(built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()))
+    Ok((built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()), network))
+}
+
+/// Whoever reaches a sidecar can have a registration signed, so on a public network the operator
+/// must say where builders' payments may go.
+fn pinned_fee_recipients(args: &CreateArgs, network: &Network) -> CommandResult<BTreeSet<Address>> {
+    if args.fee_recipients.is_empty() && !args.no_policy && network::is_public(network) {
+        return Err(usage(
+            "a public network needs --fee-recipient. Give `--fee-recipient ADDRESS,...` with the \
+             addresses that your validator clients use, or `--fee-recipient any` to let whoever \
+             reaches a sidecar direct builders' payments to any address",
+        ));
+    }
+
+    let pinned = FeeRecipient::pinned(&args.fee_recipients)?;
+    if args.no_policy && !pinned.is_empty() {
+        return Err(usage(
+            "only a policy can pin fee recipients: omit --no-policy or --fee-recipient",
+        ));
+    }
+    Ok(pinned)
 }
 
 fn plan_nodes(args: &CreateArgs) -> CommandResult<Vec<Node>> {

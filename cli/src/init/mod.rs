@@ -12,6 +12,7 @@ mod create;
 mod derive;
 mod exits;
 mod extend;
+mod fee_recipients;
 mod goal;
 mod holder;
 mod host;
@@ -55,11 +56,14 @@ pub struct InitArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8
+  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 \\
+    --fee-recipient ADDRESS
   consigner init --to cluster --network mainnet --host a.example,b.example,c.example --balancer signer.example \\
-    --client lighthouse-1,teku-1 --allow 10.1.0.0/16 --aws-kms alias/consigner --aws-region eu-central-1
-  consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4
-  consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120
+    --client lighthouse-1,teku-1 --allow 10.1.0.0/16 --aws-kms alias/consigner --aws-region eu-central-1 \\
+    --fee-recipient ADDRESS,ADDRESS
+  consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4 \\
+    --fee-recipient ADDRESS
+  consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120 --fee-recipient any
 
 It contacts no host and overwrites nothing. `consigner apply` then installs the cluster.";
 

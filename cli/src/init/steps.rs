@@ -67,7 +67,7 @@ impl Steps<'_> {
             });
             if plan.fee_recipients.is_empty() {
                 output::line(
-                    "They may direct builders' payments to any address. To prevent that, give --fee-recipient.",
+                    "They may direct builders' payments to any address (--fee-recipient).",
                 );
             }
         }

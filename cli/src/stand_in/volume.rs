@@ -170,6 +170,8 @@ impl Volume {
             "--no-backups".to_owned(),
             format!("--host=127.0.0.1:{port}"),
             format!("--network={}", network.name_or_file),
+            // Web3Signer's options name no fee recipient, and its callers may register any.
+            "--fee-recipient=any".to_owned(),
         ];
         init.extend(root.map(|root| format!("--genesis-validators-root={root}")));
         init.extend(time.map(|time| format!("--genesis-time={time}")));

@@ -63,7 +63,8 @@ impl Operator {
         ))
     }
 
-    /// Writes the cluster's directory, for nodes on these hosts.
+    /// Writes the cluster's directory, for nodes on these hosts. A public network needs
+    /// `--fee-recipient` among the flags.
     #[must_use]
     pub fn init(&self, hosts: &[String], flags: &str) -> Command {
         let hosts = hosts.join(",");

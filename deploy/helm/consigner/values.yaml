@@ -1,4 +1,5 @@
-# The reference of values; docs/getting-started/kubernetes.md is the manual. Required: clusterId, network and a sealer.
+# The reference of values; docs/getting-started/kubernetes.md is the manual. Required: clusterId, network, a sealer
+# and, on a public network, bootstrap.feeRecipients.
 
 # Names this cluster for its whole life: `openssl rand -hex 16`, in quotes.
 clusterId: ""
@@ -26,9 +27,11 @@ bootstrap:
   # as "2027-01-31T18:00:00Z", after which the Job is left out. Without it, a render that changes the Job is refused by
   # Kubernetes, because a second Job could form an empty cluster on lost volumes.
   until: ""
-  # Starts a new cluster with a policy that gives `clients` their duties, but no exits or deposits. With false, or with
-  # clients: ["*"], there is none, and they may sign everything. A cluster that holds keys is never changed.
+  # Starts a new cluster with a policy that gives `clients` their duties, but no exits or deposits. With false there is
+  # none, and they may sign everything; clients: ["*"] needs that. A cluster that holds keys is never changed.
   policy: true
+  # The only addresses to which that policy lets `clients` direct builders' payments, each in quotes, or [any].
+  feeRecipients: []
 
 # A CronJob that writes encrypted backups to a volume. Copy them to another site.
 backup:

@@ -76,8 +76,9 @@ def _helm(arguments, values):
 
 
 def helm(values, *arguments):
-    """Runs helm. A top-level key of `values` replaces that of REQUIRED."""
-    return _helm(arguments, json.dumps(REQUIRED | values))
+    """Runs helm. A top-level key of `values` replaces that of REQUIRED. By default, any fee recipient is allowed."""
+    bootstrap = {"feeRecipients": ["any"]} | values.get("bootstrap", {})
+    return _helm(arguments, json.dumps(REQUIRED | values | {"bootstrap": bootstrap}))
 
 
 def template(values, *options, chart=CHART):

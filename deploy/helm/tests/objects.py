@@ -139,14 +139,29 @@ class Bootstrap(unittest.TestCase):
         self.assertNotIn("helm.sh/hook", job["metadata"]["annotations"])
         self.assertNotIn("ttlSecondsAfterFinished", job["spec"])
 
-    def test_the_job_applies_a_policy_unless_that_is_unwanted_or_impossible(self):
+    def test_the_job_applies_a_policy_unless_that_is_unwanted(self):
         def has_policy(values):
             [container] = Rendered(values).spec("Job")["template"]["spec"]["containers"]
             return any(word.startswith("--policy") for word in container["args"])
 
         self.assertTrue(has_policy({}))
         self.assertFalse(has_policy({"bootstrap": {"policy": False}}))
-        self.assertFalse(has_policy({"clients": ["*"], "tls": OWN_SECRETS}))
+        self.assertFalse(has_policy({"bootstrap": {"policy": False}, "clients": ["*"], "tls": OWN_SECRETS}))
+
+    def test_the_policy_pins_the_fee_recipients(self) -> None:
+        def validator(recipients: list[str]) -> dict[str, object]:
+            rendered = Rendered({"bootstrap": {"feeRecipients": recipients}})
+            return yaml.safe_load(rendered.all("ConfigMap")[NAME]["data"]["policy"])["roles"]["validator"]
+
+        addresses = ["0x" + "11" * 20, "0x" + "ab" * 20]
+        self.assertEqual(validator(addresses)["fee-recipients"], addresses)
+        self.assertNotIn("fee-recipients", validator(["any"]))
+
+    def test_only_a_new_cluster_on_a_public_network_needs_fee_recipients(self) -> None:
+        unset = {"bootstrap": {"feeRecipients": []}}
+        private = {"network": "", "networkFile": "CONFIG_NAME: x", "config": {"genesis-validators-root": "0x" + "12" * 32}}
+        self.assertEqual(len(Rendered(unset | private).all("Job")), 1)
+        self.assertEqual(Rendered(unset | {"clients": ["*"], "tls": OWN_SECRETS}, "--is-upgrade").all("Job"), {})
 
     def test_an_upgrade_forms_nothing(self):
         self.assertEqual(Rendered(self.NEXT, "--is-upgrade").all("Job"), {})

@@ -7,6 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from chart import BACKUP, KMS, NAME, OWN_SECRETS, REQUIRED, VAULT, template
 
 HOUSE = {"kind": "ClusterIssuer", "name": "house"}
+NO_RECIPIENTS = {"bootstrap": {"feeRecipients": []}}
+HOODI_ROOT = "0x212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f"
+HOODI_BY_FILE = {"network": "", "networkFile": "CONFIG_NAME: x", "config": {"genesis-validators-root": HOODI_ROOT}}
 
 # Values, and what the message must say.
 MISTAKES = [
@@ -45,6 +48,12 @@ MISTAKES = [
     ({"fullnameOverride": "x" * 49}, "fullnameOverride"),
     ({"bootstrap": {"until": "tomorrow"}}, "until"),
     ({"bootstrap": {"until": "2027-02-30T00:00:00Z"}}, "bootstrap.until"),
+    (NO_RECIPIENTS, "bootstrap.feeRecipients is not set"),
+    (NO_RECIPIENTS | HOODI_BY_FILE, "bootstrap.feeRecipients is not set"),
+    ({"bootstrap": {"feeRecipients": ["0x11"]}}, "feeRecipients"),
+    ({"bootstrap": {"feeRecipients": ["any", "0x" + "11" * 20]}}, "one or the other"),
+    ({"bootstrap": {"feeRecipients": ["0x" + "11" * 20], "policy": False}}, "feeRecipients needs a policy"),
+    ({"clients": ["*"], "tls": OWN_SECRETS}, "set bootstrap.policy to false"),
     ({"backup": {"enabled": True}}, "backup.passphraseSecret is not set"),
     ({"backup": {"enabled": True}}, "backup.claim is not set"),
     ({"backup": BACKUP, "tls": OWN_SECRETS}, "tls.secrets.backup is not set"),

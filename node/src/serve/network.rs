@@ -94,13 +94,20 @@ fn public_networks() -> impl Iterator<Item = Network> {
         .filter_map(|name| Network::by_name(name))
 }
 
+/// Whether `network` has the genesis validators root of a public network, whether it was given by
+/// name or as a file.
+#[must_use]
+pub fn is_public(network: &Network) -> bool {
+    let root = network.genesis_validators_root();
+    root.is_some() && public_networks().any(|public| public.genesis_validators_root() == root)
+}
+
 /// The built-in genesis time, if `network` is a public network, whether given by name or as a file.
 ///
 /// If the root belongs to one public network and the fork schedule to another, the schedule's
 /// network is used. Such a root is assumed to be a leftover setting, not a private chain.
 fn public_genesis_time(network: &Network) -> Option<u64> {
-    let root = network.genesis_validators_root()?;
-    if !public_networks().any(|public| public.genesis_validators_root() == Some(root)) {
+    if !is_public(network) {
         return None;
     }
 
@@ -123,9 +130,7 @@ fn borrows_public_schedule(config: &NetworkConfig, network: &Network) -> bool {
 fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
     // A public network without a built-in genesis time must not use another's: its floors would be
     // years off.
-    let is_public = public_networks()
-        .any(|public| public.genesis_validators_root() == network.genesis_validators_root());
-    let has_other_networks_time = is_public
+    let has_other_networks_time = is_public(network)
         && public_genesis_time(network).is_none()
         && public_networks().any(|public| {
             public.genesis_time().is_some() && public.genesis_time() == config.genesis_time

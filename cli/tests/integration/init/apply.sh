@@ -7,7 +7,7 @@ files() { find cluster machines/10.*/etc -type f -exec sha256sum {} + | sort; }
 has_certificate() { cmp "cluster/node$1/tls/node$1-api.pem" "machines/10.0.0.$1/etc/consigner/tls/node$1-api.pem"; }
 set_settings() { echo "$1" >cluster/shared.yaml && consigner init update --dir cluster; }
 
-consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8
+consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 --fee-recipient any
 cp -a cluster early
 ends 1 "add --package" apply
 ends 2 "--package script" apply --package script
@@ -98,4 +98,4 @@ if grep -F -e 'PRIVATE KEY' -e "$(cat cluster/sealing.key)" ssh-commands; then e
 
 for n in 1 2 3; do ssh 10.0.0.$n 'systemctl disable --now consigner && rm -r /etc/consigner /var/lib/consigner/*'; done
 ends 1 "init restore" apply --form
-ends 1 "--form" consigner apply --dir early --yes --skip 10.0.0.8
+ends 1 "--form" consigner apply --dir early --yes --skip 10.0.0.8,localhost

@@ -119,6 +119,7 @@ impl Machines {
             machines
                 .current_dir(self.site.path(""))
                 .envs(VARIABLES)
+                .env("FEE_RECIPIENT", format!("0x{}", "11".repeat(20)))
                 .env("PUBKEY", &self.public_key),
         )
     }

@@ -75,8 +75,9 @@ impl Site {
         format!("127.0.0.1:{}", self.base_port + 10 * (place - 1))
     }
 
+    /// `consigner LINE`. A new cluster allows any fee recipient, unless the line names some.
     pub fn command(&self, line: &str) -> Command {
-        self.isolated(self.operator.command(line))
+        self.isolated(self.operator.command(&with_fee_recipient(line)))
     }
 
     /// Like [`Self::command`], with another program than the one under test.
@@ -139,9 +140,10 @@ impl Site {
     /// Writes the directory of three nodes on mainnet, with these further flags.
     pub fn init_three(&self, flags: &str) {
         let hosts = [1, 2, 3].map(|place| self.host(place));
-        self.succeeds(
-            self.operator
-                .init(&hosts, &format!("--network mainnet {flags}")),
+        let hosts = hosts.join(",");
+        self.ends(
+            0,
+            &format!("init --to cluster --host {hosts} --network mainnet {flags}"),
         );
     }
 
@@ -277,6 +279,15 @@ impl Drop for Site {
                 eprintln!("--- {}\n{log}", file.file_name().display());
             }
         }
+    }
+}
+
+fn with_fee_recipient(line: &str) -> String {
+    match line.strip_prefix("init --") {
+        Some(flags) if flags.contains("network") && !flags.contains("fee-recipient") => {
+            format!("init --fee-recipient any --{flags}")
+        }
+        _ => line.to_owned(),
     }
 }
 

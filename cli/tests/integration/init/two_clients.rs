@@ -1,11 +1,12 @@
 //! What a cluster of `init` lets its validator clients do: go first, and register fee recipients.
 
-use super::site::{Site, assert_says, objections};
+use super::site::{Site, assert_says, ended, objections};
 use crate::common::{START, mainnet, patiently};
 use consigner_base::time::now_ms;
 use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_keys::development::interop_secret;
 use consigner_net::HttpsClient;
+use consigner_rules::Network;
 use http::{Method, StatusCode};
 use serde_json::json;
 use std::time::Duration;
@@ -122,6 +123,58 @@ async fn init_pins_the_fee_recipients() {
 }
 
 #[test]
+fn on_a_public_network_init_needs_fee_recipients_or_the_word_any() {
+    let root = mainnet().network().genesis_validators_root().unwrap();
+    let by_file = |root: &str| {
+        format!("--network chain.yaml --genesis-time 1606824023 --genesis-validators-root {root}")
+    };
+    let init = |code, flags: &str| {
+        let site = Site::new();
+        site.write(
+            "chain.yaml",
+            "PRESET_BASE: mainnet\nGENESIS_FORK_VERSION: 0x00000000\nSLOT_DURATION_MS: 12000\n",
+        );
+        // `Site::ends` would add the flag.
+        let said = ended(code, &mut site.operator.init(&["a".to_owned()], flags));
+        assert_eq!(site.path("cluster").exists(), code == 0, "{flags}");
+        said
+    };
+
+    for network in [
+        "--network Hoodi",
+        "--network gnosis",
+        &by_file(&root.to_string()),
+    ] {
+        let ways_out = ["--fee-recipient ADDRESS", "--fee-recipient any"];
+        assert_says(&init(2, network), &ways_out);
+        init(0, &format!("{network} --fee-recipient any"));
+        init(0, &format!("{network} --no-policy"));
+    }
+    init(0, &by_file(&format!("0x{}", "12".repeat(32))));
+
+    let address = format!("0x{}", "1".repeat(40));
+    for (flags, message) in [
+        (format!(" any,{address}"), "one or the other"),
+        (format!(" {address} --no-policy"), "omit --no-policy"),
+        ("=".to_owned(), "an address, or `any`"),
+    ] {
+        let said = init(2, &format!("--network hoodi --fee-recipient{flags}"));
+        assert_says(&said, &[message]);
+    }
+}
+
+#[test]
+fn the_chart_knows_the_root_of_every_public_network() {
+    let template = include_str!("../../../../deploy/helm/consigner/templates/_policy.tpl");
+    let networks = Network::NAMES
+        .iter()
+        .filter_map(|name| Network::by_name(name));
+    for root in networks.filter_map(|network| network.genesis_validators_root()) {
+        assert_says(template, &[&root.to_string()[2..]]);
+    }
+}
+
+#[test]
 fn init_refuses_mistyped_or_too_many_fee_recipients() {
     let site = Site::new();
     let init = |code, addresses: &str| {
@@ -129,9 +182,10 @@ fn init_refuses_mistyped_or_too_many_fee_recipients() {
         site.ends(code, &format!("{line} {addresses}"))
     };
     let address = "0x71C7656EC7ab88b098defB751B7401B5f6d8976F";
-    let others = Vec::from_iter((0..256).map(|number| format!("0x{number:040x}")));
+    let others = Vec::from_iter((1..=256).map(|number| format!("0x{number:040x}")));
 
     assert_says(&init(2, &address.replace("7401", "7407")), &["checksum"]);
+    assert_says(&init(2, &format!("0x{:040}", 0)), &["belongs to nobody"]);
     assert_says(
         &init(2, &format!("{address},{}", others.join(","))),
         &["at most 256"],

@@ -77,7 +77,7 @@ impl Directory {
         let fresh = self.text("fresh");
         let hosts = self.hosts.join(",");
         let init = ["init", "--to", &fresh, "--network=hoodi", "--host", &hosts];
-        succeeds(&[&init, flags].concat());
+        succeeds(&[&init, &["--fee-recipient=any"][..], flags].concat());
 
         let of_nodes = self.nodes().map(|node| format!("{node}/tls"));
         let of_callers = ["admin", "clients/validator"].map(str::to_owned);

@@ -80,6 +80,7 @@ template:
   {{- with $imports -}}
     {{- fail (print (first .) " is set at the first start: every install of these values would form another cluster with the same keys and no history. Add it once the cluster is formed and holds the histories; with `helm template` or Argo CD, set bootstrap.enabled to false then") -}}
   {{- end -}}
+  {{- include "consigner.checkFirstPolicy" . -}}
   {{- $spec = include "consigner.bootstrap" . | fromYaml | toJson -}}
   {{- /* A Job cannot change, so a corrected one needs another name. */ -}}
   {{- if or $until .Release.IsUpgrade -}}
