@@ -160,7 +160,7 @@ pub fn link(text: &str) -> Option<String> {
 }
 
 /// Parses the collector's URL. Unlike other services, a collector on another machine may use plain
-/// HTTP, because spans hold no secrets.
+/// HTTP, because spans hold no secrets. It then gets no `traces.headers-file`.
 pub(super) fn collector(text: &str) -> Result<String, String> {
     if text.contains('@') {
         // Do not quote the URL, because it may hold a password.

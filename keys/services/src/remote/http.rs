@@ -8,7 +8,6 @@ use reqwest::header::RETRY_AFTER;
 use reqwest::{Request, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::net::IpAddr;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -140,12 +139,4 @@ pub(crate) fn join(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url
         url.query_pairs_mut().extend_pairs(query);
     }
     url
-}
-
-pub(super) fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    host == "localhost"
-        || consigner_base::host::unbracketed(host)
-            .parse()
-            .is_ok_and(|address: IpAddr| address.is_loopback())
 }

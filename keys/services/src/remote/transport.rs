@@ -7,8 +7,8 @@ use hyper_util::client::proxy::matcher::Matcher;
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Request, Response};
-use std::net::SocketAddr;
+use reqwest::{Client, ClientBuilder, Request, Response, Url};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -123,6 +123,15 @@ impl Transport {
             Err(_shutting_down) => {}
         }
     }
+}
+
+/// Whether the URL names this machine.
+pub(super) fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    host == "localhost"
+        || consigner_base::host::unbracketed(host)
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 fn build_client(configure: &Configure) -> Result<Client, Error> {

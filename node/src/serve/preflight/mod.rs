@@ -9,6 +9,7 @@ mod certificates;
 mod logged;
 mod obsolete;
 mod places;
+mod plain_http;
 
 pub use certificates::{host_of, usage_flaws};
 pub use places::is_in_memory;
@@ -109,6 +110,9 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
 }
 
 /// [`load`] for callers that start nothing, inside a runtime or not. Returns the warnings.
+///
+/// It also refuses a key service that would be reached over plain HTTP. A node starts despite one
+/// and never calls it, because one key file must not keep all other keys from signing.
 pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigError> {
     let loading = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -121,9 +125,12 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
                     format!("cannot be checked: {error}"),
                 )])
             })?;
-        runtime
-            .block_on(load(settings, user))
-            .map(|prepared| prepared.warnings)
+        let prepared = runtime.block_on(load(settings, user))?;
+
+        let mut diagnostics = Diagnostics::new(settings);
+        diagnostics.warnings = prepared.warnings;
+        plain_http::check(&prepared.config, &mut diagnostics);
+        diagnostics.finish()
     };
 
     std::thread::scope(|scope| scope.spawn(loading).join())

@@ -1,6 +1,6 @@
 //! The client of an OTLP/HTTP collector, with the CAs and headers from its files.
 
-use crate::config::{Diagnostics, TracesConfig};
+use crate::config::{Diagnostics, TracesConfig, values};
 use crate::files::open_secret_for;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error, Result};
@@ -55,10 +55,11 @@ impl Collector {
                  usually uses port 4318",
             );
         }
-        if config.headers_file.is_some() && !config.is_tls() {
-            diagnostics.warn(
+        if config.headers_file.is_some() && values::link(&config.endpoint).is_none() {
+            diagnostics.refuse(
                 "traces.headers-file",
-                "the headers are sent unencrypted; use an https:// endpoint",
+                "http:// to another machine would carry these headers unencrypted; use an \
+                 https:// endpoint, or a collector on this machine",
             );
         }
 

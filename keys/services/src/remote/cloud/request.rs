@@ -2,7 +2,7 @@
 
 use crate::remote::files;
 use crate::remote::http::{self, ErrorResponse, RequestError};
-use crate::remote::transport::Transport;
+use crate::remote::transport::{Transport, is_loopback};
 use consigner_base::error::Error;
 use consigner_base::{bail, pem};
 use consigner_keys::remote::{Failure, SecretText};
@@ -56,7 +56,7 @@ fn parse_address(
     }
 
     let allows_http =
-        |url: &Url| http::is_loopback(url) || allows_plain_http(url.host_str().unwrap_or_default());
+        |url: &Url| is_loopback(url) || allows_plain_http(url.host_str().unwrap_or_default());
     match Url::parse(text) {
         Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && allows_http(&url)) => {
             Ok(url)

@@ -2,8 +2,8 @@
 
 use super::request;
 use crate::remote::guard::{Call, Guard, Workload};
-use crate::remote::http::{self, RequestError};
-use crate::remote::transport::Transport;
+use crate::remote::http::RequestError;
+use crate::remote::transport::{Transport, is_loopback};
 use consigner_base::bail;
 use consigner_base::error::Error;
 use consigner_base::time::now_secs;
@@ -149,7 +149,7 @@ impl Session {
     /// all other keys.
     pub(crate) fn check_vendor_host(&self, domains: &[&str]) -> Result<(), Error> {
         let host = self.address().host_str().unwrap_or_default();
-        if http::is_loopback(self.address())
+        if is_loopback(self.address())
             || domains
                 .iter()
                 .any(|domain| host.ends_with(&format!(".{domain}")))

@@ -9,7 +9,7 @@ use super::pinned::Pins;
 use super::tls::{self, Trust};
 use crate::remote::guard::Call;
 use crate::remote::http::{self, ErrorResponse, RequestError};
-use crate::remote::transport::Transport;
+use crate::remote::transport::{Transport, is_loopback};
 use consigner_base::bail;
 use consigner_base::error::Error;
 use consigner_keys::remote::{CallError, Failure, VaultAuth, VaultConfig};
@@ -186,8 +186,12 @@ pub(super) fn check_config(config: &VaultConfig, pins: Option<&Pins>) -> Result<
         bail!("Vault namespace: not printable ASCII");
     }
 
-    if url.scheme() == "http" && !http::is_loopback(&url) {
-        tracing::warn!(address = %url, "tokens and secrets are sent to this Vault server unencrypted: use https");
+    if url.scheme() == "http" && !is_loopback(&url) {
+        bail!(
+            "Vault address: http:// to another machine would carry tokens and keys unencrypted; \
+             use https:// (`tlsEnabled: true` in a key configuration file), or a Vault proxy on \
+             this machine"
+        );
     }
 
     http_client(config, pins, None).map(drop)
@@ -204,6 +208,12 @@ fn http_client(
 
     Transport::new(move |builder| {
         let builder = builder.redirect(redirect_policy(is_https));
+        // A proxy could read what is sent without TLS.
+        let builder = if is_https {
+            builder
+        } else {
+            builder.no_proxy()
+        };
         let trust = match &pins {
             Some(pins) => Trust::Pins(pins.clone()),
             // Without TLS no CA is needed, and a machine without any would refuse to build the
@@ -215,13 +225,19 @@ fn http_client(
     })
 }
 
-/// Follows a few redirects but, like Vault's own client, never from HTTPS to HTTP.
+/// Follows a few redirects but, like Vault's own client, never from HTTPS to HTTP. From plain
+/// HTTP on this machine, it follows none to plain HTTP on another.
 fn redirect_policy(is_https: bool) -> Policy {
     Policy::custom(move |attempt| {
         if attempt.previous().len() > REDIRECTS_MAX
             || (is_https && attempt.url().scheme() != "https")
         {
             attempt.stop()
+        } else if attempt.url().scheme() != "https" && !is_loopback(attempt.url()) {
+            attempt.error(
+                "Vault redirects to http:// on another machine, which would carry the token \
+                 unencrypted; give that server an api_addr with https://",
+            )
         } else {
             attempt.follow()
         }
