@@ -1,15 +1,17 @@
 //! `consigner config from-web3signer`: converts Web3Signer's configuration into a first node's, and
 //! creates the additional files that it needs.
 
+mod policy;
 mod source_flags;
 
 use crate::exit::{CommandResult, Exit, usage};
+use crate::init::FeeRecipient;
 use crate::output;
 use clap::Args;
 use consigner_base::durable::{self, PUBLIC};
-use consigner_base::error::{Context as _, Error};
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::HostAllowlist;
-use consigner_node::batch::{Batch, write_error_context};
+use consigner_node::batch::{self, Batch, write_error_context};
 use consigner_node::certs::{CertificateDir, Names};
 use consigner_node::config::keys::{self, KEYS, TABLE};
 use consigner_node::config::tree::Tree;
@@ -17,7 +19,9 @@ use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{self, Origin, Settings, values};
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
+use consigner_rules::primitives::Address;
 use source_flags::source_flags;
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -28,6 +32,7 @@ pub(crate) const RETIRE_WEB3SIGNER: &str = "retire Web3Signer: stop and disable 
 
 const CONFIG: &str = "consigner.yaml";
 const PROFILE: &str = "profile.yaml";
+const POLICY: &str = "policy.yaml";
 const MASTER_KEY: &str = "master.key";
 const CERTS: &str = "certs";
 const DATA: &str = "data";
@@ -45,9 +50,15 @@ pub(super) struct FromArgs {
     /// systemd unit, a script
     #[arg(long, value_name = "FILE", conflicts_with = "words")]
     from: Option<PathBuf>,
-    /// Write consigner.yaml there, with a master key, a CA and certificates; nothing is overwritten
+    /// Write consigner.yaml there, with a master key, a CA, certificates and a policy; nothing is
+    /// overwritten
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
+    /// The only addresses to which validator clients may direct builders' payments,
+    /// comma-separated [default: any, as in Web3Signer]
+    #[arg(long = "fee-recipient", value_name = "ADDRESS|any")]
+    #[arg(value_delimiter = ',', value_parser = FeeRecipient::parse)]
+    fee_recipients: Vec<FeeRecipient>,
     /// Web3Signer's command line; WEB3SIGNER_* variables are read too
     #[arg(
         value_name = "COMMAND LINE",
@@ -88,6 +99,7 @@ struct Node {
 }
 
 pub(super) fn main(args: &FromArgs) -> CommandResult {
+    let fee_recipients = FeeRecipient::pinned(&args.fee_recipients)?;
     let environment: Vec<_> = config::environment().collect();
     let converted = web3signer::convert(
         &args.words,
@@ -121,7 +133,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         return Err(usage(message));
     }
 
-    let notes = node.notes(dir);
+    let notes = node.notes(dir, &fee_recipients);
     let yaml = serde_saphyr::to_string(&settings_tree(&node.settings))
         .with_context(|| write_error_context(&file))?;
     let comments: String = notes
@@ -131,7 +143,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     let text = format!("# Written by `consigner config from-web3signer`.\n{comments}{yaml}");
 
     if let Some(dir) = dir {
-        node.create_files(dir, &text)?;
+        node.create_files(dir, &text, &fee_recipients)?;
     }
 
     output::line(text.trim_end());
@@ -245,6 +257,8 @@ impl Node {
         node.set_default("cluster.id", cluster_id);
         node.set_default("network", "mainnet");
         node.set_default("api.listen", &listen.to_string());
+        // No client is admitted before the policy is, although a key source may be faster.
+        node.set_default("api.clients", "@policy");
         node.set_default("api.admins", ADMIN);
         node.set_default("peer.listen", &peer.to_string());
         node.set_default_certificate("peer");
@@ -253,11 +267,9 @@ impl Node {
         node.set_default("keys.sealer.local.key-file", MASTER_KEY);
 
         if node.settings.is_set("api.tls.known-clients") {
-            node.set_default("api.clients", "*");
             // Otherwise a known client could become an administrator through its name.
             node.set_default("api.tls.admin-ca", &format!("{CERTS}/ca.pem"));
         } else {
-            node.set_default("api.clients", CLIENT);
             node.set_default("api.tls.client-ca", &format!("{CERTS}/ca.pem"));
         }
         if !node.has_keystore() {
@@ -309,7 +321,7 @@ impl Node {
     }
 
     /// Lists options without a counterpart, differences in behaviour, and the next steps.
-    fn notes(&self, target_dir: Option<&Path>) -> Vec<String> {
+    fn notes(&self, target_dir: Option<&Path>, fee_recipients: &BTreeSet<Address>) -> Vec<String> {
         let mut notes = [self.settings.remarks.as_slice(), &self.settings.warnings].concat();
         if self.settings.origin("network") == Origin::COMMAND_LINE {
             notes.push("no network is specified, so mainnet is used, as in Web3Signer".to_owned());
@@ -352,6 +364,23 @@ impl Node {
             let note = "api.listen and metrics.listen are not Web3Signer's addresses, so that both \
                  signers can run during the move: tell Prometheus and the firewall";
             notes.push(note.to_owned());
+        }
+
+        notes.push(format!(
+            "unlike with Web3Signer, validator clients may sign no exits or deposits ({POLICY}): \
+             to exit a validator, use `consigner keys exit`"
+        ));
+        if fee_recipients.is_empty() {
+            notes.push(format!(
+                "as with Web3Signer, validator clients may direct builders' payments to any \
+                 address, unless the role validator in {POLICY} has fee-recipients (--fee-recipient)"
+            ));
+        }
+        if self.settings.is_set("api.tls.known-clients") {
+            notes.push(format!(
+                "{POLICY} admits the known clients by their fingerprints: add a later certificate \
+                 to the cluster's policy as well as to api.tls.known-clients"
+            ));
         }
 
         notes.push(
@@ -439,7 +468,31 @@ impl Node {
 
     /// Creates the missing files, each atomically. The configuration comes last, so that it never
     /// exists without the files that it names.
-    fn create_files(&self, dir: &Path, text: &str) -> CommandResult<()> {
+    fn create_files(
+        &self,
+        dir: &Path,
+        text: &str,
+        fee_recipients: &BTreeSet<Address>,
+    ) -> CommandResult<()> {
+        let known_clients = self.settings.text("api.tls.known-clients");
+        let known_clients = known_clients.map(|file| dir.join(file));
+        let policy = policy::document(fee_recipients, known_clients.as_deref());
+
+        // Keeping the old file would leave the addresses unpinned without a word.
+        let kept = batch::read(&dir.join(POLICY)).ok();
+        if !fee_recipients.is_empty()
+            && kept
+                .zip(policy.as_ref().ok())
+                .is_some_and(|(kept, new)| *kept != **new)
+        {
+            return Err(usage(format!(
+                "{} already exists with other contents, and nothing is overwritten: delete it, or \
+                 omit --fee-recipient. A cluster that is formed takes changes only from `consigner \
+                 policy apply`",
+                dir.join(POLICY).display()
+            )));
+        }
+
         let master_key = dir.join(MASTER_KEY);
         if !master_key.exists()
             && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some())
@@ -462,11 +515,20 @@ impl Node {
 
         let endpoint = self.admin;
         let profile = format!(
-            "endpoint: https://{endpoint}\nca: {CERTS}/ca.pem\ncert: {CERTS}/{ADMIN}.pem\nkey: {CERTS}/{ADMIN}-key.pem\n"
+            "endpoint: https://{endpoint}\nca: {CERTS}/ca.pem\ncert: {CERTS}/{ADMIN}.pem\nkey: {CERTS}/{ADMIN}-key.pem\npolicy: {POLICY}\n"
         );
 
         let mut batch = Batch::new(dir);
         batch.ensure_master_key(MASTER_KEY)?;
+        match policy {
+            Ok(policy) => batch.ensure(POLICY, policy, PUBLIC),
+            // Web3Signer's files may be on another machine. Without this file, no cluster is formed.
+            Err(error) => output::stderr_line(&format!(
+                "fix this before forming the cluster: {POLICY} is not written, because it names \
+                 the known clients: {}. Repeat this command once that file can be read",
+                one_line(&error)
+            )),
+        }
         batch.ensure(PROFILE, profile, PUBLIC);
         batch.ensure(CONFIG, text, PUBLIC);
         Ok(batch.write()?)

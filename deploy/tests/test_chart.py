@@ -181,6 +181,8 @@ class Chart(InNamespace):
     def helm(self, action, values, chart=CHART):
         """Installs or upgrades the release, with the certificates that cert-manager would issue for these values."""
         values = REQUIRED | VALUES | values
+        if chart == CHART and action == "install":
+            values["bootstrap"] = {"feeRecipients": ["any"]} | values.get("bootstrap", {})
         issue_missing(Rendered(values), self.secrets)
         self.apply_secrets()
         values["tls"] = {"source": "secrets", "secrets": ISSUED | {"peers": ISSUED["peers"][: values.get("replicas", 3)]}}

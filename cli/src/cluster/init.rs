@@ -8,10 +8,10 @@ use clap::Args;
 use consigner_api::wire::{ClusterInitialised, ClusterStatus, InitMember, MemberStatus, path};
 use consigner_base::error::one_line;
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin, retry};
-use consigner_node::config::profile;
+use consigner_node::config::profile::{self, Profile};
 use http::StatusCode;
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Debug, Args)]
@@ -31,11 +31,15 @@ pub(super) struct InitArgs {
     /// `policy` of the profile]
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
+    /// Start without a policy: the clients may then sign everything, exits and deposits included
+    #[arg(long, conflicts_with = "policy")]
+    no_policy: bool,
 }
 
 const EXAMPLES: &str = "Examples:
   consigner cluster init --profile cluster/admin/profile.yaml --wait 2m
   consigner cluster init --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
+    --policy policy.yaml \\
     --member 1,node1,node1:9001,https://node1:9000 \\
     --member 2,node2,node2:9001,https://node2:9000 \\
     --member 3,node3,node3:9001,https://node3:9000
@@ -44,6 +48,10 @@ No cluster is formed if any endpoint or member already belongs to one.";
 
 const NO_MEMBERS: &str = "no members specified: use --member ID,NAME,PEER-HOST:PORT[,API-URL] once per node, or \
      --profile with the profile that `consigner init` wrote";
+
+const NO_POLICY: &str = "a new cluster needs a policy, so none was formed. Give --policy FILE \
+     (docs/reference/access.md#the-policy-document), or --no-policy to let every client sign \
+     everything, exits and deposits included";
 
 /// Whether the command formed a new cluster or found an existing one.
 enum Outcome {
@@ -63,11 +71,13 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         return Err(usage(NO_MEMBERS));
     }
 
-    let policy_file = args.policy.clone().or(args.access.initial_policy_file()?);
-    let policy = policy_file.map(FirstPolicy::read).transpose()?;
+    let policy = policy_file(args)?.map(FirstPolicy::read).transpose()?;
 
     let client = args.access.admin_client()?;
     let outcome = match args.wait {
+        _ if policy.is_none() && !may_lack_policy(args)? => {
+            find_without_forming(args.wait, &client, &members).await?
+        }
         Some(wait) => form_with_retry(wait, &client, &members).await?,
         None => {
             let all_must_answer = !args.access.initial_members()?.is_empty();
@@ -105,6 +115,50 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         ));
     }
     Ok(Exit::Done)
+}
+
+fn policy_file(args: &InitArgs) -> CommandResult<Option<PathBuf>> {
+    if args.no_policy {
+        return Ok(None);
+    }
+
+    let named = args.policy.clone().or(args.access.initial_policy_file()?);
+    Ok(named.or_else(|| policy_written_with(args.access.cert.as_deref()?)))
+}
+
+/// The policy of the profile that `init` or `config from-web3signer` has written for this
+/// certificate, so that naming the profile's files by flags forms the same cluster.
+fn policy_written_with(certificate: &Path) -> Option<PathBuf> {
+    let certificate = certificate.canonicalize().ok()?;
+    certificate.ancestors().skip(1).take(2).find_map(|dir| {
+        let file = dir.join("profile.yaml");
+        let profile = Profile::default().complete(Some(&file), false, &|_| None);
+        let Profile { cert, policy, .. } = profile.ok()?;
+        policy.filter(|_| cert.and_then(|it| it.canonicalize().ok()).as_ref() == Some(&certificate))
+    })
+}
+
+/// Whether the operator has ordered a cluster without a policy, now or when its files were written.
+fn may_lack_policy(args: &InitArgs) -> CommandResult<bool> {
+    if args.no_policy || args.access.dev_deployment()?.is_some() {
+        return Ok(true);
+    }
+
+    let (_, tls) = args.access.endpoints_and_tls(true)?;
+    Ok(crate::init::has_declined_policy(&tls.cert))
+}
+
+/// For a command that may form no cluster, since it has no policy. Deployments repeat the command
+/// at every start, so it must still find the cluster that it formed with an earlier version.
+async fn find_without_forming(
+    wait: Option<Duration>,
+    client: &ClusterClient,
+    members: &[InitMember],
+) -> CommandResult<Outcome> {
+    let found = retry(wait.unwrap_or_default(), CallError::is_transient, || {
+        find_existing_cluster(client, members)
+    });
+    found.await?.ok_or_else(|| usage(NO_POLICY))
 }
 
 fn holds_keys(status: &ClusterStatus) -> bool {

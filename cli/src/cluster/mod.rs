@@ -30,7 +30,7 @@ pub struct ClusterArgs {
 const EXAMPLES: &str = "Examples:
   consigner cluster status --dir cluster --watch
   consigner cluster init --profile cluster/admin/profile.yaml --wait 2m
-  consigner cluster init --profile operator --member 1,node1,node1:9001,https://node1:9000
+  consigner cluster init --profile operator --policy policy.yaml --member 1,node1,node1:9001,https://node1:9000
   consigner cluster join-token --dir cluster --id 4 --to cluster/node4/join-token
   consigner cluster add --dir cluster --id 4 --peer-addr 10.0.0.4:9001
   consigner cluster remove --dir cluster --id 4";

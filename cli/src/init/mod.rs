@@ -35,8 +35,10 @@ mod texts;
 mod threshold;
 mod update;
 
+pub(crate) use fee_recipients::FeeRecipient;
 pub(crate) use goal::Directory;
 pub(crate) use in_place::{ContainerHost, place_first_node};
+pub(crate) use texts::first_roles;
 
 use crate::exit::{CommandResult, run_async};
 use crate::output;
@@ -106,6 +108,14 @@ pub(crate) fn note_formed(certificate: &Path, cluster: &str) {
         // Compose mounts it read-only, and `apply` forms no nodes that it has not installed.
         let _read_only = formation::advance(dir, Formation::Formed);
     }
+}
+
+/// Whether an administrator's certificate lies in a directory that `init --no-policy` has written.
+pub(crate) fn has_declined_policy(certificate: &Path) -> bool {
+    let certificate = std::path::absolute(certificate).unwrap_or_default();
+    let mut dirs = certificate.ancestors().take(4);
+    dirs.find_map(|dir| Plan::read(dir).ok())
+        .is_some_and(|plan| !plan.has_policy)
 }
 
 /// Runs the command.

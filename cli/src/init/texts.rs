@@ -5,6 +5,8 @@ use super::holder::{API_CRL, PEER_CRL, api_name};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
 use crate::output::shell_word;
 use consigner_api::ClientPolicy;
+use consigner_rules::primitives::Address;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
@@ -305,10 +307,14 @@ pub(super) fn policy(plan: &Plan) -> String {
         )
     });
 
+    first_roles(&plan.fee_recipients) + &String::from_iter(entries)
+}
+
+/// The beginning of every initial policy, up to the entries of its clients.
+pub(crate) fn first_roles(fee_recipients: &BTreeSet<Address>) -> String {
     let mut roles = include_str!("policy.yaml").to_owned();
-    if !plan.fee_recipients.is_empty() {
-        let addresses: Vec<String> = plan
-            .fee_recipients
+    if !fee_recipients.is_empty() {
+        let addresses: Vec<String> = fee_recipients
             .iter()
             .map(|address| format!("\"{address}\""))
             .collect();
@@ -316,7 +322,7 @@ pub(super) fn policy(plan: &Plan) -> String {
         roles = roles.replace("REGISTRATION]", &pinned);
     }
 
-    roles + &String::from_iter(entries)
+    roles
 }
 
 pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {

@@ -142,7 +142,8 @@ class Bootstrap(unittest.TestCase):
     def test_the_job_applies_a_policy_unless_that_is_unwanted(self):
         def has_policy(values):
             [container] = Rendered(values).spec("Job")["template"]["spec"]["containers"]
-            return any(word.startswith("--policy") for word in container["args"])
+            [flag] = [word for word in container["args"] if word.startswith(("--policy", "--no-policy"))]
+            return flag != "--no-policy"
 
         self.assertTrue(has_policy({}))
         self.assertFalse(has_policy({"bootstrap": {"policy": False}}))

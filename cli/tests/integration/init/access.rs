@@ -91,6 +91,21 @@ async fn a_cluster_without_a_policy_keeps_its_rights() {
     );
 }
 
+#[test]
+#[ignore = "needs bash"]
+fn the_order_to_have_no_policy_is_given_once() {
+    let mut site = Site::new();
+    let host = site.host(1);
+    site.ends(
+        0,
+        &format!("init --to cluster --network mainnet --host {host} --no-policy"),
+    );
+    site.shell("sed -i 's|/var/lib/consigner|../../data|' cluster/node1/consigner.yaml");
+    site.start("node1");
+
+    site.ends(0, "cluster init --dir cluster --wait 2m");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs bash"]
 async fn no_client_is_admitted_until_an_interrupted_start_is_repeated() {
@@ -107,10 +122,12 @@ async fn no_client_is_admitted_until_an_interrupted_start_is_repeated() {
     site.start("node1");
     let client = site.client("clients/validator", &site.host(1));
 
-    site.ends(
-        0,
-        "cluster init --profile cluster/admin/without-policy.yaml --wait 2m",
-    );
+    let by_hand = "cluster init --profile cluster/admin/without-policy.yaml --wait 2m";
+    assert_says(&site.ends(2, by_hand), &["--policy FILE", "--no-policy"]);
+    let formed = site.ends(0, &format!("{by_hand} --no-policy"));
+    assert_says(&formed, &["is initialised"]);
+    assert_says(&site.ends(0, by_hand), &["was initialised before"]);
+
     let is_refusal = |error: CallError| error.to_string().contains("consigner policy apply");
     until("a refusal that names the cure", async || {
         public_keys(&client).await.is_err_and(is_refusal)

@@ -23,6 +23,7 @@ mod long_exits;
 mod machines;
 mod operator;
 mod other_versions;
+mod plain_http;
 mod rehearsal;
 mod revocation;
 mod runbooks;

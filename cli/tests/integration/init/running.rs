@@ -175,7 +175,7 @@ async fn a_running_node_serves_renewed_certificates() {
 
     // The former certificates are kept, so that they can be revoked.
     let replaced = site.files("cluster/ca/replaced");
-    assert_eq!(replaced.len(), 5);
+    assert_eq!(replaced.len(), 6);
     assert!(
         replaced
             .values()
@@ -234,7 +234,7 @@ async fn the_operators_own_ca_signs_the_requests() {
             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=house -days 100 \
                 -keyout ca.key -out ca.pem
             for ca in nodes clients admins; do cp ca.pem cluster/ca/$ca.pem; done
-            sign node1-api none; sign admin copy; sign balancer copy
+            sign node1-api none; sign admin copy; sign admin-daily-backup copy; sign balancer copy
             cp cluster/requests/admin.pem cluster/requests/client-validator.pem; cat ca.key >> cluster/requests/balancer.pem"
         ));
 
@@ -337,7 +337,11 @@ pub fn formed_alone(flags: &str, prepare: impl FnOnce(&Site)) -> Site {
 
     // The administrator's folder as the default profile.
     site.shell("cp -r cluster/admin consigner");
-    site.ends(0, "cluster init --wait 2m");
+    let order = flags.split(' ').find(|flag| *flag == "--no-policy");
+    site.ends(
+        0,
+        &format!("cluster init --wait 2m {}", order.unwrap_or_default()),
+    );
     site.ends(0, IMPORT);
     site
 }

@@ -102,7 +102,7 @@ impl Site {
         let members: Vec<String> = ids
             .map(|id| format!("--member={id},node{id},{}", self.address(id, 1)))
             .collect();
-        let arguments: Vec<&str> = ["cluster", "init"]
+        let arguments: Vec<&str> = ["cluster", "init", "--no-policy"]
             .into_iter()
             .chain(members.iter().map(String::as_str))
             .collect();

@@ -130,7 +130,10 @@ impl Site {
             let (peer, api) = self.addresses(node);
             format!(" --member {node},node{node},{peer},{api}")
         };
-        format!("init{}", (1..=nodes).map(member).collect::<String>())
+        format!(
+            "init --no-policy{}",
+            (1..=nodes).map(member).collect::<String>()
+        )
     }
 
     fn until_noted(&self, node: u16) {

@@ -1,6 +1,7 @@
 //! Web3Signer's command line starts a node, and so does its conversion by `config from-web3signer`.
 
 use super::common::{consigner, output};
+use consigner_rules::policy::{Operation, Policy};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::eventually;
@@ -129,6 +130,82 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         });
         assert!(![yaml, notes, read()].concat().contains(PASSWORD));
     }
+}
+
+#[test]
+fn a_converted_cluster_lets_its_clients_sign_duties_but_no_exits() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = dir.path().to_str().unwrap();
+    let address = format!("0x{}", "11".repeat(20));
+    let line = command_line(reserve_nodes(1), "*");
+    let (code, _, notes) = convert(&["--to", to, "--fee-recipient", &address], &line);
+    assert_eq!(code, 0, "{notes}");
+
+    let mut run = consigner();
+    run.args(step(&notes, "consigner run"))
+        .env("CONSIGNER_DISK_STOP_PERCENT", "99")
+        .stderr(std::fs::File::create(dir.path().join("log")).unwrap());
+    let _node = Process(run.spawn().unwrap());
+
+    // Flags in place of the printed `--profile` must not lose the policy.
+    let member = *step(&notes, "consigner cluster init").last().unwrap();
+    let profile = std::fs::read_to_string(dir.path().join("profile.yaml")).unwrap();
+    let endpoint = profile.lines().next().unwrap().replace(": ", "=");
+    let init = format!(
+        "cluster init --wait=2m --member={member} --{endpoint} --ca={to}/certs/ca.pem \
+         --cert={to}/certs/admin.pem --key={to}/certs/admin-key.pem"
+    );
+    let (code, _, stderr) = output(&Vec::from_iter(init.split(' ')));
+    assert_eq!(code, 0, "{stderr}");
+
+    let (_, shown, _) = output(&["policy", "show", "--profile", &format!("{to}/profile.yaml")]);
+    assert_eq!(validators_of(&shown), ["client"]);
+    assert!(shown.contains(&address), "{shown}");
+
+    let other = format!("0x{}", "22".repeat(20));
+    let (code, _, stderr) = convert(&["--to", to, "--fee-recipient", &other], &line);
+    assert!(code == 2 && stderr.contains("policy.yaml"), "{stderr}");
+}
+
+/// The clients that may sign attestations. Checks that nobody may sign an exit.
+fn validators_of(document: &str) -> Vec<String> {
+    let policy = Policy::parse(document).unwrap();
+    let allowed = |name| {
+        let operation = Operation::parse(name).unwrap();
+        let clients = policy.clients.iter();
+        let allowed = clients.filter(|client| policy.grants(&client.roles, operation));
+        Vec::from_iter(allowed.map(|client| client.name.clone()))
+    };
+
+    assert!(allowed("VOLUNTARY_EXIT").is_empty(), "{document}");
+    allowed("ATTESTATION")
+}
+
+#[test]
+fn the_policy_names_the_known_clients_once_their_file_can_be_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let (known, policy) = (dir.path().join("known"), dir.path().join("policy.yaml"));
+    let to = ["--to", dir.path().to_str().unwrap()];
+    let mut line = command_line(9000, "localhost");
+    line.insert(0, format!("--tls-known-clients-file={}", known.display()));
+
+    let (code, _, notes) = convert(&to, &line);
+    assert!(
+        code == 0 && notes.contains("Repeat this command"),
+        "{notes}"
+    );
+    assert!(!policy.exists());
+
+    let (first, second) = ("AA".repeat(32), "bb".repeat(32));
+    let lines = format!("Teku One {first}\nadmin {second}\nadmin {second}\n");
+    std::fs::write(&known, lines).unwrap();
+    assert_eq!(convert(&to, &line).0, 0);
+    let document = std::fs::read_to_string(policy).unwrap();
+    assert_eq!(
+        validators_of(&document),
+        ["known-1-teku-one", "known-2-admin"]
+    );
+    assert!(document.contains(&second), "{document}");
 }
 
 #[test]

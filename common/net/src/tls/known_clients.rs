@@ -10,6 +10,7 @@
 //! fingerprint and the common name are checked; the certificate's dates, key usage and X.509
 //! version are not.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -42,6 +43,12 @@ struct Pinned {
 #[derive(Debug, thiserror::Error)]
 #[error("known client, but {0}")]
 struct Unusable(&'static str);
+
+/// The fingerprints in a known-clients file, each with its common name in lower case.
+pub fn known_fingerprints(path: &Path) -> Result<BTreeMap<[u8; 32], String>, TlsError> {
+    let pinned = KnownClients::load(path)?.pinned.into_iter();
+    Ok(pinned.map(|it| (it.fingerprint, it.common_name)).collect())
+}
 
 impl KnownClients {
     /// Reads the file. One without any client is valid and admits nobody. An error names the bad

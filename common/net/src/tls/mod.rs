@@ -40,6 +40,7 @@ pub use error::TlsError;
 pub use expiry::{Expiry, ExpiryKind};
 pub use incoming::ReloadableTls;
 pub use info::{CertificateInfo, last_issued};
+pub use known_clients::known_fingerprints;
 pub use outgoing::ReloadableClientTls;
 pub use own::OwnCertificate;
 pub use protocol::{CipherSuites, TlsVersion, TlsVersions};

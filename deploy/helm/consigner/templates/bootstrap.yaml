@@ -29,6 +29,8 @@ template:
           - --key=/etc/consigner/tls/tls.key
           {{- if $policy }}
           - --policy=/etc/consigner/config/policy
+          {{- else }}
+          - --no-policy
           {{- end }}
           {{- range until (int .Values.replicas) }}
           {{- with include "consigner.member" (list $ .) | fromYaml }}
