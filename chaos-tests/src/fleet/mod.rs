@@ -228,7 +228,11 @@ impl Fleet {
             port: host.port,
             host: host.name,
             launcher: host.launcher,
-            file: dir.join(CONFIG_FILE),
+            file: dir.join(if self.setup.is_development {
+                operator::DEV_CONFIG_FILE
+            } else {
+                CONFIG_FILE
+            }),
             dir,
             flags: self.setup.flags(),
         }

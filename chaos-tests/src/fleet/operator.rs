@@ -1,10 +1,19 @@
 //! The commands with which an operator writes a fleet's directory and forms its cluster.
 
 use super::node_config::Host;
-use super::{Fleet, FleetError, NodeConfig, Setup, network, system, write_interop_keys};
+use super::{
+    CONFIG_FILE, Fleet, FleetError, NodeConfig, Setup, network, system, write_interop_keys,
+};
 use crate::cli::{Cli, CommandOutput, ended};
 use crate::perimeter::credentials::{ADMIN, CLIENT};
 use consigner_testkit::init::{IMPORT, Operator};
+
+/// The configuration of a development node, beside the one that `init` writes.
+pub(super) const DEV_CONFIG_FILE: &str = "development.yaml";
+
+/// Only a file that begins like those of `consigner dev` makes a development node.
+const DEV_HEADER: &str =
+    "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
 /// Writes the cluster's directory, for nodes on these hosts.
 pub(super) async fn init(
@@ -68,7 +77,23 @@ impl Fleet {
     pub(super) async fn update(&self) -> Result<(), FleetError> {
         let update = self.steps().configure(&self.setup.shared_yaml());
         let update = update.map_err(system("the settings"))?;
-        succeeded(&["init", "update"], ended(update).await).map(drop)
+        succeeded(&["init", "update"], ended(update).await)?;
+
+        if self.setup.is_development {
+            self.write_dev_configs()
+                .map_err(system("a development node's file"))?;
+        }
+        Ok(())
+    }
+
+    /// Writes copies, because `init update` refuses a file of its own that was edited.
+    fn write_dev_configs(&self) -> std::io::Result<()> {
+        for id in self.founders() {
+            let NodeConfig { file, dir, .. } = self.node_config(id);
+            let text = std::fs::read_to_string(dir.join(CONFIG_FILE))?;
+            std::fs::write(file, format!("{DEV_HEADER}{text}"))?;
+        }
+        Ok(())
     }
 
     /// Forms the cluster of the running founders, checks their mode, and imports the keys.

@@ -29,7 +29,7 @@ pub struct Setup {
     pub(super) mode: Mode,
     /// Why the mode is not that of `init`.
     pub(super) reasons: Vec<&'static str>,
-    is_development: bool,
+    pub(super) is_development: bool,
     settings: String,
 }
 

@@ -4,9 +4,13 @@ use crate::common::harness::Harness;
 use consigner_chaos::fleet::{FleetError, Mode, Setup};
 
 #[tokio::test]
-async fn a_development_node_is_not_taken_for_one_from_init() {
+async fn a_node_without_the_gap_rule_is_not_taken_for_one_from_init() {
     let harness = Harness::idle(Setup::new(1, 0)).await;
-    harness.start_at(&harness.node_config(1).with("keys.import.interop-count", 1));
+    harness.start_at(
+        &harness
+            .node_config(1)
+            .with("cluster.clock-protection", false),
+    );
 
     let wrong = Mode {
         has_gap_rule: false,

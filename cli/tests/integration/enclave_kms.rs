@@ -18,6 +18,7 @@ use consigner_keys::remote::AwsConfig;
 use consigner_keys::{
     AwsKmsConfig, KeyLoader, Keyring, PlainDataKey, Sealer, Sealers, SignPriority, seal,
 };
+use consigner_node::config::DEV_HEADER;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signable, SignedObject};
@@ -406,7 +407,7 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
         let pcr0 = [format!("0x{}", hex::encode(IMAGE))];
         config["keys"]["keyholder"] =
             json!({ "address": address, "pcr0": pcr0, "root-ca": "../root.pem" });
-        std::fs::write(&file, config.to_string()).unwrap();
+        std::fs::write(&file, format!("{DEV_HEADER}{config}")).unwrap();
         let aws = std::env::vars()
             .filter(|(name, _)| name.starts_with("AWS_") || name == "SSL_CERT_FILE");
         (

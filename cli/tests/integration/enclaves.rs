@@ -12,6 +12,7 @@ use consigner_keyholder::{Settings, connection};
 use consigner_keys::MasterKey;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
+use consigner_node::config::DEV_HEADER;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
@@ -92,7 +93,7 @@ impl Lab {
             "keyholder".into(),
             serde_json::json!({"address": "k.sock", "pcr0": pcr0, "root-ca": "../root.pem"}),
         );
-        std::fs::write(&file, config.to_string()).unwrap();
+        std::fs::write(&file, format!("{DEV_HEADER}{config}")).unwrap();
 
         let log = std::fs::File::create(self.file(node, "log")).unwrap();
         Process(

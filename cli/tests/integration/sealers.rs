@@ -17,6 +17,7 @@ use consigner_client::ClusterClient;
 use consigner_dev::dev::signal_pid;
 use consigner_dev::faults;
 use consigner_dev::signing::{Chain, Signed, public_keys, sign};
+use consigner_node::config::DEV_HEADER;
 use consigner_rules::PublicKey;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::need;
@@ -423,7 +424,7 @@ impl Rotation {
         let mut config: serde_json::Value =
             serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
         config["keys"]["sealer"]["local"] = serde_saphyr::from_str(local).unwrap();
-        std::fs::write(&file, config.to_string()).unwrap();
+        std::fs::write(&file, format!("{DEV_HEADER}{config}")).unwrap();
 
         let before = deployment(dir).nodes[id - 1].clone();
         signal_pid(before.pid, Signal::TERM);

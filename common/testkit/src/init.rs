@@ -63,8 +63,7 @@ impl Operator {
         ))
     }
 
-    /// Writes the cluster's directory, for nodes on these hosts. A public network needs
-    /// `--fee-recipient` among the flags.
+    /// Writes the cluster's directory, for nodes on these hosts.
     #[must_use]
     pub fn init(&self, hosts: &[String], flags: &str) -> Command {
         let hosts = hosts.join(",");

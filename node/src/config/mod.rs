@@ -48,6 +48,11 @@ pub use values::LogFormat;
 use std::path::Path;
 use tree::Tree;
 
+/// The first line of the configurations that `consigner dev` writes, in every release. No other
+/// file configures a development node.
+pub const DEV_HEADER: &str =
+    "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
+
 /// A checked configuration, with remarks about its sources.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
@@ -73,11 +78,22 @@ pub fn gather(
     flags: &[FlagValue],
 ) -> Settings {
     let mut settings = Settings::default();
-    let parsed = web3signer::reject_web3signer_file(file, Tree::read(file));
-    settings.add_parsed_file(file, parsed);
+    settings.add_read_file(file, Tree::read(file));
     settings.take_environment(environment);
     settings.take_flags(flags);
     settings
+}
+
+impl Settings {
+    /// Adds the node's own configuration file, as [`Tree::read`] has read it.
+    fn add_read_file(&mut self, file: &Path, parsed: Result<Tree, Problem>) {
+        self.add_parsed_file(file, web3signer::reject_web3signer_file(file, parsed));
+
+        // A pipe cannot be read again, and `consigner dev` writes none.
+        self.is_written_by_dev = file.is_file()
+            && consigner_base::text::read(file, FILE_BYTES_MAX)
+                .is_ok_and(|text| text.starts_with(DEV_HEADER));
+    }
 }
 
 /// The settings of a document alone. Problems are reported against `file`.

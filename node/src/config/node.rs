@@ -148,8 +148,8 @@ pub struct KeysConfig {
 pub struct ImportConfig {
     /// The number of interop keys.
     pub interop_count: u64,
-    /// Whether `interop-count` is set explicitly, even to 0.
-    pub is_interop_set: bool,
+    /// Whether `consigner dev` has written the file, and `interop-count` is still set, even to 0.
+    pub is_from_dev: bool,
     /// Hexadecimal secrets, one per line.
     pub raw_keys_file: Option<PathBuf>,
     /// How to treat `raw_keys_file` if other users can read it.
@@ -242,14 +242,14 @@ impl Config {
         addresses
     }
 
-    /// Whether this is a development cluster with disposable keys: either it has interop keys, or
-    /// it sets `interop-count: 0` explicitly and listens on loopback only. Setting 0 alone is not
-    /// enough, because copies of an older example file do that too.
+    /// Whether this is a node of `consigner dev`, whose keys are disposable. No setting makes it
+    /// one. A copy of its file stops being one without `interop-count`, or if it has no interop keys
+    /// and other machines can reach it.
     #[must_use]
     pub const fn is_development(&self) -> bool {
         let is_local = self.api.listener.listen.ip().is_loopback()
             && self.peer.listener.listen.ip().is_loopback();
-        self.keys.import.interop_count > 0 || (self.keys.import.is_interop_set && is_local)
+        self.keys.import.is_from_dev && (self.keys.import.interop_count > 0 || is_local)
     }
 }
 
@@ -312,7 +312,8 @@ impl Resolver<'_> {
         let source = self.source();
         let import = ImportConfig {
             interop_count: self.get_or_default(&TABLE.keys.import.interop_count),
-            is_interop_set: self.is_set(&TABLE.keys.import.interop_count),
+            is_from_dev: self.settings.is_written_by_dev
+                && self.is_set(&TABLE.keys.import.interop_count),
             raw_keys_file: self.get(&TABLE.keys.import.raw_keys_file),
             loose: source.loose_files(),
         };

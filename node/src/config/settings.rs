@@ -40,6 +40,8 @@ pub struct Settings {
     /// Whether Web3Signer's options name a slashing database, which holds the histories of the
     /// sources' keys.
     pub has_slashing_database: bool,
+    /// Whether `consigner dev` has written the file.
+    pub is_written_by_dev: bool,
     /// Set only by the stand-in for Web3Signer.
     pub stand_in: Option<StandIn>,
     /// Where systemd has put the credentials of this service.

@@ -5,12 +5,9 @@ use super::layout::{CONFIG_FILE, JOIN_TOKEN_FILE, Layout, Plan, SEALING_KEY_FILE
 use consigner_base::durable::PUBLIC;
 use consigner_node::batch::Batch;
 use consigner_node::certs::{ADMIN_NAME, CLIENT_NAME};
+use consigner_node::config::DEV_HEADER;
 use consigner_node::config::tree::Tree;
 use std::path::Path;
-
-/// Header comment of the generated file.
-const HEADER: &str =
-    "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
 /// Creates the node's folder, and adds its `config.yaml` to the batch.
 pub fn add(
@@ -32,7 +29,7 @@ pub fn add(
     let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
 
     let file = format!("{}/{CONFIG_FILE}", node_name(id));
-    batch.replace(&file, format!("{HEADER}{text}"), PUBLIC);
+    batch.replace(&file, format!("{DEV_HEADER}{text}"), PUBLIC);
     Ok(())
 }
 
@@ -99,7 +96,7 @@ fn config_tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     }
     if plan.threshold {
         set("api.tls.admin-ca", cert("admin-ca"));
-        // The supervisor imports the keys. The setting only makes this a development node.
+        // The supervisor imports the keys. A development node needs the setting all the same.
         set("keys.import.interop-count", "0".into());
         tree.set("keys.threshold.admins", Tree::list([ADMIN_NAME]));
     } else {

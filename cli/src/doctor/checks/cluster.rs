@@ -225,7 +225,7 @@ pub fn check_clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> Ch
             is_enabled: false, ..
         } => CheckResult::warn(
             format!("turned off: {RISK}"),
-            "in production, remove cluster.clock-protection and keys.import.interop-count",
+            "in production, remove cluster.clock-protection, and use no node of `consigner dev`",
         ),
         TimeStatus {
             has_genesis_time: false,

@@ -4,6 +4,7 @@ use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
 use consigner_api::cluster_health::{ClusterHealth, failed_sealers};
 use consigner_api::wire::{DataKeyEntry, InSources, KeyEntry};
+use consigner_base::tpm;
 use consigner_node::config::Config;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
 
@@ -29,17 +30,22 @@ pub fn check_sealer(config: &Config) -> CheckResult {
         );
     }
 
-    let is_passphrase = sealer
-        .local
-        .as_ref()
-        .is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
+    let secret = sealer.local.as_ref().map(|local| &local.secret);
+    if let Some(LocalSecret::KeyFile(file) | LocalSecret::PassphraseFile(file)) = secret
+        && tpm::sealed_file(file).is_some()
+    {
+        return CheckResult::pass("the master key is sealed with this host's TPM");
+    }
+
+    let is_passphrase = matches!(secret, Some(LocalSecret::PassphraseFile(_)));
     CheckResult::warn(
         format!(
             "a {} file on the node is enough to decrypt all keys on a copied disk",
             if is_passphrase { "passphrase" } else { "key" }
         ),
-        "set up keys.sealer.aws-kms or keys.sealer.vault-transit in addition to the local \
-         sealer, set keys.sealer.use, then run `consigner keys rewrap`",
+        "give the host a TPM and run `consigner apply`. Or set up keys.sealer.aws-kms or \
+         keys.sealer.vault-transit in addition to the local sealer, set keys.sealer.use, then run \
+         `consigner keys rewrap`",
     )
 }
 
@@ -88,7 +94,7 @@ pub fn check_development_keys(config: &Config) -> CheckResult {
         ),
         (0, None) => CheckResult::pass("keys.import provides no keys"),
         (count, None) if is_local => CheckResult::warn(
-            format!("{count} interop keys, which everybody knows (a development node on loopback)"),
+            format!("{count} interop keys, which everybody knows (on loopback only)"),
             fix,
         ),
         (count, None) => {

@@ -2,6 +2,7 @@
 
 use super::cluster_of_one;
 use crate::common::{self, consigner, output};
+use consigner_node::config::DEV_HEADER;
 use consigner_node::config::tree::Tree;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::Deadline;
@@ -19,7 +20,8 @@ fn config_with(dir: &Path, raft: &str) -> PathBuf {
     tree.merge(Tree::parse(&format!("raft: {{{raft}}}")).unwrap());
 
     let file = dir.join("node1/changed.yaml");
-    std::fs::write(&file, serde_json::to_string_pretty(&tree).unwrap()).unwrap();
+    let text = serde_json::to_string_pretty(&tree).unwrap();
+    std::fs::write(&file, format!("{DEV_HEADER}{text}")).unwrap();
     file
 }
 

@@ -368,8 +368,7 @@ section! {
     }
 
     Import {
-        /// For development only: number of interop keys to import. It also allows keys to sign for
-        /// past epochs.
+        /// For development only: number of interop keys to import.
         interop_count: Defaulted<u64> = defaulted(count(), 0),
         /// For development only: file with hexadecimal secret keys to import, one per line.
         raw_keys_file: Setting<PathBuf> = optional(path()),

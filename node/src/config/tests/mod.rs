@@ -118,27 +118,35 @@ fn defaults_fill_what_is_not_set() {
 }
 
 #[test]
-fn whoever_names_interop_keys_has_a_development_cluster_but_for_copies_of_the_example() {
-    let is_development = |import: &str, listen: &str| {
+fn only_the_files_of_consigner_dev_configure_development_nodes() {
+    let is_development = |header: &str, import: &str, listen: &str| {
         let text = MINIMAL.replace(
             "key-file: sealing.key}}",
             &format!("key-file: sealing.key}}}}, import: {import}"),
         );
-        loaded(&text.replace("127.0.0.1:9001", listen), &[], &[])
-            .unwrap()
-            .is_development()
+        let text = header.to_owned() + &text.replace("127.0.0.1:9001", listen);
+        loaded(&text, &[], &[]).unwrap().is_development()
     };
     let (here, elsewhere) = ("127.0.0.1:9001", "10.0.0.1:9001");
+    // As every release has written it.
+    let dev =
+        "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
-    assert!(
-        !is_development("{}", here) && !is_development("{raw-keys-file: secrets}", here),
-        "nothing is named"
-    );
-    assert!(
-        is_development("{interop-count: 0}", here)
-            && !is_development("{interop-count: 0}", elsewhere)
-    );
-    assert!(is_development("{interop-count: 1}", elsewhere));
+    for (import, listen, is_so_from_dev) in [
+        ("{}", here, false),
+        ("{raw-keys-file: secrets}", here, false),
+        ("{interop-count: 0}", here, true),
+        ("{interop-count: 0}", elsewhere, false),
+        ("{interop-count: 1}", here, true),
+        ("{interop-count: 1}", elsewhere, true),
+    ] {
+        assert!(!is_development("", import, listen), "{import} {listen}");
+        let from_dev = is_development(dev, import, listen);
+        assert_eq!(from_dev, is_so_from_dev, "{import} {listen}");
+    }
+
+    let variable = [("CONSIGNER_KEYS_IMPORT_INTEROP_COUNT", "1")];
+    assert!(!loaded(MINIMAL, &variable, &[]).unwrap().is_development());
     assert!(
         !load(Path::new(EXAMPLE), [], &[])
             .unwrap()

@@ -72,7 +72,7 @@ pub fn gather(
             let problem = Problem::new(Origin::COMMAND_LINE, "", message);
             settings.problems.push(problem);
         }
-        settings.add_parsed_file(&file, reject_web3signer_file(&file, tree));
+        settings.add_read_file(&file, tree);
     }
 
     settings.take_environment(environment.iter().cloned());
