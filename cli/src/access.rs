@@ -90,6 +90,12 @@ impl AccessArgs {
         }
     }
 
+    /// The directory of `consigner init` to which the administrator's certificate belongs, however it was named.
+    pub fn init_directory(&self) -> Option<PathBuf> {
+        let (_, tls) = self.endpoints_and_tls(true).ok()?;
+        init::directory_of(&tls.cert)
+    }
+
     fn is_dev_directory(&self) -> bool {
         self.dir
             .as_deref()

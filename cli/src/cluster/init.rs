@@ -103,8 +103,8 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     if let Some(policy) = policy {
         policy.apply(&client, is_in_use).await?;
     }
-    if let Ok((_, tls)) = args.access.endpoints_and_tls(true) {
-        crate::init::note_formed(&tls.cert, &cluster.cluster_id);
+    if let Some(dir) = args.access.init_directory() {
+        crate::init::note_formed(&dir, &cluster.cluster_id);
     }
 
     if !args.access.print_if_json(&cluster) {
@@ -144,8 +144,8 @@ fn may_lack_policy(args: &InitArgs) -> CommandResult<bool> {
         return Ok(true);
     }
 
-    let (_, tls) = args.access.endpoints_and_tls(true)?;
-    Ok(crate::init::has_declined_policy(&tls.cert))
+    let dir = args.access.init_directory();
+    Ok(dir.is_some_and(|dir| crate::init::has_declined_policy(&dir)))
 }
 
 /// For a command that may form no cluster, since it has no policy. Deployments repeat the command

@@ -5,6 +5,7 @@ use super::lockout::admin_client;
 use super::plan::{Plan, SEALING_KEY, Sealer};
 use super::shared;
 use crate::exit::{CommandResult, failed, usage};
+use consigner_api::wire::DataKeys;
 use consigner_base::durable::SECRET;
 use consigner_base::error::one_line;
 use consigner_client::keys;
@@ -61,11 +62,9 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
 /// them.
 pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
-    let [current, _, ..] = plan.master_keys.as_slice() else {
+    if plan.master_keys.len() < 2 {
         return Ok(());
-    };
-
-    let current_master = LocalSealer::from_key_file(&dir.join(current))?.master();
+    }
 
     let result = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
     let data_keys = result.map_err(|error| {
@@ -74,16 +73,7 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
             one_line(&error)
         ))
     })?;
-
-    let nodes_use_current = data_keys
-        .sealers
-        .iter()
-        .any(|sealer| sealer.master == current_master);
-    if !nodes_use_current {
-        return Err(usage(format!(
-            "the nodes do not use {current} yet: restart them with their new folders first"
-        )));
-    }
+    check_nodes_have_new_key(plan, dir, &data_keys)?;
 
     // Shares are under no data key of the cluster. Only `keys rewrap` then makes one, and it does so
     // after all holders have moved their shares.
@@ -96,6 +86,25 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
 
     plan.master_keys.truncate(1);
     Ok(())
+}
+
+/// Fails while the directory has begun to change the master key, and the nodes lack the new one.
+pub(super) fn check_nodes_have_new_key(
+    plan: &Plan,
+    dir: &Path,
+    data_keys: &DataKeys,
+) -> CommandResult<()> {
+    let [current, _, ..] = plan.master_keys.as_slice() else {
+        return Ok(());
+    };
+
+    let master = LocalSealer::from_key_file(&dir.join(current))?.master();
+    if data_keys.sealers.iter().any(|it| it.master == master) {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "the nodes do not use {current} yet: run `consigner apply`, or restart them with their new folders"
+    )))
 }
 
 /// Adds the former key files that are still in the directory back to the settings, because older

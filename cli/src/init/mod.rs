@@ -43,8 +43,10 @@ pub(crate) use texts::first_roles;
 use crate::exit::{CommandResult, run_async};
 use crate::output;
 use clap::{Args, Subcommand};
+use consigner_api::wire::DataKeys;
 use consigner_apply::formation::{self, Formation};
 use plan::{PLAN_FILE, Plan};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// `consigner init`.
@@ -99,23 +101,34 @@ pub(crate) fn admin_profile(dir: &Path) -> CommandResult<PathBuf> {
     Ok(dir.join(texts::profile_file(&plan, plan.first_admin())))
 }
 
-/// Tells the directory in which an administrator's certificate lies that its cluster exists.
-pub(crate) fn note_formed(certificate: &Path, cluster: &str) {
-    let certificate = std::path::absolute(certificate).unwrap_or_default();
-    let is_its_directory =
-        |dir: &&Path| Plan::read(dir).is_ok_and(|it| it.cluster_id == cluster && !it.is_trial());
-    if let Some(dir) = certificate.ancestors().take(4).find(is_its_directory) {
+/// The names that `init update --retire` has removed from the directory.
+pub(crate) fn retired_names(dir: &Path) -> CommandResult<BTreeSet<String>> {
+    Ok(Plan::read(dir)?.retired)
+}
+
+/// Fails if a rewrap would leave the keys under a master key that the directory is replacing.
+pub(crate) fn check_master_key_has_arrived(dir: &Path, data_keys: &DataKeys) -> CommandResult<()> {
+    master_key::check_nodes_have_new_key(&Plan::read(dir)?, dir, data_keys)
+}
+
+/// The directory in which an administrator's certificate lies.
+pub(crate) fn directory_of(certificate: &Path) -> Option<PathBuf> {
+    let certificate = std::path::absolute(certificate).ok()?;
+    let mut dirs = certificate.ancestors().take(4);
+    dirs.find(|dir| Plan::read(dir).is_ok()).map(Path::to_owned)
+}
+
+/// Tells a directory that this cluster exists, if it is the directory's own.
+pub(crate) fn note_formed(dir: &Path, cluster: &str) {
+    if Plan::read(dir).is_ok_and(|it| it.cluster_id == cluster && !it.is_trial()) {
         // Compose mounts it read-only, and `apply` forms no nodes that it has not installed.
         let _read_only = formation::advance(dir, Formation::Formed);
     }
 }
 
-/// Whether an administrator's certificate lies in a directory that `init --no-policy` has written.
-pub(crate) fn has_declined_policy(certificate: &Path) -> bool {
-    let certificate = std::path::absolute(certificate).unwrap_or_default();
-    let mut dirs = certificate.ancestors().take(4);
-    dirs.find_map(|dir| Plan::read(dir).ok())
-        .is_some_and(|plan| !plan.has_policy)
+/// Whether `init --no-policy` has written the directory.
+pub(crate) fn has_declined_policy(dir: &Path) -> bool {
+    Plan::read(dir).is_ok_and(|plan| !plan.has_policy)
 }
 
 /// Runs the command.

@@ -3,7 +3,8 @@
 use super::edit::Edits;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, failed, usage};
-use crate::output;
+use crate::retired::Retired;
+use crate::{init, output};
 use clap::{ArgGroup, Args};
 use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use consigner_base::file::{read as read_file, read_stream};
@@ -51,6 +52,14 @@ Exit codes: 0 applied, 1 refused or outcome unknown, 2 usage or an invalid docum
 pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     let document = args.file.as_deref().map(read).transpose().map_err(usage)?;
     let client = args.access.admin_client()?;
+    if let Some(dir) = args.access.init_directory() {
+        check_admits_no_retired(
+            &dir,
+            document.as_ref().map(|(_, policy)| policy),
+            &args.edits,
+        )?;
+    }
+
     let (dry_run_request, known_warnings) = match document {
         Some((policy, _)) => (
             ApplyPolicy {
@@ -105,6 +114,27 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
         output::line(&format!("{note}the policy is at version {version}"));
     }
     Ok(Exit::Done)
+}
+
+/// The policy admits by name, and a retired certificate may be in a thief's hands.
+fn check_admits_no_retired(
+    dir: &Path,
+    document: Option<&Policy>,
+    edits: &Edits,
+) -> CommandResult<()> {
+    let names = init::retired_names(dir)?;
+    let granted = edits.granted_names().filter(|name| names.contains(*name));
+    let mut named = Vec::from_iter(granted.cloned());
+
+    let retired = Retired(names.into_iter().map(|name| (name, [].into())).collect());
+    named.extend(retired.withdraw_from(&mut document.cloned().unwrap_or_default()));
+    if named.is_empty() {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "this would admit the retired certificate of {}: leave it out, and add that caller under another name",
+        named.join(", ")
+    )))
 }
 
 /// Applies `edits` to the cluster's current policy. Returns a dry-run request for the result, and

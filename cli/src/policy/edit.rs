@@ -26,6 +26,10 @@ fn parse_grant(text: &str) -> Result<(String, String), &'static str> {
 }
 
 impl Edits {
+    pub fn granted_names(&self) -> impl Iterator<Item = &String> {
+        self.grant.iter().map(|(name, _)| name)
+    }
+
     /// Applies withdrawals before grants, so that using both for one client replaces its roles.
     pub fn apply_to(&self, policy: &mut Policy) -> Result<(), String> {
         for name in &self.withdraw {
