@@ -5,7 +5,10 @@ use crate::exit::{CommandResult, failed, usage};
 use crate::output;
 use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use consigner_base::error::one_line;
-use consigner_client::{CallError, ClusterClient, retry};
+use consigner_client::{CallError, ClusterClient, admin, retry};
+use consigner_rules::command::RULES_WITH_BACKUP_RIGHT;
+use consigner_rules::policy::{AdminVerb, Grant, Operation};
+use consigner_rules::{Policy, RULES_VERSION};
 use http::StatusCode;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,14 +19,14 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A valid document, read before the cluster is formed.
 pub struct FirstPolicy {
     file: PathBuf,
-    document: String,
+    policy: Policy,
 }
 
 impl FirstPolicy {
     /// Reads and parses the file.
     pub fn read(file: PathBuf) -> CommandResult<Self> {
-        let (document, _) = read(&file).map_err(usage)?;
-        Ok(Self { file, document })
+        let (_, policy) = read(&file).map_err(usage)?;
+        Ok(Self { file, policy })
     }
 
     /// Applies the policy, unless the cluster already has one. A cluster that holds keys
@@ -71,7 +74,7 @@ impl FirstPolicy {
         }
 
         let request = ApplyPolicy {
-            policy: self.document.clone(),
+            policy: self.document_for(client).await?,
             dry_run: false,
             replaces: Some(version),
         };
@@ -88,6 +91,34 @@ impl FirstPolicy {
                 current.policy.map(drop).ok_or(error)
             }
             Err(error) => Err(error),
+        }
+    }
+
+    async fn document_for(&self, client: &ClusterClient) -> Result<String, CallError> {
+        let status = admin::status(client).await?;
+        let rules = status.reports().map(|node| node.rules_max).min();
+        let mut policy = self.policy.clone();
+        fit_to_rules(&mut policy, rules.unwrap_or(RULES_VERSION));
+        Ok(policy.to_yaml())
+    }
+}
+
+/// A new cluster that is held below [`RULES_WITH_BACKUP_RIGHT`] would refuse the policy of `init`, and
+/// then admit no client. Its only right to take backups is `admin.cluster`.
+pub fn fit_to_rules(policy: &mut Policy, rules: u32) {
+    if rules >= RULES_WITH_BACKUP_RIGHT {
+        return;
+    }
+
+    let [backup, cluster] =
+        [AdminVerb::Backup, AdminVerb::Cluster].map(|verb| Grant::One(Operation::Admin(verb)));
+    for (name, role) in &mut policy.roles {
+        if role.operations.remove(&backup) {
+            role.operations.insert(cluster);
+            output::stderr_line(&format!(
+                "warning: the role {name} gets admin.cluster, because the cluster is held at rules \
+                 version {rules}. Narrow it after the upgrade (docs/reference/access.md#the-role-backup)"
+            ));
         }
     }
 }

@@ -8,7 +8,7 @@ mod show;
 mod token;
 
 pub(super) use apply::read;
-pub(super) use first::FirstPolicy;
+pub(super) use first::{FirstPolicy, fit_to_rules};
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

@@ -99,7 +99,9 @@ async fn serve(
 ) -> CommandResult<()> {
     let config = config::resolve(settings)?.config;
     let start = async {
-        volume.form_once(&sidecar::node_url(&config)).await?;
+        volume
+            .form_once(&sidecar::node_url(&config), config.rules_max)
+            .await?;
         sidecar::prepare(options, volume, &config).await
     };
 

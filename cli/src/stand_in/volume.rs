@@ -6,6 +6,7 @@
 
 use super::mode::{CLUSTER, DIR, HEALTH_FILE, Mode, SWITCH};
 use crate::exit::{CommandResult, failed, usage};
+use crate::policy;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::Context as _;
 use consigner_node::batch;
@@ -13,6 +14,7 @@ use consigner_node::config::NetworkConfig;
 use consigner_node::config::profile::Profile;
 use consigner_storage::identity::INITIALIZED;
 use std::fs::{DirBuilder, File};
+use std::num::NonZeroU32;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -193,10 +195,20 @@ impl Volume {
     }
 
     /// Forms the cluster of the running node, unless an earlier start has finished that.
-    pub(super) async fn form_once(&self, node_url: &str) -> CommandResult<()> {
+    pub(super) async fn form_once(
+        &self,
+        node_url: &str,
+        rules_max: Option<NonZeroU32>,
+    ) -> CommandResult<()> {
         let marker = self.cluster().join(NOT_FORMED);
         if !marker.exists() {
             return Ok(());
+        }
+
+        if let Some(rules) = rules_max {
+            let (_, mut policy) = policy::read(&marker).map_err(failed)?;
+            policy::fit_to_rules(&mut policy, rules.get());
+            durable::replace(&marker, policy.to_yaml().as_bytes(), PUBLIC)?;
         }
 
         let access = format!("--profile {CLUSTER}/admin/profile.yaml --endpoint {node_url}");

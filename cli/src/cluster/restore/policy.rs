@@ -1,7 +1,7 @@
 //! Settles the restored policy. It admits no retired caller, and somebody can administer the new
 //! cluster: tokens are not restored, and the policy may admit only tokens.
 
-use crate::policy::read;
+use crate::policy::{fit_to_rules, read};
 use crate::retired::Retired;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
@@ -57,6 +57,7 @@ pub(super) fn replace_and_check(
         (None, Some(policy)) => Policy::clone(policy),
         (None, None) => return Ok(None),
     };
+    fit_to_rules(&mut policy, state.rules_version());
     let retired = retired.withdraw_from(&mut policy);
     if file.is_some() || !retired.is_empty() {
         set_policy(state, policy.clone())?;
