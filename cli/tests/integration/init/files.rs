@@ -103,7 +103,7 @@ fn secrets_are_private_and_each_ca_signs_one_group() {
     for (name, (mode, content)) in &files {
         let is_key = String::from_utf8_lossy(content).contains("PRIVATE KEY");
         let is_secret = is_key
-            || [".key", ".p12", ".password"]
+            || [".key", ".p12", ".password", ".pass"]
                 .iter()
                 .any(|end| name.ends_with(end));
         assert_eq!(*mode == 0o600, is_secret, "{name}");
@@ -311,7 +311,7 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
         &site.ends(3, "init renew --dir cluster"),
         &[
             "could not install a certificate for client-validator:",
-            "4 of 5",
+            "5 of 6",
         ],
     );
 

@@ -323,9 +323,10 @@ fn a_master_key_is_not_overwritten_and_a_replaced_one_may_be_destroyed() {
 
 #[test]
 fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
-    for (flags, file) in [
-        ("", "admin/policy.yaml"),
-        ("--no-policy", "node2/consigner.yaml"),
+    // Only a cluster with a policy has the certificate of the daily backups.
+    for (flags, file, renewed) in [
+        ("", "admin/policy.yaml", "8 of 8"),
+        ("--no-policy", "node2/consigner.yaml", "7 of 7"),
     ] {
         let site = Site::new();
         site.ends(0, &format!("init --to cluster --network hoodi --host a --client leaked,good --admin first {flags}"));
@@ -355,7 +356,7 @@ fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
             &site.ends(2, "init client --dir cluster leaked"),
             &["is taken"],
         );
-        assert_says(&site.ends(0, "init renew --dir cluster"), &["7 of 7"]);
+        assert_says(&site.ends(0, "init renew --dir cluster"), &[renewed]);
     }
 }
 
@@ -411,7 +412,7 @@ fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
         assert!(text.contains("node2") && !text.contains("node3"), "{text}");
     }
 
-    assert_says(&site.ends(0, "init renew --dir cluster"), &["8 of 8"]);
+    assert_says(&site.ends(0, "init renew --dir cluster"), &["9 of 9"]);
     assert_says(
         &site.ends(0, "init node --dir cluster c"),
         &["Wrote cluster/node4"],

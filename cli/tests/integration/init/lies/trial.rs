@@ -14,6 +14,8 @@ use consigner_rules::slashing::Floor;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
+const MAY_ASK: [&str; 3] = ["keys import", "keys repair", "cluster resume"];
+
 const PATIENT: &str = "--wait 2min";
 
 /// A lie may keep a command waiting, and any command may fail under one.
@@ -193,6 +195,10 @@ impl Trial {
             let line = format!("{command} {access} --json");
             let earlier = said.text;
             said = match self.scene.setting {
+                // A lie can bring up a question, and the worst script answers yes to all.
+                Setting::Script if MAY_ASK.iter().any(|it| line.contains(it)) => {
+                    lab.run(&format!("{line} --yes"))
+                }
                 Setting::Script => lab.run(&line),
                 Setting::Terminal => lab.run_declining(&line),
                 Setting::Web3Signer => lab.run(&format!(
@@ -294,7 +300,7 @@ impl Trial {
 
         self.cast.remove(lab, Role::is_disputed).await;
         let before = Truth::ask(lab, &self.cast).await;
-        let said = lab.run(&format!("{REPAIR} --dir cluster"));
+        let said = lab.run(&format!("{REPAIR} --dir cluster --yes"));
         self.check_repair(lab, &said, &before, outcome).await;
     }
 
