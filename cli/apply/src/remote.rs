@@ -1,7 +1,7 @@
 //! Runs commands on a machine as root: through the system's `ssh`, and with `sudo` where needed.
 //!
 //! Secrets travel only on standard input and output, because every user can read a command line.
-//! [`AS_ROOT`] leads those two past `sudo`, which may record them.
+//! `scripts/as-root.sh` leads those two past `sudo`, which may record them.
 
 use crate::goal::{Goal, LOCALHOST, Service};
 use consigner_base::bail;

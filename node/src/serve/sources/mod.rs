@@ -2,7 +2,7 @@
 //! change.
 //!
 //! A source never deletes a key, and never brings back one that was deleted from the cluster. The
-//! cluster withholds the keys that have left, once the nodes [report] that. Sources have no slashing
+//! cluster withholds the keys that have left, once the nodes report that. Sources have no slashing
 //! history, so a floor takes its place.
 
 mod access;
