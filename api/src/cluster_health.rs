@@ -167,7 +167,10 @@ impl<'a> ClusterHealth<'a> {
     pub fn pending_rules_finding(&self) -> Option<Finding> {
         // A node without a cluster has no rules yet, and the first release reports none.
         let members = self.reports().filter(|node| !node.voters.is_empty());
-        let rules = members.map(|node| node.rules).max().filter(|it| *it > 0)?;
+        let rules = members
+            .map(|node| node.rules)
+            .max()
+            .filter(|version| *version > 0)?;
         let (versions, lacks): (Vec<u32>, Vec<&str>) = LACKING_BELOW_RULES
             .into_iter()
             .filter(|(version, _)| *version > rules)

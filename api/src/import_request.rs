@@ -94,10 +94,12 @@ impl KeyResult {
 /// Some tools read only the HTTP status, and erase their keystores after a 200.
 pub(crate) fn check_call_worked(results: &[KeyResult]) -> Result<(), ApiError> {
     let reason_of = |obstacle| {
-        let failed = results.iter().find(|it| it.obstacle == Some(obstacle))?;
+        let failed = results
+            .iter()
+            .find(|result| result.obstacle == Some(obstacle))?;
         failed.message.clone()
     };
-    let stored_count = results.iter().filter(|it| !it.is_error()).count();
+    let stored_count = results.iter().filter(|result| !result.is_error()).count();
 
     if let Some(reason) = reason_of(Obstacle::Outage) {
         return Err(ApiError::Unavailable(format!(

@@ -96,7 +96,9 @@ impl KeySources {
     /// The sources of a restored cluster's first node take the place of the old ones, because the key
     /// may have left them since the backup.
     pub fn restored_on(&mut self, node: u64) {
-        let inherited = self.offering().map(|it| (Source { node, ..it }, true));
+        let inherited = self
+            .offering()
+            .map(|source| (Source { node, ..source }, true));
         self.offers = inherited.collect();
     }
 
@@ -143,7 +145,11 @@ pub fn findings(
     for (&kind, contents) in sources {
         let source = Source { node, kind };
         for key in &contents.offered {
-            if records.get(key).and_then(|it| it.offers.get(&source)) != Some(&true) {
+            if records
+                .get(key)
+                .and_then(|record| record.offers.get(&source))
+                != Some(&true)
+            {
                 add(Finding::Offered, kind, key);
             }
         }
@@ -252,7 +258,9 @@ mod tests {
         let records = BTreeMap::from([(KEY, after(&[(1, Offered), (2, Offered)]))]);
         let found = |sources: &[(SourceKind, &Contents)], lacks_when_removed| {
             let sources = sources.iter().copied().collect();
-            Vec::from_iter(findings(1, &sources, &records, lacks_when_removed).into_keys())
+            findings(1, &sources, &records, lacks_when_removed)
+                .into_keys()
+                .collect::<Vec<_>>()
         };
         let contents = |offered: &[PublicKey], unusable: &[PublicKey]| Contents {
             offered: offered.iter().copied().collect(),

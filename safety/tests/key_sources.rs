@@ -33,7 +33,12 @@ struct World {
 
 impl World {
     fn report(&mut self, node: u64, folder: Folder) {
-        let key_if = |wanted| BTreeSet::from_iter((folder == wanted).then_some(KEY));
+        let key_if = |wanted| {
+            (folder == wanted)
+                .then_some(KEY)
+                .into_iter()
+                .collect::<BTreeSet<_>>()
+        };
         let contents = Contents {
             offered: key_if(Folder::HasKey),
             unusable: key_if(Folder::HasDamagedKey),

@@ -62,12 +62,13 @@ impl Signer {
     pub fn withholds(&self, state: &State, key: &PublicKey) -> bool {
         let deletions = self.withheld_here.read().get(key).copied();
         state.withholds(key)
-            || deletions.is_some_and(|it| state.holds(key) && state.deletions(key) <= it)
+            || deletions
+                .is_some_and(|deletions| state.holds(key) && state.deletions(key) <= deletions)
     }
 
     #[must_use]
     pub fn withheld_keys(&self) -> BTreeSet<PublicKey> {
-        let here = Vec::from_iter(self.withheld_here.read().keys().copied());
+        let here: Vec<_> = self.withheld_here.read().keys().copied().collect();
         self.cluster.read(|state| {
             let keys = state.key_sources().keys().copied().chain(here);
             keys.filter(|key| self.withholds(state, key)).collect()
@@ -91,7 +92,10 @@ impl Signer {
         }
 
         let mut awaits = self.awaits_sources.subscribe();
-        let ended = tokio::time::timeout(FIRST_READING_DEADLINE, awaits.wait_for(|it| !it));
+        let ended = tokio::time::timeout(
+            FIRST_READING_DEADLINE,
+            awaits.wait_for(|is_awaited| !is_awaited),
+        );
         ended
             .await
             .map(drop)

@@ -18,7 +18,8 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let (keys, sealers) = app.cluster.read(|state| {
         let mut records = state.key_sources().values();
         let follows_sources = state.rules_version() >= RULES_WITH_KEY_SOURCES
-            && (app.signer.has_sources() || records.any(|it| it.offering().next().is_some()));
+            && (app.signer.has_sources()
+                || records.any(|sources| sources.offering().next().is_some()));
         let keys: BTreeMap<PublicKey, _> = state
             .keys()
             .map(|sealed| {

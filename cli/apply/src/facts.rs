@@ -125,7 +125,11 @@ impl Found {
 
     /// A file with content counts instead of a sealed key beside it.
     fn add_sealed(&mut self, path: &str, sum: &str) {
-        if self.stored.get(path).is_some_and(|it| *it != checksum("")) {
+        if self
+            .stored
+            .get(path)
+            .is_some_and(|content| *content != checksum(""))
+        {
             return;
         }
         self.sealed.insert(path.to_owned(), sum.to_owned());

@@ -164,13 +164,13 @@ impl Goal {
     }
 
     pub(crate) fn has_node_on(&self, host: &str) -> bool {
-        self.nodes.iter().any(|it| self.host_of(it.id) == host)
+        self.nodes.iter().any(|node| self.host_of(node.id) == host)
     }
 
     /// The master key whose file has this checksum.
     pub(crate) fn master_key(&self, sum: &str) -> Option<&MasterKey> {
         let mut keys = self.master_keys.iter();
-        keys.find(|it| checksum(&it.content) == sum)
+        keys.find(|key| checksum(&key.content) == sum)
     }
 }
 

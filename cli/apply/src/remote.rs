@@ -282,7 +282,11 @@ impl Login {
         }
 
         let batch_mode = (!self.is_attended).then_some("BatchMode=yes");
-        let line = Vec::from_iter(words.into_iter().map(shell_word)).join(" ");
+        let line = words
+            .into_iter()
+            .map(shell_word)
+            .collect::<Vec<_>>()
+            .join(" ");
         self.ssh(host, batch_mode, &line)
     }
 
@@ -309,7 +313,11 @@ impl Login {
 
     fn explain(&self, host: &str, code: Option<i32>, errors: &str) -> Failure {
         let text = errors.replace(LOGGED_IN, "").replace(IS_ROOT, "");
-        let lines = Vec::from_iter(text.lines().map(str::trim).filter(|it| !it.is_empty()));
+        let lines: Vec<_> = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .collect();
         let said = lines[lines.len().saturating_sub(ERROR_LINES_MAX)..].join("; ");
         let said = match said.trim_end_matches('.') {
             "" => "the command has failed",
@@ -335,7 +343,7 @@ impl Login {
         };
         Failure {
             error: Error::new(message),
-            has_logged_in: has_shell || code.is_some_and(|it| it != SSH_FAILED),
+            has_logged_in: has_shell || code.is_some_and(|code| code != SSH_FAILED),
         }
     }
 }

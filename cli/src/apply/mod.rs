@@ -124,7 +124,7 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     let skips_this_machine = args
         .skip
         .iter()
-        .any(|it| it.eq_ignore_ascii_case(LOCALHOST));
+        .any(|host| host.eq_ignore_ascii_case(LOCALHOST));
     let mut lacks_timer = None;
     if args.only.is_none() && !skips_this_machine {
         // A copy of the directory without the timer's files must still be able to mend the nodes.

@@ -39,9 +39,9 @@ impl Contents {
                 key,
                 deletions: state.deletions(&public_key),
                 signed: [
-                    history.block.map(|it| it.slot),
-                    history.attestation.map(|it| it.max_source_epoch),
-                    history.attestation.map(|it| it.max_target_epoch),
+                    history.block.map(|block| block.slot),
+                    history.attestation.map(|vote| vote.max_source_epoch),
+                    history.attestation.map(|vote| vote.max_target_epoch),
                 ],
             };
             (public_key, entry)
@@ -54,7 +54,12 @@ impl Contents {
 
     /// The validators of which this backup has a key or a history that all `others` lack.
     pub fn only_here(&self, others: &[Self]) -> Vec<PublicKey> {
-        let chain = |it: &Self| it.identity.as_ref().map(|it| it.genesis_validators_root);
+        let chain = |backup: &Self| {
+            backup
+                .identity
+                .as_ref()
+                .map(|identity| identity.genesis_validators_root)
+        };
         let is_covered = |public_key: &PublicKey, entry: &Entry| {
             let others = others.iter().filter(|other| chain(other) == chain(self));
             let mut found = others.filter_map(|other| {

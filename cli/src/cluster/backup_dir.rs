@@ -50,7 +50,9 @@ pub(super) fn prune(
 
     let mut kept = vec![contents];
     for old in older_backups.iter().rev().skip(keep.get() - 1) {
-        let is_empty = old.metadata().is_ok_and(|it| it.is_file() && it.len() == 0);
+        let is_empty = old
+            .metadata()
+            .is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0);
         if !is_empty && let Some(reason) = reason_to_keep(open(old), &mut kept) {
             output::stderr_line(&format!(
                 "--keep leaves {}, because {reason}. Delete it yourself once you do not need it",

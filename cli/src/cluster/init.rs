@@ -134,7 +134,9 @@ fn policy_written_with(certificate: &Path) -> Option<PathBuf> {
         let file = dir.join("profile.yaml");
         let profile = Profile::default().complete(Some(&file), false, &|_| None);
         let Profile { cert, policy, .. } = profile.ok()?;
-        policy.filter(|_| cert.and_then(|it| it.canonicalize().ok()).as_ref() == Some(&certificate))
+        policy.filter(|_| {
+            cert.and_then(|file| file.canonicalize().ok()).as_ref() == Some(&certificate)
+        })
     })
 }
 

@@ -372,10 +372,19 @@ fn render_tables(status: &Status, layout: Layout, now: i64) -> String {
     parts.extend(members.iter().flat_map(problem_lines));
     parts.extend(warning_lines(&health));
     // The verdict of a node that is not upgraded yet lacks this.
-    let in_verdict = status.overview.iter().flat_map(|it| &it.findings);
+    let in_verdict = status
+        .overview
+        .iter()
+        .flat_map(|overview| &overview.findings);
     let pending = health.pending_rules_finding();
-    let pending = pending.filter(|it| in_verdict.clone().all(|shown| shown.what != it.what));
-    parts.extend(pending.map(|it| format!("notice: {}. {}. {}", it.what, it.why, it.cure)));
+    let pending =
+        pending.filter(|finding| in_verdict.clone().all(|shown| shown.what != finding.what));
+    parts.extend(pending.map(|finding| {
+        format!(
+            "notice: {}. {}. {}",
+            finding.what, finding.why, finding.cure
+        )
+    }));
     if status.overview.is_none() {
         let findings = health
             .holder_findings()

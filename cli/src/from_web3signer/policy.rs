@@ -32,7 +32,7 @@ pub(super) fn document(
             .chars()
             .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' })
             .take(NAME_CHARACTERS_MAX);
-        let name = format!("known-{number}-{}", String::from_iter(name));
+        let name = format!("known-{number}-{}", name.collect::<String>());
         let certificate = format!("fingerprint: \"{}\"", hex::encode(fingerprint));
         document += &entry(&name, &certificate, "validator");
     }

@@ -143,7 +143,8 @@ fn parse_line(line: &str) -> Result<Vec<Item>, String> {
                 (cell, Some(mark), after)
             }
             _ => {
-                let end = rest.find(|it| is_separator(it) || "#;[]\"'".contains(it));
+                let end =
+                    rest.find(|character| is_separator(character) || "#;[]\"'".contains(character));
                 let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
                 (word, None, after)
             }
@@ -168,7 +169,7 @@ fn parse_line(line: &str) -> Result<Vec<Item>, String> {
 fn split_cell(quote: char, text: &str) -> Option<(&str, &str)> {
     let (cell, after) = text.split_once(quote)?;
     let next = after.trim_start_matches(' ').chars().next();
-    let is_empty_cell = quote == '"' && next.is_none_or(|it| ",;\t#".contains(it));
+    let is_empty_cell = quote == '"' && next.is_none_or(|character| ",;\t#".contains(character));
     (is_empty_cell || !cell.chars().all(is_separator)).then_some((cell, after))
 }
 

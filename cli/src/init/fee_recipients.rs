@@ -34,10 +34,13 @@ impl FeeRecipient {
 
     /// The addresses that the values pin. There are none if any address is allowed.
     pub fn pinned(values: &[Self]) -> CommandResult<BTreeSet<Address>> {
-        let addresses = BTreeSet::from_iter(values.iter().filter_map(|value| match value {
-            Self::Any => None,
-            Self::Only(address) => Some(*address),
-        }));
+        let addresses: BTreeSet<_> = values
+            .iter()
+            .filter_map(|value| match value {
+                Self::Any => None,
+                Self::Only(address) => Some(*address),
+            })
+            .collect();
 
         if values.contains(&Self::Any) && !addresses.is_empty() {
             return Err(usage(

@@ -240,18 +240,18 @@ impl<'a> Directory<'a> {
         let plan = &self.plan;
         let mut names = [shared::master_key_files(plan)?, plan.master_key_files()].concat();
         let former = shared::list_files(self.dir)?.into_iter();
-        names.extend(former.filter(|it| master_key::is_numbered(it)));
+        names.extend(former.filter(|file| master_key::is_numbered(file)));
         names.push(SEALING_KEY.to_owned());
 
         let nodes = plan.nodes.iter().map(|node| self.dir.join(node.name()));
-        let folders = Vec::from_iter([self.dir.to_path_buf()].into_iter().chain(nodes));
+        let folders: Vec<_> = [self.dir.to_path_buf()].into_iter().chain(nodes).collect();
         let read = |name: &String| {
             // Any other absolute path is a file of the hosts alone.
             let name = Path::new(name)
                 .strip_prefix(NODE_FOLDER)
                 .unwrap_or(name.as_ref());
             let mut copies = folders.iter().filter(|_| name.is_relative());
-            let content = copies.find_map(|it| batch::read_bytes(&it.join(name)).ok())?;
+            let content = copies.find_map(|folder| batch::read_bytes(&folder.join(name)).ok())?;
             let name = name.display().to_string();
             (!content.is_empty()).then_some(MasterKey { name, content })
         };

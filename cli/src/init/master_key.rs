@@ -99,7 +99,11 @@ pub(super) fn check_nodes_have_new_key(
     };
 
     let master = LocalSealer::from_key_file(&dir.join(current))?.master();
-    if data_keys.sealers.iter().any(|it| it.master == master) {
+    if data_keys
+        .sealers
+        .iter()
+        .any(|sealer| sealer.master == master)
+    {
         return Ok(());
     }
     Err(usage(format!(

@@ -120,7 +120,7 @@ pub(crate) fn directory_of(certificate: &Path) -> Option<PathBuf> {
 
 /// Tells a directory that this cluster exists, if it is the directory's own.
 pub(crate) fn note_formed(dir: &Path, cluster: &str) {
-    if Plan::read(dir).is_ok_and(|it| it.cluster_id == cluster && !it.is_trial()) {
+    if Plan::read(dir).is_ok_and(|plan| plan.cluster_id == cluster && !plan.is_trial()) {
         // Compose mounts it read-only, and `apply` forms no nodes that it has not installed.
         let _read_only = formation::advance(dir, Formation::Formed);
     }

@@ -172,14 +172,18 @@ pub(super) fn list_retired(plan: &Plan, batch: &mut Batch) -> Result<()> {
     }
 
     let replaced = batch.files_in(REPLACED)?;
-    let certificates = Vec::from_iter(
-        replaced
-            .values()
-            .filter_map(|der| CertificateInfo::parse(der)),
-    );
+    let certificates: Vec<_> = replaced
+        .values()
+        .filter_map(|der| CertificateInfo::parse(der))
+        .collect();
     let with_fingerprints = |name: &String| {
-        let own = certificates.iter().filter(|it| it.name == *name);
-        (name.clone(), own.map(|it| checksum(&it.der)).collect())
+        let own = certificates
+            .iter()
+            .filter(|certificate| certificate.name == *name);
+        (
+            name.clone(),
+            own.map(|certificate| checksum(&certificate.der)).collect(),
+        )
     };
     let retired = Retired(plan.retired.iter().map(with_fingerprints).collect());
 

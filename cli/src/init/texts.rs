@@ -307,7 +307,7 @@ pub(super) fn policy(plan: &Plan) -> String {
         )
     });
 
-    first_roles(&plan.fee_recipients) + &String::from_iter(entries)
+    first_roles(&plan.fee_recipients) + &entries.collect::<String>()
 }
 
 /// The beginning of every initial policy, up to the entries of its clients.

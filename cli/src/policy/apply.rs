@@ -124,7 +124,7 @@ fn check_admits_no_retired(
 ) -> CommandResult<()> {
     let names = init::retired_names(dir)?;
     let granted = edits.granted_names().filter(|name| names.contains(*name));
-    let mut named = Vec::from_iter(granted.cloned());
+    let mut named: Vec<_> = granted.cloned().collect();
 
     let retired = Retired(names.into_iter().map(|name| (name, [].into())).collect());
     named.extend(retired.withdraw_from(&mut document.cloned().unwrap_or_default()));

@@ -110,8 +110,8 @@ pub fn fit_to_rules(policy: &mut Policy, rules: u32) {
         return;
     }
 
-    let [backup, cluster] =
-        [AdminVerb::Backup, AdminVerb::Cluster].map(|verb| Grant::One(Operation::Admin(verb)));
+    let backup = Grant::One(Operation::Admin(AdminVerb::Backup));
+    let cluster = Grant::One(Operation::Admin(AdminVerb::Cluster));
     for (name, role) in &mut policy.roles {
         if role.operations.remove(&backup) {
             role.operations.insert(cluster);

@@ -36,7 +36,7 @@ pub fn seal(key: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
 /// The sealed key that stands in for an empty or missing file.
 pub fn sealed_file(path: &Path) -> Option<PathBuf> {
     let sealed = PathBuf::from([path.as_os_str(), SUFFIX.as_ref()].join(OsStr::new("")));
-    let has_content = path.metadata().is_ok_and(|it| it.len() > 0);
+    let has_content = path.metadata().is_ok_and(|metadata| metadata.len() > 0);
     (!has_content && sealed.exists()).then_some(sealed)
 }
 

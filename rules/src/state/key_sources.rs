@@ -33,7 +33,7 @@ impl State {
     }
 
     pub(super) fn update_all_key_sources(&mut self, update: impl Fn(&mut KeySources)) {
-        for public_key in Vec::from_iter(self.key_sources.keys().copied()) {
+        for public_key in self.key_sources.keys().copied().collect::<Vec<_>>() {
             self.update_key_sources(&public_key, &update);
         }
     }
@@ -81,15 +81,13 @@ impl BatchApplier<'_> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-
     use super::*;
     use crate::command::{Command, Floor, RULES_WITH_KEY_SOURCES, Rejection, SealedKey};
     use crate::key_sources::SourceKind;
     use crate::state::RestoreInput;
     use crate::state::tests::{
-        KEY, apply, data_key, delete_key, import_key, import_with_floor, one, ready, reloaded,
-        sealed,
+        KEY, apply, data_key, delete_key, identity, import_key, import_with_floor, one, ready,
+        reloaded, sealed,
     };
 
     fn note(node: u64, finding: Finding) -> Command {
@@ -113,7 +111,7 @@ mod tests {
 
     fn restored_on(node: u64, state: &State) -> State {
         let mut state = state.clone().into_restored(RestoreInput {
-            identity: state.identity().cloned().unwrap(),
+            identity: identity(7),
             data_keys: vec![data_key(1)],
             keys: vec![sealed(KEY, 2)],
             rules_max: RULES_WITH_KEY_SOURCES,

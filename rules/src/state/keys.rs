@@ -185,7 +185,9 @@ impl BatchApplier<'_> {
     /// restore must not leave it out.
     fn drop_whole_key(&mut self, public_key: &PublicKey) {
         let validator = self.state.validators.get_mut(public_key);
-        if let Some(whole) = validator.and_then(|it| it.key.take_if(|key| !key.is_shared())) {
+        if let Some(whole) =
+            validator.and_then(|validator| validator.key.take_if(|key| !key.is_shared()))
+        {
             self.state.digest.remove(&records::key_record(&whole));
             self.state.adjust_key_count(&whole, -1);
         }

@@ -140,7 +140,10 @@ impl Holders<'_> {
 
         // Also a key that one holder has missed: the others can sign. But the record of a split erases
         // the whole key, so that waits until every holder has its share.
-        let mut dealt = Vec::from_iter(stopped.iter().map(|it| it.history.public_key));
+        let mut dealt: Vec<_> = stopped
+            .iter()
+            .map(|candidate| candidate.history.public_key)
+            .collect();
         dealt.retain(|key| !(terms.splits_whole_keys && failures.contains_key(key)));
         let record = || self.record(&dealt, terms);
         let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await;

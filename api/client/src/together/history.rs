@@ -191,11 +191,12 @@ pub async fn pass_to_holders(client: &ClusterClient, keys: &[PublicKey]) -> Resu
     let read = || async { watermarks(client, &selection).await?.certain() };
     let rows = retry(AGREEMENT_TIMEOUT, |_| true, read).await?.data;
     let histories = rows.into_iter().filter_map(|row| {
-        let marks = row.floor.map_or(row.marks, |it| it.recorded);
+        let marks = row.floor.map_or(row.marks, |floor| floor.recorded);
         Some(as_history(row.pubkey.parse().ok()?, &marks))
     });
-    let histories = histories.filter(|it| it.block.is_some() || it.attestation.is_some());
-    holders.raise(&Vec::from_iter(histories), false).await
+    let histories =
+        histories.filter(|history| history.block.is_some() || history.attestation.is_some());
+    holders.raise(&histories.collect::<Vec<_>>(), false).await
 }
 
 /// See [`admin::import`].

@@ -131,7 +131,7 @@ impl ListedKey {
             data_key: entry.map(|it| it.data_key.clone()).unwrap_or_default(),
             sealer: entry.and_then(|it| it.sealer.clone()),
             shared: entry.is_none_or(|it| it.shared),
-            sources: entry.and_then(|it| it.sources),
+            sources: entry.and_then(|entry| entry.sources),
             open_on: Vec::new(),
         }
     }

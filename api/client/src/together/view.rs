@@ -102,8 +102,8 @@ impl View {
     #[must_use]
     pub fn withheld(&self) -> BTreeSet<PublicKey> {
         let entries = self.logged.entries.values();
-        let withheld = entries.filter(|it| it.sources == Some(InSources::Withheld));
-        withheld.map(|it| it.pubkey).collect()
+        let withheld = entries.filter(|entry| entry.sources == Some(InSources::Withheld));
+        withheld.map(|entry| entry.pubkey).collect()
     }
 
     /// The cluster's instance id.

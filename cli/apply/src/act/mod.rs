@@ -355,12 +355,15 @@ impl Actor<'_> {
 
         // The names are for the log of `sudo`.
         let words = Vec::from_iter([task].into_iter().chain(all.iter().map(|(name, _)| *name)));
-        let entries = Vec::from_iter(all.iter().map(|&(name, content)| Entry {
-            name,
-            content,
-            access: access(service, name),
-            is_sealed: sealed.iter().any(|it| it == name),
-        }));
+        let entries: Vec<_> = all
+            .iter()
+            .map(|&(name, content)| Entry {
+                name,
+                content,
+                access: access(service, name),
+                is_sealed: sealed.iter().any(|sealed_name| sealed_name == name),
+            })
+            .collect();
         self.task_with(service, &words, &pack(&entries)).await
     }
 }

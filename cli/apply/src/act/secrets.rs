@@ -32,7 +32,7 @@ async fn dispose(login: &Login, host: &str, files: &[(Disposal, String)]) -> Res
         Disposal::Seal => format!("seal {path}\n"),
         Disposal::Erase => format!("erase {path}\n"),
     });
-    let input = String::from_iter(lines).into_bytes();
+    let input = lines.collect::<String>().into_bytes();
     login
         .task(host, &ANY_NODE, &["dispose"], &input, LONG_TASK_TIMEOUT)
         .await
@@ -50,12 +50,12 @@ impl Actor<'_> {
         let Some(name) = &delivery.keyholder_key else {
             return Ok(());
         };
-        let key = self.goal.master_keys.iter().find(|it| it.name == *name);
+        let key = self.goal.master_keys.iter().find(|key| key.name == *name);
         let entry = Entry {
             name: MASTER_KEY,
             content: &key.context("no such master key")?.content,
             access: "root root 0400".to_owned(),
-            is_sealed: delivery.sealed.iter().any(|it| it == KEYHOLDER_KEY),
+            is_sealed: delivery.sealed.iter().any(|path| path == KEYHOLDER_KEY),
         };
         self.task_with(node, &["keyholder", task], &pack(&[entry]))
             .await
@@ -64,16 +64,17 @@ impl Actor<'_> {
     /// Whether this restart or an interrupted one changes the keyholder's key.
     pub(super) fn changes_keyholder(found: &Found, delivery: &Delivery) -> bool {
         let former = format!("{KEYHOLDER_FOLDER}/.former/");
-        delivery.keyholder_key.is_some() || found.stored.keys().any(|it| it.starts_with(&former))
+        delivery.keyholder_key.is_some()
+            || found.stored.keys().any(|path| path.starts_with(&former))
     }
 
     /// Its host is often lost, so this is tried only once.
     pub(super) async fn erase(&mut self, id: u64, host: &str) -> Result<()> {
-        self.await_cluster(|it| {
-            if it.leader.is_none() || it.members.contains_key(&id) {
+        self.await_cluster(|cluster| {
+            if cluster.leader.is_none() || cluster.members.contains_key(&id) {
                 bail!("the cluster does not confirm that node {id} has left");
             }
-            let signs = self.relevant(it).may_stop(&[]);
+            let signs = self.relevant(cluster).may_stop(&[]);
             signs.context("the other nodes do not sign with every key")
         })
         .await?;
@@ -120,8 +121,11 @@ impl Actor<'_> {
             erasure = look().await?;
         }
 
-        let files = erasure.files.into_iter().map(|it| (Disposal::Erase, it));
-        dispose(login, host, &Vec::from_iter(files)).await?;
+        let files = erasure
+            .files
+            .into_iter()
+            .map(|path| (Disposal::Erase, path));
+        dispose(login, host, &files.collect::<Vec<_>>()).await?;
         // Last, because a repeated run knows the node by its settings.
         if erasure.is_installed {
             login.data_task(goal, host, &["set-aside", ""], &[]).await?;
@@ -129,6 +133,6 @@ impl Actor<'_> {
                 .data_task(goal, host, &["date-old-files"], &[])
                 .await?;
         }
-        Ok(Vec::from_iter(erasure.kept))
+        Ok(erasure.kept.into_iter().collect::<Vec<_>>())
     }
 }

@@ -14,12 +14,12 @@ impl Planner<'_> {
         if !found.has("cert.pem") {
             return found
                 .cluster_of_client(service)
-                .is_none_or(|it| self.is_our_cluster(&it));
+                .is_none_or(|id| self.is_our_cluster(&id));
         }
         let has_active_admin = common_name(found.text("cert.pem"))
             .is_some_and(|name| self.goal.targets.contains_key(&Service::BackupTimer(name)));
         let cluster = found.cluster_of_client(service);
-        !has_active_admin && cluster.is_some_and(|it| self.is_our_cluster(&it))
+        !has_active_admin && cluster.is_some_and(|id| self.is_our_cluster(&id))
     }
 
     /// It comes last, because the first backup needs the cluster.
@@ -42,7 +42,7 @@ impl Planner<'_> {
 
         self.copy_files(service, found);
         let has_cluster =
-            self.facts.cluster.leader.is_some() || self.has_step(|it| *it == Action::Form);
+            self.facts.cluster.leader.is_some() || self.has_step(|action| *action == Action::Form);
         let is_new = self.is_free_for_timer(service, found);
         if has_cluster && (is_new || !found.has_active_timer || found.state == State::Failing) {
             self.on(&target.host, Action::StartBackups(admin.clone()));

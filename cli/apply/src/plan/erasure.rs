@@ -91,7 +91,7 @@ impl Erasure {
         }
 
         // The restore may not have read this disk.
-        let is_history = part == Part::Data && STATE.iter().any(|it| name.starts_with(it));
+        let is_history = part == Part::Data && STATE.iter().any(|prefix| name.starts_with(prefix));
         let is_known_key = goal.master_key(&found.stored[path]).is_some();
         if has_left || is_known_key || (is_lost && !is_history) {
             self.add(path, name, fate(goal, found, path, name, part));
@@ -116,7 +116,7 @@ fn fate(goal: &Goal, found: &Found, path: &str, name: &str, part: Part) -> Fate 
     }
     if part == Part::Data {
         let is_secret =
-            name.starts_with("keyholder-") || STATE.iter().any(|it| name.starts_with(it));
+            name.starts_with("keyholder-") || STATE.iter().any(|prefix| name.starts_with(prefix));
         return if is_secret {
             Fate::Erased
         } else {
@@ -127,17 +127,20 @@ fn fate(goal: &Goal, found: &Found, path: &str, name: &str, part: Part) -> Fate 
     let name = name.trim_start_matches(".former/");
     if let Some((key, _)) = name.split_once(tpm::SUFFIX) {
         let opened = path.strip_suffix(tpm::SUFFIX);
-        let opened = opened.filter(|it| !found.is_locked_out(it));
+        let opened = opened.filter(|file| !found.is_locked_out(file));
         // A key is sealed only if the directory has it, and `init` never changes one.
-        let is_known = match opened.and_then(|it| found.sealed.get(it)) {
+        let is_known = match opened.and_then(|file| found.sealed.get(file)) {
             Some(content) => goal.master_key(content).is_some(),
-            None => goal.master_keys.iter().any(|it| key.starts_with(&it.name)),
+            None => goal
+                .master_keys
+                .iter()
+                .any(|master| key.starts_with(&master.name)),
         };
         return if is_known { Fate::Erased } else { Fate::Kept };
     }
 
-    let mut files = goal.targets.values().flat_map(|it| &it.files);
-    let is_credential = CREDENTIALS.iter().any(|it| name.starts_with(it))
+    let mut files = goal.targets.values().flat_map(|target| &target.files);
+    let is_credential = CREDENTIALS.iter().any(|prefix| name.starts_with(prefix))
         || (name.starts_with("tls/") && name.contains(".key"));
     if *content == checksum("") {
         Fate::NoSecret

@@ -42,8 +42,8 @@ impl Differences {
     }
 
     pub fn remove(&mut self, name: &str) {
-        self.at_once.files.retain(|it| it != name);
-        self.with_restart.files.retain(|it| it != name);
+        self.at_once.files.retain(|file| file != name);
+        self.with_restart.files.retain(|file| file != name);
     }
 
     fn compare_settings(&mut self, wanted: &str, found: &Found) {

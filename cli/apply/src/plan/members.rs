@@ -159,7 +159,7 @@ impl Planner<'_> {
             return;
         }
         let lacks_repair =
-            self.facts.cluster.needs_repair && !self.has_step(|it| *it == Action::Repair);
+            self.facts.cluster.needs_repair && !self.has_step(|action| *action == Action::Repair);
 
         for (id, host) in self.former_nodes() {
             let reason = match self.capacity.may_stop(&[]) {
@@ -187,7 +187,7 @@ impl Planner<'_> {
 
     fn takes_out(&self, id: u64) -> bool {
         self.has_step(
-            |it| matches!(it, Action::Remove(old) | Action::Replace { old, .. } if *old == id),
+            |action| matches!(action, Action::Remove(old) | Action::Replace { old, .. } if *old == id),
         )
     }
 

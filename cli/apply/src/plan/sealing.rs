@@ -119,7 +119,7 @@ impl Planner<'_> {
     pub(super) fn keeping(&self, found: &Found) -> Keeping {
         let package = self.orders.package.as_ref();
         // An older program may not open a sealed key. If it does, the next plan seals again.
-        if self.needs_package(found) && package.is_some_and(|it| it.may_downgrade) {
+        if self.needs_package(found) && package.is_some_and(|package| package.may_downgrade) {
             return Keeping::Plain;
         }
         Keeping::of(found)
@@ -173,7 +173,7 @@ impl Planner<'_> {
             Keeping::Plain => (&mut all.at_once, key_in(found.sealed.get(KEYHOLDER_KEY))),
         };
 
-        delivery.keyholder_key = key.map(|it| it.name.clone());
+        delivery.keyholder_key = key.map(|key| key.name.clone());
         if key.is_some() && keeping == Keeping::Sealed {
             delivery.sealed.push(KEYHOLDER_KEY.to_owned());
         }
@@ -193,8 +193,11 @@ impl Planner<'_> {
         }
 
         let copies = spare_copies(goal, found);
-        let spare = Vec::from_iter(copies.into_iter().map(|(_, path)| path));
-        let delivered = Vec::from_iter(key_files(goal, id, found).iter().map(|it| path_of(it)));
+        let spare: Vec<_> = copies.into_iter().map(|(_, path)| path).collect();
+        let delivered: Vec<_> = key_files(goal, id, found)
+            .iter()
+            .map(|name| path_of(name))
+            .collect();
         let nothing = checksum("");
         for (path, content) in &found.stored {
             let is_known = goal.master_key(content).is_some();
@@ -218,7 +221,7 @@ impl Planner<'_> {
 
     fn report_unusable_tpm(&mut self, host: &str, found: &Found) {
         let mut contents = found.stored.values();
-        let has_key = contents.any(|it| self.goal.master_key(it).is_some());
+        let has_key = contents.any(|content| self.goal.master_key(content).is_some());
         if has_key && found.tpm == Tpm::Unusable && found.program_unseals && !found.has(NO_TPM) {
             self.plan.notes.push(format!(
                 "{host} has a TPM, but systemd cannot use it, so a copy of its disk opens the keys. \

@@ -99,7 +99,10 @@ impl<'a> Machines<'a> {
         let login = self.login(host);
 
         let answer = login.survey_data(&job.goal, host).await;
-        let has_logged_in = answer.as_ref().err().is_none_or(|it| it.has_logged_in);
+        let has_logged_in = answer
+            .as_ref()
+            .err()
+            .is_none_or(|failure| failure.has_logged_in);
         // Any other host that cannot be looked at stops the restore anyway.
         if has_logged_in || (is_switched_off && login.is_greeted_by(host).await) {
             self.answered.insert(host.to_owned());
@@ -258,7 +261,8 @@ impl Site for Machines<'_> {
         let mut flags = flags.to_vec();
         flags.extend(told.archive.then(|| format!("--archive={config}")));
 
-        let (mut files, mut secrets) = (Files::new(), Files::new());
+        let mut files = Files::new();
+        let mut secrets = Files::new();
         for (name, file) in &target.files {
             if self.job.goal.master_key(&checksum(&file.content)).is_some() {
                 secrets.insert(name.clone(), file.content.clone());

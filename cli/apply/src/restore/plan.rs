@@ -443,10 +443,16 @@ impl<'a> Planner<'a> {
         let Self { job, facts, .. } = *self;
         // Once the new cluster signs, nothing may delay stopping the old one.
         let is_resumed = job.record.stage >= Stage::Resumed
-            || facts.progress.as_ref().is_some_and(|it| it.is_resumed);
-        let mut current = job.replaced().into_iter().filter(|it| job.is_current(*it));
+            || facts
+                .progress
+                .as_ref()
+                .is_some_and(|progress| progress.is_resumed);
+        let mut current = job
+            .replaced()
+            .into_iter()
+            .filter(|cluster| job.is_current(*cluster));
         let Some(hosts) = current
-            .find_map(|it| self.hosts_of_quorum(it))
+            .find_map(|cluster| self.hosts_of_quorum(cluster))
             .filter(|_| !is_resumed)
         else {
             return;
@@ -471,31 +477,33 @@ impl<'a> Planner<'a> {
         let Self { job, facts, .. } = *self;
         let sources = facts.sources(job);
         let newest = sources
-            .filter(|it| it.identity.cluster_id == cluster)
-            .max_by_key(|it| it.position);
-        if newest.is_some_and(|it| it.state.awaits_first_resume()) {
+            .filter(|source| source.identity.cluster_id == cluster)
+            .max_by_key(|source| source.position);
+        if newest.is_some_and(|source| source.state.awaits_first_resume()) {
             return None;
         }
 
         let has_left = |id| {
             newest
-                .and_then(|it| it.state.node_record(id))
-                .is_some_and(|it| it.retired)
+                .and_then(|source| source.state.node_record(id))
+                .is_some_and(|record| record.retired)
         };
         let running = facts.reached().filter(|(_, host)| host.is_running);
         let running = running.filter_map(|(name, host)| {
             let owner = host.installed.disk.as_ref()?.owner;
             (owner.cluster == cluster && !has_left(owner.id)).then_some((owner.id, name.as_str()))
         });
-        let running = BTreeMap::from_iter(running);
+        let running: BTreeMap<_, _> = running.collect();
 
-        let members = newest.iter().flat_map(|it| &it.restored.old_members);
-        let members = members.filter(|it| it.cluster == cluster && !has_left(it.node));
+        let members = newest
+            .iter()
+            .flat_map(|source| &source.restored.old_members);
+        let members = members.filter(|member| member.cluster == cluster && !has_left(member.node));
         may_have_quorum(
-            &members.map(|it| it.node).collect(),
+            &members.map(|member| member.node).collect(),
             &running.keys().copied().collect(),
         )
-        .then(|| Vec::from_iter(running.into_values()).join(", "))
+        .then(|| running.into_values().collect::<Vec<_>>().join(", "))
     }
 
     /// The first node has started, so its sources are fixed.

@@ -209,9 +209,15 @@ pub fn check_key_sources(keys: &[KeyEntry]) -> CheckResult {
     }
 
     let warn = |standing, problem: &str, fix: &str| {
-        let found = Vec::from_iter(keys.iter().filter(|key| key.sources == Some(standing)));
+        let found: Vec<_> = keys
+            .iter()
+            .filter(|key| key.sources == Some(standing))
+            .collect();
         let named = found.iter().take(NAMED_KEYS_MAX);
-        let mut names = Vec::from_iter(named.map(|key| key.pubkey.to_string())).join(", ");
+        let mut names = named
+            .map(|key| key.pubkey.to_string())
+            .collect::<Vec<_>>()
+            .join(", ");
         if found.len() > NAMED_KEYS_MAX {
             names += " (`consigner keys list --json` has the others)";
         }

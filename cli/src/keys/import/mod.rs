@@ -68,7 +68,8 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
 pub(super) async fn repair(args: RepairArgs) -> CommandResult {
     let scope = if args.split {
         let named = args.pubkey_file.as_deref().map(read_key_list);
-        Scope::Split(named.transpose().map_err(usage)?.map(BTreeSet::from_iter))
+        let named = named.transpose().map_err(usage)?;
+        Scope::Split(named.map(|keys| keys.into_iter().collect()))
     } else {
         Scope::Repair
     };
@@ -206,8 +207,8 @@ async fn import(
     report.stopped = abort_reason.into_inner();
     let with_shares = outcomes
         .iter()
-        .filter(|it| matches!(it.status, "imported" | DUPLICATE));
-    let with_shares = Vec::from_iter(with_shares.filter_map(|it| it.pubkey));
+        .filter(|outcome| matches!(outcome.status, "imported" | DUPLICATE));
+    let with_shares: Vec<_> = with_shares.filter_map(|outcome| outcome.pubkey).collect();
     conclude(&mut report, outcomes, &sender, &selection, args.access.json);
 
     if selection.is_split() && report.stopped.is_none() && !with_shares.is_empty() {

@@ -84,7 +84,11 @@ impl Selection {
         self.to_split.retain(|key| named.contains(key));
         self.refused.retain(|key, _| named.contains(key));
 
-        let absent = Vec::from_iter(named.iter().copied().filter(|key| !self.is_meant(key)));
+        let absent: Vec<_> = named
+            .iter()
+            .copied()
+            .filter(|key| !self.is_meant(key))
+            .collect();
         self.refused
             .extend(absent.into_iter().map(|key| (key, NOT_HERE.to_owned())));
     }

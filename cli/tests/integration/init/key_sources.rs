@@ -56,7 +56,7 @@ fn until_listed(site: &Site, dir: &str, number: u64, sources: &str) {
         let mut list = site.command(&format!("keys list --dir {dir} --json"));
         let list: Value = serde_json::from_slice(&list.output().unwrap().stdout).ok()?;
         let mut keys = list["data"].as_array()?.iter();
-        let entry = keys.find(|it| it["pubkey"] == key(number).to_string())?;
+        let entry = keys.find(|entry| entry["pubkey"] == key(number).to_string())?;
         (entry["sources"] == sources).then_some(())
     });
 }

@@ -68,7 +68,8 @@ fn standby(target: String) -> u16 {
 
 #[test]
 fn the_check_of_a_configuration_refuses_plain_http_to_another_machine() {
-    let (site, remote) = (Site::new(), Eavesdropper::new());
+    let site = Site::new();
+    let remote = Eavesdropper::new();
     let init = "init --to cluster --network hoodi --host 127.0.0.1";
     let vault = format!("{init} --vault-key k --vault-transit {}", remote.url());
     assert_says(&site.ends(2, &vault), &["https://"]);
@@ -111,7 +112,8 @@ fn the_check_of_a_configuration_refuses_plain_http_to_another_machine() {
     let headers = site.path("headers");
     durable::replace(&headers, b"Authorization: Bearer t\n", durable::SECRET).unwrap();
     let headers = ("CONSIGNER_TRACES_HEADERS_FILE", headers.to_str().unwrap());
-    let (collector, local) = ("CONSIGNER_TRACES_ENDPOINT", "http://localhost:4318");
+    let collector = "CONSIGNER_TRACES_ENDPOINT";
+    let local = "http://localhost:4318";
     let said = check(2, &[(collector, &url), headers]);
     assert_says(&said, &["traces.headers-file", "https://"]);
     check(0, &[(collector, &url)]);
@@ -123,7 +125,8 @@ fn the_check_of_a_configuration_refuses_plain_http_to_another_machine() {
 #[test]
 #[ignore = "needs bash"]
 fn no_key_file_redirect_or_proxy_leads_a_token_to_another_machine_in_the_clear() {
-    let (site, remote) = (formed_alone("", |_| ()), Eavesdropper::new());
+    let site = formed_alone("", |_| ());
+    let remote = Eavesdropper::new();
     std::fs::create_dir(site.path("remote")).unwrap();
 
     for (file, reason) in [

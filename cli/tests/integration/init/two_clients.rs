@@ -182,7 +182,7 @@ fn init_refuses_mistyped_or_too_many_fee_recipients() {
         site.ends(code, &format!("{line} {addresses}"))
     };
     let address = "0x71C7656EC7ab88b098defB751B7401B5f6d8976F";
-    let others = Vec::from_iter((1..=256).map(|number| format!("0x{number:040x}")));
+    let others: Vec<_> = (1..=256).map(|number| format!("0x{number:040x}")).collect();
 
     assert_says(&init(2, &address.replace("7401", "7407")), &["checksum"]);
     assert_says(&init(2, &format!("0x{:040}", 0)), &["belongs to nobody"]);

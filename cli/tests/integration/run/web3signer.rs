@@ -155,7 +155,7 @@ fn a_converted_cluster_lets_its_clients_sign_duties_but_no_exits() {
         "cluster init --wait=2m --member={member} --{endpoint} --ca={to}/certs/ca.pem \
          --cert={to}/certs/admin.pem --key={to}/certs/admin-key.pem"
     );
-    let (code, _, stderr) = output(&Vec::from_iter(init.split(' ')));
+    let (code, _, stderr) = output(&init.split(' ').collect::<Vec<_>>());
     assert_eq!(code, 0, "{stderr}");
 
     let (_, shown, _) = output(&["policy", "show", "--profile", &format!("{to}/profile.yaml")]);
@@ -174,7 +174,9 @@ fn validators_of(document: &str) -> Vec<String> {
         let operation = Operation::parse(name).unwrap();
         let clients = policy.clients.iter();
         let allowed = clients.filter(|client| policy.grants(&client.roles, operation));
-        Vec::from_iter(allowed.map(|client| client.name.clone()))
+        allowed
+            .map(|client| client.name.clone())
+            .collect::<Vec<_>>()
     };
 
     assert!(allowed("VOLUNTARY_EXIT").is_empty(), "{document}");
@@ -184,7 +186,8 @@ fn validators_of(document: &str) -> Vec<String> {
 #[test]
 fn the_policy_names_the_known_clients_once_their_file_can_be_read() {
     let dir = tempfile::tempdir().unwrap();
-    let (known, policy) = (dir.path().join("known"), dir.path().join("policy.yaml"));
+    let known = dir.path().join("known");
+    let policy = dir.path().join("policy.yaml");
     let to = ["--to", dir.path().to_str().unwrap()];
     let mut line = command_line(9000, "localhost");
     line.insert(0, format!("--tls-known-clients-file={}", known.display()));
@@ -196,7 +199,8 @@ fn the_policy_names_the_known_clients_once_their_file_can_be_read() {
     );
     assert!(!policy.exists());
 
-    let (first, second) = ("AA".repeat(32), "bb".repeat(32));
+    let first = "AA".repeat(32);
+    let second = "bb".repeat(32);
     let lines = format!("Teku One {first}\nadmin {second}\nadmin {second}\n");
     std::fs::write(&known, lines).unwrap();
     assert_eq!(convert(&to, &line).0, 0);

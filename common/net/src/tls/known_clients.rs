@@ -47,7 +47,9 @@ struct Unusable(&'static str);
 /// The fingerprints in a known-clients file, each with its common name in lower case.
 pub fn known_fingerprints(path: &Path) -> Result<BTreeMap<[u8; 32], String>, TlsError> {
     let pinned = KnownClients::load(path)?.pinned.into_iter();
-    Ok(pinned.map(|it| (it.fingerprint, it.common_name)).collect())
+    Ok(pinned
+        .map(|client| (client.fingerprint, client.common_name))
+        .collect())
 }
 
 impl KnownClients {

@@ -37,9 +37,9 @@ impl Directories<'_> {
 
         // The name of a credential has no slash.
         let relative = path.strip_prefix(self.base).ok().and_then(Path::to_str);
-        let name = relative.map(|it| it.replace('/', "_"));
+        let name = relative.map(|relative| relative.replace('/', "_"));
         let names = name.as_deref().into_iter().chain([text]);
-        let mut files = names.map(|it| credentials.join(it));
+        let mut files = names.map(|name| credentials.join(name));
         files.find(|file| file.exists()).unwrap_or(path)
     }
 }

@@ -42,7 +42,7 @@ const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a node without keys waits to learn whether its cluster has some.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause before a report is tried again.
+/// The pause before a report is tried again. It fails while the cluster has no leader.
 const REPORT_RETRY: Duration = Duration::from_secs(1);
 
 /// The sources of a node.
@@ -106,7 +106,8 @@ impl Sources {
     }
 
     async fn follow(self: &Arc<Self>) {
-        // The node may have had sources before.
+        // The node may have had sources before. It repeats the report, because no event tells it that
+        // the rules have risen, or that another node has withheld a key.
         while self.is_empty() {
             let pause = if self.report(&mut []).await {
                 self.config.poll_interval

@@ -39,7 +39,7 @@ impl Sources {
         self.announce_withheld().await;
 
         // The other sources may have dropped a key before this one's offer was known.
-        for source in sources.iter_mut().filter(|it| !it.will_retry()) {
+        for source in sources.iter_mut().filter(|source| !source.will_retry()) {
             let mut offered = source.contents().offered.iter();
             if self
                 .cluster
@@ -71,17 +71,19 @@ impl Sources {
             return self.signer.end_wait_for_sources();
         }
 
+        // A barrier can fail at once, so the loop pauses.
         while self.cluster.barrier(CATCH_UP_TIMEOUT).await.is_err() {
             tokio::time::sleep(CLUSTER_POLL_INTERVAL).await;
         }
 
         let is_offered_only_here = |sources: &KeySources| {
-            !sources.is_withheld() && sources.offering().all(|it| it.node == self.node)
+            !sources.is_withheld() && sources.offering().all(|source| source.node == self.node)
         };
         if self
             .cluster
             .read(|state| state.key_sources().values().any(is_offered_only_here))
         {
+            // Only the limit: the first report ends the wait as soon as it is in the log.
             tokio::time::sleep(FIRST_READING_MAX).await;
         }
         self.signer.end_wait_for_sources();
@@ -123,8 +125,10 @@ impl Sources {
     }
 
     fn findings(&self, sources: &[SourceState]) -> Findings {
-        let contents: BTreeMap<SourceKind, &Contents> =
-            sources.iter().map(|it| (it.kind, it.contents())).collect();
+        let contents: BTreeMap<SourceKind, &Contents> = sources
+            .iter()
+            .map(|source| (source.kind, source.contents()))
+            .collect();
         let is_stand_in = self.register.is_some();
 
         self.cluster.read(|state| {
@@ -169,7 +173,7 @@ impl Sources {
         let withheld = self.signer.withheld_keys();
         if let Some(register) = &self.register
             && let Err(error) = register
-                .note_withheld(Vec::from_iter(withheld.clone()))
+                .note_withheld(withheld.clone().into_iter().collect::<Vec<_>>())
                 .await
         {
             tracing::error!(%error, "the withheld keys cannot be noted, so restoring an earlier backup would bring them back");

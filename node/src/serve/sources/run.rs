@@ -188,7 +188,7 @@ impl Sources {
         }
 
         let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let public_keys = Vec::from_iter(keys.iter().map(|key| *key.public_key()));
+        let public_keys: Vec<_> = keys.iter().map(|key| *key.public_key()).collect();
         let mut fail_all = |reason: &str| {
             for (origin, key) in origins.iter().zip(&public_keys) {
                 summary.record_key_failure(origin, Some(*key), reason, true);

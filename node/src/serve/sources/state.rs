@@ -226,7 +226,11 @@ impl SourceState {
         keys.extend(reading.keys);
         self.reading = Reading { keys, ..reading };
 
-        let failed = Vec::from_iter(self.reading.failures().map(|(_, failure)| failure.key));
+        let failed: Vec<_> = self
+            .reading
+            .failures()
+            .map(|(_, failure)| failure.key)
+            .collect();
         self.reading.contents.is_complete = failed.iter().all(Option::is_some);
         self.reading.contents.unusable = failed.into_iter().flatten().collect();
 

@@ -172,9 +172,13 @@ fn a_client_has_its_roles_and_nothing_else() {
 
 #[test]
 fn the_right_to_take_backups_includes_no_other() {
-    let [backup, cluster] = [AdminVerb::Backup, AdminVerb::Cluster].map(Operation::Admin);
-    let included =
-        |granted| Vec::from_iter(Operation::all().filter(|it| Grant::One(granted).includes(*it)));
+    let backup = Operation::Admin(AdminVerb::Backup);
+    let cluster = Operation::Admin(AdminVerb::Cluster);
+    let included = |granted| {
+        Operation::all()
+            .filter(|operation| Grant::One(granted).includes(*operation))
+            .collect::<Vec<_>>()
+    };
 
     assert_eq!(included(backup), [backup]);
     assert_eq!(included(cluster), [cluster, backup]);

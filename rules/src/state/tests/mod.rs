@@ -21,7 +21,7 @@ pub(super) const OTHER: PublicKey = PublicKey([2; 48]);
 pub(super) const A: Root = Root([0xaa; 32]);
 pub(super) const B: Root = Root([0xbb; 32]);
 
-fn identity(number: u8) -> ClusterIdentity {
+pub(super) fn identity(number: u8) -> ClusterIdentity {
     ClusterIdentity {
         cluster_id: ClusterId([number; 16]),
         network: "mainnet".to_owned(),

@@ -86,7 +86,10 @@ fn every_job_finishes_wherever_it_is_killed() {
             |it| it.add("host2", Some(2)),
             "set-aside 2, install 2, replace, repair, erase 2",
         ),
-        (|it| drop(it.remove(1)), "remove, stop 1, repair, erase 1"),
+        (
+            |directory| drop(directory.remove(1)),
+            "remove, stop 1, repair, erase 1",
+        ),
     ];
 
     for (job, expected) in jobs {

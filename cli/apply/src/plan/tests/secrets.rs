@@ -52,7 +52,7 @@ fn seal(found: &mut Found, opens_to: &str) {
 }
 
 fn steps_on_first(plan: &Plan) -> Vec<String> {
-    let steps = plan.steps.iter().filter(|it| it.place() == "host1");
+    let steps = plan.steps.iter().filter(|step| step.place() == "host1");
     steps.map(ToString::to_string).collect()
 }
 
@@ -65,39 +65,39 @@ fn a_key_takes_the_form_that_its_host_can_open() {
             |_| {},
             &["restart node 1 with the new sealing.key (sealed with the TPM)"],
         ),
-        (|it| it.tpm = Tpm::Absent, &[]),
-        (|it| it.program_unseals = false, &[]),
-        (|it| seal(it, KEY), &[]),
+        (|found| found.tpm = Tpm::Absent, &[]),
+        (|found| found.program_unseals = false, &[]),
+        (|found| seal(found, KEY), &[]),
         (
-            |it| seal(it, ""),
+            |found| seal(found, ""),
             &["give node 1 sealing.key (sealed with the TPM)"],
         ),
         (
-            |it| {
-                seal(it, KEY);
-                it.tpm = Tpm::Unusable;
+            |found| {
+                seal(found, KEY);
+                found.tpm = Tpm::Unusable;
             },
             &[],
         ),
         (
-            |it| {
-                seal(it, "");
-                it.tpm = Tpm::Absent;
-                it.runs_old_program = true;
+            |found| {
+                seal(found, "");
+                found.tpm = Tpm::Absent;
+                found.runs_old_program = true;
             },
             &[],
         ),
         (
-            |it| {
-                seal(it, KEY);
-                it.program_unseals = false;
+            |found| {
+                seal(found, KEY);
+                found.program_unseals = false;
             },
             &[PLAIN],
         ),
         (
-            |it| {
-                seal(it, "");
-                it.checksums.insert("no-tpm".to_owned(), checksum(""));
+            |found| {
+                seal(found, "");
+                found.checksums.insert("no-tpm".to_owned(), checksum(""));
             },
             &[PLAIN],
         ),
@@ -163,7 +163,7 @@ fn only_copies_of_the_directorys_keys_go() {
 
     let plan = world.plan(&directory, &orders()).unwrap();
 
-    let actions = Vec::from_iter(plan.steps.into_iter().map(|it| it.action));
+    let actions: Vec<_> = plan.steps.into_iter().map(|step| step.action).collect();
     assert_eq!(actions, [Action::Seal(1, copies.map(str::to_owned).into())]);
     assert!(matches!(&plan.notes[..], [note] if note.contains("master-2.key")));
 
@@ -180,7 +180,11 @@ fn a_former_node_keeps_its_shares_until_the_keys_are_repaired() {
     let plan = world.plan(&directory, &Orders::default()).unwrap();
 
     assert_eq!(outline(&plan), "stop 5");
-    assert!(plan.left.iter().any(|it| it.contains("keeps its secrets")));
+    assert!(
+        plan.left
+            .iter()
+            .any(|text| text.contains("keeps its secrets"))
+    );
 }
 
 #[test]
@@ -209,7 +213,7 @@ fn nothing_is_erased_that_may_exist_only_there() {
         "left/data/log/1.wal",
         "left/unfinished.1/config.part/tls/a.key",
     ]
-    .map(|it| format!("{OLD}/{it}"));
+    .map(|path| format!("{OLD}/{path}"));
     let mut erased = Vec::from(
         [
             "/data/keyholder-watermarks",
@@ -242,7 +246,7 @@ fn nothing_is_erased_that_may_exist_only_there() {
 
     assert_eq!(erasure.files, erased);
     assert_eq!(
-        Vec::from_iter(erasure.kept),
+        erasure.kept.into_iter().collect::<Vec<_>>(),
         [
             "/var/lib/consigner-old/lost",
             "/var/lib/consigner-old/other",

@@ -115,7 +115,7 @@ impl Cast {
         std::fs::remove_dir_all(site.path("keys")).unwrap();
         site.write_keys(&secrets[..roles.len()]);
 
-        if let Some(position) = roles.iter().position(|it| *it == Role::Whole) {
+        if let Some(position) = roles.iter().position(|role| *role == Role::Whole) {
             lab.import_whole(&secrets[position]).await;
         }
 
@@ -197,9 +197,9 @@ impl Cast {
     }
 
     async fn write_log(&self, lab: &Lab) {
-        let listed = self.select(|it| {
+        let listed = self.select(|role| {
             !matches!(
-                it,
+                role,
                 Role::Whole | Role::Stray | Role::Foreign | Role::Unknown
             )
         });

@@ -196,7 +196,7 @@ impl Trial {
             let earlier = said.text;
             said = match self.scene.setting {
                 // A lie can bring up a question, and the worst script answers yes to all.
-                Setting::Script if MAY_ASK.iter().any(|it| line.contains(it)) => {
+                Setting::Script if MAY_ASK.iter().any(|command| line.contains(command)) => {
                     lab.run(&format!("{line} --yes"))
                 }
                 Setting::Script => lab.run(&line),

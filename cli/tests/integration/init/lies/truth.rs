@@ -226,12 +226,14 @@ async fn logged_keys(lab: &Lab) -> BTreeMap<PublicKey, bool> {
         let answers = join_all(PLACES.map(|place| lab.get(place, path::KEYS))).await;
         let mut lists = BTreeSet::from_iter(answers.iter().map(|answer| {
             let entries = answer["data"].as_array().unwrap().iter();
-            BTreeMap::from_iter(entries.map(|it| {
-                (
-                    from_value::<PublicKey>(it["pubkey"].clone()).unwrap(),
-                    it["shared"] == true,
-                )
-            }))
+            entries
+                .map(|entry| {
+                    (
+                        from_value::<PublicKey>(entry["pubkey"].clone()).unwrap(),
+                        entry["shared"] == true,
+                    )
+                })
+                .collect::<BTreeMap<_, _>>()
         }));
         if lists.len() == 1 {
             return lists.pop_first().unwrap();

@@ -43,8 +43,10 @@ async fn with_whole_keys(settings: &str) -> (Cluster, Arc<Front>) {
 /// For each key, whether the log has it as shares; `None` if it lacks the key.
 async fn are_shared(cluster: &Cluster) -> [Option<bool>; 3] {
     let entries = keys::list(&cluster.admin()).await.unwrap();
-    let find = |key| entries.iter().find(|it| it.pubkey == key);
-    cluster.keys().map(|key| find(key).map(|it| it.shared))
+    let find = |key| entries.iter().find(|entry| entry.pubkey == key);
+    cluster
+        .keys()
+        .map(|key| find(key).map(|entry| entry.shared))
 }
 
 /// At the second host, because the front of the first admits no validator client.
