@@ -1,24 +1,27 @@
 //! Which keys the cluster holds, and which it has deleted.
 
 use consigner_raft::Cluster;
-use consigner_rules::PublicKey;
+use consigner_rules::{PublicKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Those of `keys` that the cluster holds.
 pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
-    cluster.read(|state| {
-        keys.iter()
-            .filter(|key| state.holds(key))
-            .copied()
-            .collect()
-    })
+    select(cluster, keys, State::holds)
 }
 
 /// Those of `keys` whose import would be a duplicate.
 pub(crate) fn signing_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
+    select(cluster, keys, State::signs_with)
+}
+
+fn select(
+    cluster: &Cluster,
+    keys: &[PublicKey],
+    is_wanted: fn(&State, &PublicKey) -> bool,
+) -> BTreeSet<PublicKey> {
     cluster.read(|state| {
         keys.iter()
-            .filter(|key| state.signs_with(key))
+            .filter(|key| is_wanted(state, key))
             .copied()
             .collect()
     })
