@@ -499,6 +499,8 @@ class Manual(InNamespace):
         self.env["FEE_RECIPIENT"] = "0x" + "11" * 20
         self.shell(block("values"))
         self.set_values({name: VALUES[name] for name in ("spread", "resources")} | {"config": {"raft": {"lease": "3s"}}})
+        # No beacon node runs here, so the key would stay held.
+        self.set_values({"doppelgangerProtection": False})
         if "cert-manager.io/v1" not in kubectl("api-versions"):
             self.assertIn("issue-certificates", self.shell(block("install"), code=1))
         self.shell(block("certificates") + block("install"))

@@ -1,5 +1,5 @@
 # The reference of values; docs/getting-started/kubernetes.md is the manual. Required: clusterId, network, a sealer
-# and, on a public network, bootstrap.feeRecipients.
+# and, on a public network, bootstrap.feeRecipients and beacon.urls.
 
 # Names this cluster for its whole life: `openssl rand -hex 16`, in quotes.
 clusterId: ""
@@ -8,6 +8,15 @@ clusterId: ""
 network: ""
 # Instead of a name: the text of the network's config.yaml (--set-file). It needs genesis-validators-root under `config`.
 networkFile: ""
+
+# After an import, a restore or an outage, a key starts only once a beacon node has watched an epoch without seeing it
+# (docs/concepts/doppelganger.md). On a public network, an install or an upgrade needs beacon.urls or the opt-out below.
+beacon:
+  # All your beacon nodes, such as [http://beacon.ethereum.svc:5052]. If a URL holds a token, leave this empty, and set
+  # CONSIGNER_BEACON_URL (comma-separated) from a Secret in extraEnv.
+  urls: []
+# false starts keys without looking for another signer. With null, it is on with beacon nodes and on a public network.
+doppelgangerProtection: null
 
 # 1, 3, 5 or 7. After the first start this only starts and stops pods; `consigner cluster` changes the members.
 replicas: 3
@@ -152,7 +161,7 @@ listeners:
 
 networkPolicy:
   enabled: true
-  # With any rule here, nodes reach only each other, DNS and what the rules allow: KMS, Vault, the archive.
+  # With any rule here, nodes reach only each other, DNS and what the rules allow: the beacon nodes, KMS, Vault, the archive.
   egress: []
 
 # Settings of docs/reference/settings.md, merged into each node's file. A change restarts the pods one by one.

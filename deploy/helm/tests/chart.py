@@ -15,6 +15,7 @@ NAME = "signer-consigner"
 DOMAIN = f"{NAME}-peer.staking.svc.cluster.local"
 
 REQUIRED = {"clusterId": "00112233445566778899aabbccddeeff", "network": "hoodi", "sealer": {"local": {"secret": "sealing"}}}
+BEACON = {"urls": ["http://beacon-1.example:5052", "https://beacon-2.example/path"]}
 KMS = {"keyId": "alias/consigner", "region": "eu-west-1"}
 VAULT = {"address": "https://vault.example:8200", "key": "consigner", "role": "signer", "audience": "vault", "caSecret": "vault"}
 OWN_SECRETS = {"source": "secrets", "secrets": {"peers": ["node-a", "node-b", "node-c"], "api": "server", "admin": "operator"}}
@@ -32,7 +33,7 @@ VARIANTS = {
         "sealer": {"vaultTransit": VAULT},
         "tls": {"certManager": {"issuers": {"client": {"kind": "ClusterIssuer", "name": "house"}}}},
     },
-    "own Secrets": {"tls": OWN_SECRETS, "keyholder": False},
+    "own Secrets": {"tls": OWN_SECRETS, "keyholder": False, "beacon": {}, "doppelgangerProtection": False},
     "everything": {
         "sealer": {"use": "aws-kms", "awsKms": KMS, **REQUIRED["sealer"]},
         "memberIds": {"1": 1000002},
@@ -76,9 +77,9 @@ def _helm(arguments, values):
 
 
 def helm(values, *arguments):
-    """Runs helm. A top-level key of `values` replaces that of REQUIRED. By default, any fee recipient is allowed."""
+    """Runs helm. A top-level key of `values` replaces that of REQUIRED. The defaults are BEACON and any fee recipient."""
     bootstrap = {"feeRecipients": ["any"]} | values.get("bootstrap", {})
-    return _helm(arguments, json.dumps(REQUIRED | values | {"bootstrap": bootstrap}))
+    return _helm(arguments, json.dumps(REQUIRED | {"beacon": BEACON} | values | {"bootstrap": bootstrap}))
 
 
 def template(values, *options, chart=CHART):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from chart import BACKUP, CHART, DEPLOY, DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
+from chart import BACKUP, BEACON, CHART, DEPLOY, DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
 
 RESTRICTED = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
 # Kubernetes gives each pod of a StatefulSet this label.
@@ -129,6 +129,40 @@ class Availability(unittest.TestCase):
         by_policy = {"config": {"api": {"clients": ["@policy"]}}}
         self.assertEqual(pod(by_policy | {"clients": ["validator", "teku"]}), pod(by_policy))
         self.assertEqual(pod({"replicas": 5, "tls": grown}), pod({"tls": OWN_SECRETS}))
+
+
+class DoppelgangerProtection(unittest.TestCase):
+    URL = "CONSIGNER_BEACON_URL"
+    SWITCH = "CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION"
+
+    def variables(self, values):
+        [container] = Rendered(values).spec("StatefulSet")["template"]["spec"]["containers"]
+        return [(each["name"], each.get("value")) for each in container["env"] if each["name"] in (self.URL, self.SWITCH)]
+
+    def test_the_values_become_variables(self):
+        urls = (self.URL, ",".join(BEACON["urls"]))
+        self.assertEqual(self.variables({}), [urls])
+        self.assertEqual(self.variables({"doppelgangerProtection": True}), [urls, (self.SWITCH, "true")])
+        self.assertEqual(self.variables({"beacon": None, "doppelgangerProtection": False}), [(self.SWITCH, "false")])
+
+    def test_they_stay_out_of_the_file_that_an_older_pod_may_read(self):
+        config = Rendered({"doppelgangerProtection": True}).config(0)
+        self.assertNotRegex(json.dumps(config), "beacon|doppelganger")
+
+    def test_a_devnet_needs_nothing(self):
+        by_file = {"network": "", "networkFile": "CONFIG_NAME: x", "config": {"genesis-validators-root": "0x" + "42" * 32}}
+        for devnet in ({"network": "minimal"}, by_file):
+            self.assertEqual(self.variables(devnet | {"beacon": {}}), [])
+
+    def test_the_choice_may_be_in_extra_env(self):
+        secret = {"name": self.URL, "valueFrom": {"secretKeyRef": {"name": "beacon", "key": "urls"}}}
+        for variable in (secret, {"name": self.SWITCH, "value": "false"}):
+            self.assertEqual(self.variables({"beacon": {}, "extraEnv": [variable]}), [(variable["name"], variable.get("value"))])
+
+    def test_the_choice_may_be_in_config(self):
+        urls = BEACON["urls"]
+        for config in ({"beacon": {"url": urls}}, {"beacon.url": urls[0]}, {"cluster": {"doppelganger-protection": False}}):
+            self.assertEqual(self.variables({"beacon": {}, "config": config}), [])
 
 
 class Bootstrap(unittest.TestCase):

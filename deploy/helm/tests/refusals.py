@@ -8,6 +8,8 @@ from chart import BACKUP, KMS, NAME, OWN_SECRETS, REQUIRED, VAULT, template
 
 HOUSE = {"kind": "ClusterIssuer", "name": "house"}
 NO_RECIPIENTS = {"bootstrap": {"feeRecipients": []}}
+NO_BEACON = {"beacon": {}}
+NEEDS_CHOICE = "beacon.urls is not set"
 HOODI_ROOT = "0x212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f"
 HOODI_BY_FILE = {"network": "", "networkFile": "CONFIG_NAME: x", "config": {"genesis-validators-root": HOODI_ROOT}}
 
@@ -50,6 +52,19 @@ MISTAKES = [
     ({"bootstrap": {"until": "2027-02-30T00:00:00Z"}}, "bootstrap.until"),
     (NO_RECIPIENTS, "bootstrap.feeRecipients is not set"),
     (NO_RECIPIENTS | HOODI_BY_FILE, "bootstrap.feeRecipients is not set"),
+    (NO_BEACON, NEEDS_CHOICE),
+    (NO_BEACON | HOODI_BY_FILE, NEEDS_CHOICE),
+    (NO_BEACON | {"bootstrap": {"enabled": False}}, NEEDS_CHOICE),
+    (NO_BEACON | {"doppelgangerProtection": True}, NEEDS_CHOICE),
+    (NO_BEACON | {"config": {"beacon": {"url": []}}}, NEEDS_CHOICE),
+    (NO_BEACON | {"extraEnv": [{"name": "CONSIGNER_BEACON_URL", "value": ""}]}, NEEDS_CHOICE),
+    (NO_BEACON | {"extraEnv": [{"name": "CONSIGNER_BEACON_URL"}]}, NEEDS_CHOICE),
+    ({"beacon": {"urls": ["beacon:5052"]}}, "urls"),
+    ({"beacon": {"urls": ["http://user:password@beacon:5052"]}}, "urls"),
+    ({"beacon": {"urls": "http://beacon:5052"}}, "urls"),
+    ({"doppelgangerProtection": "false"}, "doppelgangerProtection"),
+    ({"extraEnv": [{"name": "CONSIGNER_BEACON_URL", "value": "http://beacon:5052"}]}, "all beacon nodes in one place"),
+    ({"doppelgangerProtection": True, "config": {"cluster": {"doppelganger-protection": False}}}, "doppelgangerProtection is set, and"),
     ({"bootstrap": {"feeRecipients": ["0x11"]}}, "feeRecipients"),
     ({"bootstrap": {"feeRecipients": ["any", "0x" + "11" * 20]}}, "one or the other"),
     ({"bootstrap": {"feeRecipients": ["0x" + "11" * 20], "policy": False}}, "feeRecipients needs a policy"),
@@ -82,6 +97,12 @@ class Refusals(unittest.TestCase):
                 self.assertNotEqual(done.returncode, 0)
                 self.assertIn(words, done.stderr.partition("Error:")[2])
                 self.assertNotIn("executing", done.stderr, "a template broke instead of refusing")
+
+    def test_an_upgrade_needs_beacon_nodes_or_the_opt_out_too(self):
+        # With --reuse-values, the section is missing altogether.
+        for beacon in ({}, None):
+            said = template({"beacon": beacon}, "--is-upgrade").stderr
+            self.assertRegex(said, f"{NEEDS_CHOICE}.*set doppelgangerProtection to false")
 
     def test_a_cluster_without_cert_manager_is_told_what_to_do(self):
         cluster = ["--api-versions", "apps/v1/StatefulSet"]

@@ -79,6 +79,15 @@ env:
   - name: CONSIGNER_METRICS_IP_ALLOWLIST
     value: {{ append (fromJsonArray $allowed) "$(HOST_IP)" | join "," | quote }}
   {{- end }}
+  {{- /* Not in the file: a pod of 0.5.0 that restarts during an upgrade would refuse them there. */}}
+  {{- with (.Values.beacon).urls }}
+  - name: CONSIGNER_BEACON_URL
+    value: {{ join "," . | quote }}
+  {{- end }}
+  {{- if kindIs "bool" .Values.doppelgangerProtection }}
+  - name: CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION
+    value: {{ quote .Values.doppelgangerProtection }}
+  {{- end }}
   {{- with .Values.extraEnv }}{{ toYaml . | nindent 2 }}{{ end }}
 resources:
   {{- toYaml .Values.resources | nindent 2 }}

@@ -1,7 +1,7 @@
 {{/* Refuses values that fit the schema but make no working cluster. Each message names the value and the cure. */}}
 {{- define "consigner.validate" -}}
 {{- $problems := list -}}
-{{- range list "cluster" "sealer" "tls" "config" -}}
+{{- range list "cluster" "protection" "sealer" "tls" "config" -}}
 {{- $problems = concat $problems (include (print "consigner.problems." .) $ | splitList "\n") -}}
 {{- end -}}
 {{- $lines := list -}}
@@ -66,6 +66,44 @@
 {{- end }}
 {{- if not (or .Values.serviceAccount.create (empty .Values.serviceAccount.annotations)) }}
   serviceAccount.annotations has no effect while serviceAccount.create is false: annotate your own account
+{{- end }}
+{{- end -}}
+
+{{/*
+What extraEnv or else `config` gives a setting, as text. It is "valueFrom" if only the pod can know.
+Takes (list $ SECTION NAME).
+*/}}
+{{- define "consigner.ownSetting" -}}
+{{- $values := (first .).Values -}}
+{{- $path := rest . | join "." -}}
+{{- $section := get $values.config (index . 1) -}}
+{{- $found := get $values.config $path -}}
+{{- if and (kindIs "map" $section) (hasKey $section (last .)) }}{{ $found = get $section (last .) }}{{ end -}}
+{{- range $values.extraEnv -}}
+{{- if eq .name (print "CONSIGNER_" $path | upper | replace "." "_" | replace "-" "_") -}}
+{{- $found = empty .valueFrom | ternary .value "valueFrom" -}}
+{{- end -}}
+{{- end -}}
+{{- join "" $found | trim -}}
+{{- end -}}
+
+{{/* Upgrades are checked too: with neither choice, an upgraded cluster would take no new key. */}}
+{{- define "consigner.problems.protection" -}}
+{{- $urls := (.Values.beacon).urls }}
+{{- $ownUrls := include "consigner.ownSetting" (list . "beacon" "url") }}
+{{- if and $urls $ownUrls }}
+  beacon.urls is set, and so is config.beacon.url or CONSIGNER_BEACON_URL in extraEnv: name all beacon nodes in one place
+{{- end }}
+{{- $switch := include "consigner.ownSetting" (list . "cluster" "doppelganger-protection") }}
+{{- if kindIs "bool" .Values.doppelgangerProtection }}
+{{- if $switch }}
+  doppelgangerProtection is set, and so is config.cluster.doppelganger-protection or its variable in extraEnv: remove one
+{{- end }}
+{{- $switch = toString .Values.doppelgangerProtection }}
+{{- end }}
+{{- $hasOptedOut := has (lower $switch) (list "false" "no" "off") }}
+{{- if and (include "consigner.isPublic" .) (not (or $urls $ownUrls $hasOptedOut)) }}
+  beacon.urls is not set: a public network needs beacon nodes that the pods can reach, so that a key starts only once no other signer was seen with it. List yours, or set doppelgangerProtection to false to go without
 {{- end }}
 {{- end -}}
 
