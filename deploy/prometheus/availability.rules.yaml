@@ -137,11 +137,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused a duty that nobody got signed ({{ $labels.reason }})"
           description: >-
-            Slashing protection refused a block or an attestation with 412, and no other request got that duty signed. The duty is missed
-            and the validator is safe. That is expected for some minutes after an outage, an import or a restore
-            (docs/concepts/floors.md#how-long-a-pause-lasts). Otherwise, search the log for `refused to sign`, which names the key and the
-            client, and check that client's beacon node and clock. If the reason is `other_chain`, correct the client's network. Never move
-            the key to another signer to get around a refusal. See docs/runbooks/troubleshooting.md#refused-with-412.
+            A block or an attestation was refused with 412, and no other request got that duty signed. The duty is missed and the validator
+            is safe. That is expected for some minutes after an outage, an import or a restore
+            (docs/concepts/floors.md#how-long-a-pause-lasts). The reason `held` means that the key waits for doppelganger protection
+            (docs/concepts/doppelganger.md): the client is not at fault, and `consigner cluster status` says when the key starts.
+            Otherwise, search the log for `refused to sign`, which names the key and the client, and check that client's beacon node and
+            clock. If the reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a
+            refusal. See docs/runbooks/troubleshooting.md#refused-with-412.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
@@ -186,8 +188,9 @@ groups:
           description: >-
             These validators have not attested for 3 epochs, and those that are active are penalised in every epoch. `consigner keys list
             --idle` names them, each with a reason (docs/runbooks/keys.md#idle-validators), and `consigner history explain` says what became
-            of a validator's duty. If its requests do not arrive, check the validator client, its beacon node and its connection to the
-            nodes. Validators that await activation or have exited also count as idle. Delete the keys of those that have exited.
+            of a validator's duty. After an outage, an import or a restore, a floor or a hold may be the reason. If its requests do not
+            arrive, check the validator client, its beacon node and its connection to the nodes. Validators that await activation or have
+            exited also count as idle. Delete the keys of those that have exited.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
@@ -261,6 +264,46 @@ groups:
             the future. `consigner cluster status` says which. If the chain is not justifying, run `consigner cluster resume --beacon-url
             URL`. docs/concepts/floors.md#correct-a-floor has the steps, also for wrong clocks.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerfloorneedsoperator
+      - alert: ConsignerDoppelganger
+        # A node that is not ready may not know that a hold has ended.
+        expr: max by (job, cluster_id) (consigner_keys_blocked * ignoring (cluster_id) group_left (cluster_id) (consigner:node_ready == 1)) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Another signer was seen with keys of cluster {{ $labels.cluster_id }}, so {{ $value }} keys are blocked"
+          description: >-
+            A beacon node has seen a validator at work while this cluster held its key. That key, and all that were held with it, stay
+            blocked here until you act, even if the other signer stops. `consigner keys list` marks those that were seen. Stop the other
+            signer for good, or delete the keys that have moved to it. Then run `consigner cluster resume`, and the keys are watched anew.
+            See docs/concepts/doppelganger.md#a-blocked-group.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdoppelganger
+      - alert: ConsignerHoldNeedsOperator
+        expr: |
+          max by (job, cluster_id) (
+            consigner_keys_held_overdue * ignoring (cluster_id) group_left (cluster_id) (consigner:node_ready == 1)
+          ) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} keys of cluster {{ $labels.cluster_id }} have been held for too long"
+          description: >-
+            After an outage, an import or a restore, a key is held until a beacon node has watched a whole epoch without seeing it. These
+            keys have waited for six epochs or more, and miss their duties. `consigner cluster status` says what is wrong with the beacon
+            nodes. Repair one, and the hold ends by itself. If you are sure that no other signer has these keys, `consigner cluster resume
+            --no-other-signer` ends it at once. See docs/concepts/doppelganger.md#a-hold-that-does-not-end.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholdneedsoperator
+      - alert: ConsignerBeaconNodeUnusable
+        # Outlasts the restart of a beacon node, after which Nimbus gives no answer for two epochs.
+        expr: consigner_beacon_nodes_unusable > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use {{ $value }} of its beacon nodes"
+          description: >-
+            For a quarter of an hour, a beacon node in `beacon.url` has been unreachable, not synced, on another network, or unable to say
+            which validators are live. Keys that sign are not affected, but without any usable beacon node, keys stay held after the next
+            outage, import or restore. `consigner cluster status` names the beacon node and its problem. Repair it or the route to it, or
+            correct the URL. See docs/concepts/doppelganger.md#beacon-nodes.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbeaconnodeunusable
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.
         expr: abs(consigner_clock_seconds - timestamp(consigner_clock_seconds)) > 2

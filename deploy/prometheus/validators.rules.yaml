@@ -33,10 +33,10 @@ groups:
           summary: "Cluster {{ $labels.cluster_id }} has stopped signing attestations"
           description: >-
             The cluster was signing attestations and has stopped, although its nodes may be healthy. The alert fires after 2 minutes of
-            silence with 200 or more active validators, after about 4 minutes with 32 or more, and after 14 minutes with fewer. If
-            `consigner cluster status` names no cause, the requests are not arriving. Check the validator clients, their beacon nodes,
-            the load balancer and all of their certificates. If every validator has exited or moved away, delete the keys to end the
-            alert.
+            silence with 200 or more active validators, after about 4 minutes with 32 or more, and after 14 minutes with fewer. After an
+            outage or a restore, the cause may be a floor or a hold (docs/concepts/doppelganger.md), and `consigner cluster status` says
+            until when. If it names no cause, the requests are not arriving. Check the validator clients, their beacon nodes, the load
+            balancer and all of their certificates. If every validator has exited or moved away, delete the keys to end the alert.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersigningstopped
       - alert: ConsignerExitOrDepositSigned
         expr: increase(consigner_sign_requests_total{type=~"VOLUNTARY_EXIT|DEPOSIT",outcome="signed"}[15m]) > 0
