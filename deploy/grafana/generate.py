@@ -199,6 +199,9 @@ DUTIES = [
     graph("Overload", "Requests shed with 503 or limited with 429, by the limit that was reached.", "reqps",
           {"shed: {{limit}}": f"sum by (limit) {rate('consigner_requests_shed_total')}",
            "limited: {{used_up}}": f"sum by (used_up) {rate('consigner_requests_limited_total')}"}, empty="None"),
+    graph("Held keys", "Keys that wait for doppelganger protection. Those that are overdue or blocked need you.", "short",
+          {"held": f"max{ours('consigner_keys_held')}", "overdue": f"max{ours('consigner_keys_held_overdue')}",
+           "blocked": f"max{ours('consigner_keys_blocked')}"}),
 ]
 
 RAFT = [
