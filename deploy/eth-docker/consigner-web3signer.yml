@@ -4,6 +4,10 @@
 #   CUSTOM_FILES=consigner-web3signer.yml
 #   WEB3SIGNER=true
 #   DOPPELGANGER=true
+# After an import or an outage, a key starts only once the beacon nodes in CL_NODE have watched an epoch without seeing it
+# (docs/concepts/doppelganger.md). For that, Teku needs --beacon-liveness-tracking-enabled, and Grandine --track-liveness.
+# If yours runs without its flag, add it to CL_EXTRAS. To go without the protection, set this in .env:
+#   CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION=false
 # It works with or without web3signer.yml in CORE_FILES. Keep its name: `ethd keys` looks for that ending.
 # Before you take it out again, run `./ethd keys delete all`, or the keys stay in its volume.
 
@@ -24,11 +28,14 @@ services:
     restart: unless-stopped
     stop_grace_period: 15s
     environment:
-      CONSIGNER_STAND_IN: "true"
-      CONSIGNER_STAND_IN_HOST: ${CONSIGNER_STAND_IN_HOST:-web3signer}
-      CONSIGNER_STAND_IN_ACCEPT_DELETED: ${CONSIGNER_STAND_IN_ACCEPT_DELETED:-false}
-      # Commands in this container ask there whether a key signs elsewhere. The node itself does not.
-      CONSIGNER_BEACON_URL: ${CL_NODE:-}
+      - CONSIGNER_STAND_IN=true
+      - CONSIGNER_STAND_IN_HOST=${CONSIGNER_STAND_IN_HOST:-web3signer}
+      - CONSIGNER_STAND_IN_ACCEPT_DELETED=${CONSIGNER_STAND_IN_ACCEPT_DELETED:-false}
+      # The node asks there whether a held key signs elsewhere.
+      - CONSIGNER_BEACON_URL=${CL_NODE:-}
+      # Without a value, the name loses its prefix, so the node ignores it. The node would refuse an empty value, and with
+      # a default of true, a devnet without a beacon node would hold its keys for ever.
+      - ${CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION:+CONSIGNER_CLUSTER_}DOPPELGANGER_PROTECTION=${CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION:-}
     command:
       - --http-host-allowlist=*
       - --metrics-enabled
@@ -68,8 +75,6 @@ services:
     cap_add: [DAC_READ_SEARCH]
     healthcheck: {disable: true}
     entrypoint: [/usr/bin/consigner, keys]
-    environment:
-      CONSIGNER_BEACON_URL: ${CL_NODE:-}
     volumes:
       - consigner-data:/var/lib/consigner:ro
       - web3signer-keys:/var/lib/web3signer:ro
