@@ -79,7 +79,9 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - run: cargo clippy --workspace --locked -- -D warnings
-      - run: cargo run --locked -- init --to "$RUNNER_TEMP/cluster" --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --fee-recipient any
+      - run: >-
+          cargo run --locked -- init --to "$RUNNER_TEMP/cluster" --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
+          --fee-recipient any --beacon-url http://10.0.0.8:5052
 
   # The runner has Helm and Compose, which the container above lacks.
   manifests:

@@ -1,7 +1,8 @@
 # Three nodes, HAProxy, the archive in Postgres, and Prometheus, on one machine. See docs/reference/packages.md.
-#   docker compose run --rm --user "$(id -u):$(id -g)" init --network hoodi --fee-recipient ADDRESS
+#   docker compose run --rm --user "$(id -u):$(id -g)" init --network hoodi --fee-recipient ADDRESS --beacon-url URL
 #   docker compose up --wait
 # The first command builds the image below, unless you have built it already (deploy/package --image).
+# The nodes call URL from their containers, so it cannot be localhost. Without a beacon node, give --no-doppelganger-protection.
 name: consigner
 
 x-confined: &confined
