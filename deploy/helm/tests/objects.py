@@ -160,8 +160,7 @@ class DoppelgangerProtection(unittest.TestCase):
             self.assertEqual(self.variables({"beacon": {}, "extraEnv": [variable]}), [(variable["name"], variable.get("value"))])
 
     def test_the_choice_may_be_in_config(self):
-        urls = BEACON["urls"]
-        for config in ({"beacon": {"url": urls}}, {"beacon.url": urls[0]}, {"cluster": {"doppelganger-protection": False}}):
+        for config in ({"beacon": {"url": BEACON["urls"]}}, {"cluster": {"doppelganger-protection": False}}):
             self.assertEqual(self.variables({"beacon": {}, "config": config}), [])
 
 

@@ -77,8 +77,8 @@ Takes (list $ SECTION NAME).
 {{- $values := (first .).Values -}}
 {{- $path := rest . | join "." -}}
 {{- $section := get $values.config (index . 1) -}}
-{{- $found := get $values.config $path -}}
-{{- if and (kindIs "map" $section) (hasKey $section (last .)) }}{{ $found = get $section (last .) }}{{ end -}}
+{{- $found := "" -}}
+{{- if kindIs "map" $section }}{{ $found = get $section (last .) }}{{ end -}}
 {{- range $values.extraEnv -}}
 {{- if eq .name (print "CONSIGNER_" $path | upper | replace "." "_" | replace "-" "_") -}}
 {{- $found = empty .valueFrom | ternary .value "valueFrom" -}}
