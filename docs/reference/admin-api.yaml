@@ -219,7 +219,7 @@ paths:
 
   /admin/v1/cluster/resume:
     post:
-      summary: "Let a restored or paused cluster sign again, or correct its floors."
+      summary: "Let a restored or paused cluster sign again, correct its floors, or change its holds."
       x-permission: [admin.cluster]
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/Resume"}}}
@@ -700,6 +700,23 @@ components:
       properties:
         accept_gap: {type: boolean, description: Writes a gap without waiting for members that do not answer.}
 
+    BeaconStatus:
+      description: What one node knows of its beacon nodes.
+      type: object
+      required: [wish, nodes]
+      properties:
+        wish: {type: string, enum: ["on", "off"], description: Whether its settings ask for doppelganger protection.}
+        nodes:
+          description: "Those of beacon.url; empty if it does not ask for the protection."
+          type: array
+          items:
+            type: object
+            required: [name, is_usable]
+            properties:
+              name: {type: string, description: Its URL without the path.}
+              is_usable: {type: boolean, description: Whether it can watch held keys.}
+              problem: {type: [string, "null"], description: "Why it cannot. Without a problem, it has not been tried yet."}
+
     Block:
       description: A signed block.
       type: object
@@ -913,6 +930,10 @@ components:
               node: {type: integer, description: "Its id there, or 0 for a listener at an old member's address that turns this node away."}
               host: {type: string, description: Its name or address.}
               is_running: {type: boolean, description: Whether it has called or answered in the last seconds.}
+        holds: {$ref: "#/components/schemas/HoldsStatus", description: The keys that doppelganger protection holds.}
+        beacon:
+          anyOf: [{$ref: "#/components/schemas/BeaconStatus"}, {type: "null"}]
+          description: "Its beacon nodes; 0.5.0 and earlier have none."
         holder:
           description: Its shares; only with threshold keys.
           type: object
@@ -1082,6 +1103,29 @@ components:
         before: {anyOf: [{$ref: "#/components/schemas/HighMark"}, {type: "null"}], description: Before.}
         after: {anyOf: [{$ref: "#/components/schemas/HighMark"}, {type: "null"}], description: After.}
 
+    HoldsStatus:
+      description: Doppelganger protection. It names no keys while the cluster waits to be resumed.
+      type: object
+      required: [is_on, waiting, overdue, blocked, groups]
+      properties:
+        is_on: {type: boolean, description: Whether the protection is on.}
+        waiting: {type: integer, description: "Keys that wait for a beacon node's evidence, and are not overdue."}
+        overdue: {type: integer, description: Keys that have waited for six epochs or more.}
+        blocked: {type: integer, description: "Keys that wait for the operator, because another signer was seen."}
+        groups:
+          description: "Up to 16 groups of keys that are held together, the most urgent first."
+          type: array
+          items:
+            type: object
+            required: [keys, since_epoch, state, why, cure]
+            properties:
+              keys: {type: integer, description: How many keys it has.}
+              since_epoch: {type: integer, description: The epoch in which its hold began.}
+              state: {type: string, enum: [waiting, overdue, blocked], description: Which count includes its keys.}
+              until: {type: [string, "null"], description: "When they start at the earliest, unless they are blocked."}
+              why: {type: string, description: Why they are held.}
+              cure: {type: string, description: What to do.}
+
     IdleReason:
       description: "Why a validator has no recent attestation by this cluster, according to its slashing record."
       type: string
@@ -1206,6 +1250,12 @@ components:
           description: >-
             Whether the key sources have it. A key that is `leaving` has left some of its sources, and one that is `withheld` has left all
             and signs nothing. Left out in a cluster that follows no source.
+        hold:
+          type: string
+          enum: [waiting, blocked, seen]
+          description: >-
+            Set while doppelganger protection holds it. A key that is `seen` was live with another signer, and one that is `blocked` is held
+            together with such a key.
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.
@@ -1670,7 +1720,9 @@ components:
           description: The peer whose newer membership it adopts.
 
     Resume:
-      description: "Lets a restored or paused cluster sign again, or corrects its floors."
+      description: >-
+        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. Without `no_other_signer`, blocked keys
+        are watched anew; the body `{}` does only that. A request that would change nothing gets 409.
       type: object
       properties:
         at:
@@ -1679,6 +1731,7 @@ components:
         allow_future: {type: boolean, description: "The clock is right, although most validators have records ahead of it."}
         justified_epoch: {type: [integer, "null"], description: The highest epoch that any beacon node in use has justified.}
         allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of an attestation that the cluster has signed.}
+        no_other_signer: {type: boolean, description: Start the held keys without a beacon node's evidence. Blocked keys stay blocked.}
 
     ResumeFloor:
       description: The low watermarks that Resume gives every validator.
@@ -1699,6 +1752,7 @@ components:
         raised: {type: integer, description: Validators whose history is below their floor.}
         wait: {anyOf: [{$ref: "#/components/schemas/Wait"}, {type: "null"}], description: The time until that epoch.}
         ahead: {type: array, items: {$ref: "#/components/schemas/Ahead"}, description: Validators whose records lie above the floor.}
+        holds: {$ref: "#/components/schemas/HoldsStatus", description: "The held keys, which may start later than `epoch`."}
 
     RevokeToken:
       description: Revokes a bearer token or a join token.
