@@ -1,6 +1,7 @@
 //! Reads the chain through the beacon API.
 
 use super::Error;
+use super::chain::Chain;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::HttpsClient;
@@ -22,6 +23,13 @@ pub(super) struct ChainRecord {
     /// One for each validator; `u64::MAX` unless it has exited.
     pub exit_epochs: Vec<Epoch>,
     pub finalized: Epoch,
+}
+
+/// The validators whose work in one epoch the canonical chain holds so far.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    pub attesters: BTreeSet<u64>,
+    pub proposers: BTreeSet<u64>,
 }
 
 pub(super) struct Beacon {
@@ -61,7 +69,6 @@ impl Beacon {
         .map(str::to_owned)
     }
 
-    /// Follows the parents from the head, so that orphaned blocks do not count.
     pub async fn read_chain(&self) -> Result<ChainRecord, Error> {
         let mut chain = ChainRecord {
             finalized: self.finalized_epoch().await?,
@@ -73,13 +80,51 @@ impl Beacon {
                 .push(number(&validator["validator"]["exit_epoch"])?);
         }
 
+        self.visit_blocks(0, |block| chain.add(block)).await?;
+        Ok(chain)
+    }
+
+    /// Only for the head's epoch and those next to it, whose committees the head state has.
+    pub async fn activity(&self, chain: Chain, epoch: Epoch) -> Result<Activity, Error> {
+        let committees = self
+            .get(&format!("v1/beacon/states/head/committees?epoch={epoch}"))
+            .await?;
+
+        let mut activity = Activity::default();
+        let mut record = ChainRecord::default();
+        self.visit_blocks(chain.first_slot(epoch), |block| {
+            if chain.epoch_of(number(&block["slot"])?) == epoch {
+                activity.proposers.insert(number(&block["proposer_index"])?);
+            }
+            record.add(block)
+        })
+        .await?;
+
+        // Lodestar 1.5.1 mixes up a committee's slot and index. Each slot has one, so the order tells.
+        for (slot, committee) in (chain.first_slot(epoch)..).zip(list(&committees)) {
+            for (position, validator) in list(&committee["validators"]).enumerate() {
+                if record.attestations.contains(&(slot, 0, position)) {
+                    activity.attesters.insert(number(validator)?);
+                }
+            }
+        }
+        Ok(activity)
+    }
+
+    /// Follows the parents from the head back to the slot `oldest`, so that orphaned blocks do not
+    /// count. Nobody has proposed the genesis block, so it is left out.
+    async fn visit_blocks(
+        &self,
+        oldest: Slot,
+        mut visit: impl FnMut(&Value) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let mut block_id = "head".to_owned();
         loop {
             let block = &self.get(&format!("v2/beacon/blocks/{block_id}")).await?["message"];
-            if number(&block["slot"])? == 0 {
-                return Ok(chain);
+            if number(&block["slot"])? < oldest.max(1) {
+                return Ok(());
             }
-            chain.add(block)?;
+            visit(block)?;
             text(&block["parent_root"])?.clone_into(&mut block_id);
         }
     }

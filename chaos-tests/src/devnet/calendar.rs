@@ -1,11 +1,21 @@
 //! The devnet's slots and epochs, on the clock of the run.
 
+use super::Error;
 use super::chain::Chain;
 use crate::oracle::history::Clock;
 use consigner_rules::{Epoch, Slot};
+use std::fmt::Display;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(4);
+
+/// How long any wait may take. After a stall, finality takes about four epochs.
+const WAIT_EPOCHS_MAX: u64 = 10;
+
+/// How long a program may take to start.
+const START_MAX: Duration = Duration::from_secs(160);
+
+const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Calendar {
@@ -77,5 +87,44 @@ impl Calendar {
 
     pub async fn sleep_slots(&self, slots: u64) {
         self.sleep_until_slot(self.slot() + slots).await;
+    }
+
+    pub async fn retry<T, E: Display>(
+        &self,
+        what: &str,
+        attempt: impl AsyncFnMut() -> Result<T, E>,
+    ) -> Result<T, Error> {
+        let limit = self.chain.length_of(self.chain.first_slot(WAIT_EPOCHS_MAX));
+        self.retry_for(limit, what, attempt).await
+    }
+
+    /// Like [`Self::retry`], for the start of a program, which does not depend on the slots.
+    pub async fn retry_start<T, E: Display>(
+        &self,
+        what: &str,
+        attempt: impl AsyncFnMut() -> Result<T, E>,
+    ) -> Result<T, Error> {
+        self.retry_for(START_MAX, what, attempt).await
+    }
+
+    async fn retry_for<T, E: Display>(
+        &self,
+        limit: Duration,
+        what: &str,
+        mut attempt: impl AsyncFnMut() -> Result<T, E>,
+    ) -> Result<T, Error> {
+        let deadline = self.now() + limit;
+        loop {
+            match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(error) if self.now() > deadline => {
+                    return Err(Error::Failed(format!(
+                        "waited {limit:?} for {what}: {error}"
+                    )));
+                }
+                // The other programs send no events.
+                Err(_) => tokio::time::sleep(POLL).await,
+            }
+        }
     }
 }

@@ -10,7 +10,7 @@ pub(super) struct Chain {
     pub sync_committee_seats: usize,
     /// The fork that brings the sync committee.
     pub altair_epoch: Epoch,
-    /// They have the interop keys, and the cluster holds all of them.
+    /// They have the interop keys.
     pub validators: u64,
     /// Usually enough to start everything before the chain does. A later start only delays the
     /// first fault.

@@ -5,11 +5,10 @@ use super::import_relay::{ImportRelay, ImportStep};
 use super::machines::{SPARE, machine_dir};
 use super::role::Role;
 use super::{Error, Options};
-use crate::archive::database::Database;
 use crate::fleet::process::signal;
 use crate::fleet::write_interop_keys;
 use crate::namespaces::network::{self, CLIENTS};
-use crate::namespaces::process::{run, run_step, spawn};
+use crate::namespaces::process::{run_step, spawn};
 use consigner_testkit::init::{IMPORT, Operator};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -80,37 +79,42 @@ impl Cluster {
         self.ids[&node]
     }
 
-    /// Runs `init`, and adds `settings` for all nodes.
-    pub async fn configure(
+    /// Runs `init` for this chain, with further `flags`.
+    pub async fn init(
         &self,
         network_file: &str,
         genesis_time: u64,
         validators_root: &str,
-        settings: &str,
+        flags: &str,
     ) -> io::Result<()> {
         let chain = self
             .operator
             .write_network(network_file, genesis_time, validators_root)?;
         let flags = format!(
-            "{chain} --client {} --metrics-from {}",
+            "{chain} --client {} --metrics-from {} {flags}",
             self.clients,
             network::address(CLIENTS)
         );
         let mut init = self.operator.init(&self.addresses(), &flags);
         init.args(self.uses_threshold.then_some("--threshold"));
-        run_step(init).await?;
+        run_step(init).await
+    }
 
+    /// Adds `settings` for all nodes.
+    pub async fn configure(&self, settings: &str) -> io::Result<()> {
         run_step(self.operator.configure(settings)?).await
     }
 
-    /// Starts the nodes, forms the cluster and imports the keys.
-    pub async fn form(&mut self, database: &Database, validators: u64) -> io::Result<()> {
-        run(self.consigner("archive migrate").args(database.migrating())).await?;
+    /// Starts the nodes, and forms the cluster.
+    pub async fn form(&mut self) -> io::Result<()> {
         for node in self.nodes() {
             self.start(node)?;
         }
-        run_step(self.operator.form()).await?;
+        run_step(self.operator.form()).await
+    }
 
+    /// Imports the keys of the first so many validators.
+    pub async fn import(&self, validators: u64) -> io::Result<()> {
         write_interop_keys(&self.operator, validators)?;
         if self.uses_threshold {
             // Only the first import can leave shares of keys that the log does not know.
@@ -246,6 +250,29 @@ impl Cluster {
             .send_modify(|pids| pids.extend(process.id().map(|pid| (node, pid))));
         self.processes.insert(node, process);
         Ok(())
+    }
+
+    pub fn start_sidecar(&self, role: Role, uses_balancer: bool) -> io::Result<Child> {
+        let hosts = if uses_balancer {
+            vec!["localhost".to_owned()]
+        } else {
+            self.addresses()
+        };
+        let endpoints: Vec<String> = hosts
+            .iter()
+            .map(|host| format!("https://{host}:9000"))
+            .collect();
+        let files = format!("cluster/clients/{}", role.name());
+
+        let mut sidecar = self.consigner(&format!(
+            "connect --endpoint {} --ca {files}/ca.pem --cert {files}/cert.pem --key {files}/key.pem",
+            endpoints.join(",")
+        ));
+        sidecar.args(["--listen", role.sidecar_address()]);
+        sidecar.args(["--metrics-listen", role.sidecar_metrics_address()]);
+
+        let log = self.dir.join(format!("sidecar-{}.log", role.name()));
+        spawn(&mut sidecar, &log)
     }
 
     /// Signals these nodes at the same moment, and waits for their end.

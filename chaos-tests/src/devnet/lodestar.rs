@@ -8,6 +8,7 @@ use consigner_rules::Epoch;
 use consigner_testkit::need::{components, find_program};
 use consigner_testkit::process::async_command;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::{Child, Command};
@@ -99,6 +100,18 @@ impl Lodestar {
     }
 
     pub fn start_client(&self, name: &str, signer_url: &str) -> io::Result<Child> {
+        let keys = ["--externalSigner.url", signer_url, "--externalSigner.fetch"];
+        self.start_validator(name, &keys)
+    }
+
+    /// Starts a validator client that has the keys of these validators itself.
+    pub fn start_local_client(&self, name: &str, validators: Range<u64>) -> io::Result<Child> {
+        // Lodestar's ranges include their end.
+        let indices = format!("{}..{}", validators.start, validators.end - 1);
+        self.start_validator(name, &["--interopIndexes", &indices])
+    }
+
+    fn start_validator(&self, name: &str, keys: &[&str]) -> io::Result<Child> {
         let mut command = self.command("validator", name);
         command.args([
             "--network",
@@ -108,7 +121,7 @@ impl Lodestar {
             "--graffiti",
             name,
         ]);
-        command.args(["--externalSigner.url", signer_url, "--externalSigner.fetch"]);
+        command.args(keys);
         command.args(["--suggestedFeeRecipient", FEE_RECIPIENT]);
         spawn(&mut command, &self.dir.join(format!("{name}.log")))
     }

@@ -6,38 +6,28 @@ use super::contest::Contest;
 use super::machines::Machines;
 use super::prometheus::{NAMED_ALERTS, Prometheus};
 use super::role::Role;
-use super::software::{Client, Software};
+use super::software::Software;
 use super::validator_client::ValidatorClient;
 use super::{Error, Options, haproxy, progress};
 use crate::archive::ConnectionMode;
 use crate::archive::database::Database;
 use crate::archive::rows::Row;
 use crate::namespaces::network::{self, CLIENTS};
-use crate::namespaces::process::{installed_haproxy, spawn};
+use crate::namespaces::process::{installed_haproxy, run, spawn};
 use crate::oracle::{Content, Exchange};
 use consigner_rules::Epoch;
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::io;
 use std::iter::once;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// How long any wait may take. After a stall, finality takes about four epochs.
-const WAIT_EPOCHS_MAX: u64 = 10;
-
-/// How long a program may take to start.
-const START_MAX: Duration = Duration::from_secs(160);
-
-const POLL: Duration = Duration::from_millis(500);
-
 pub(super) struct Site {
     /// The operator's working directory.
     pub dir: PathBuf,
     pub calendar: Calendar,
-    client: Client,
     pub software: Software,
     pub primary: ValidatorClient,
     standby: Option<ValidatorClient>,
@@ -59,7 +49,8 @@ impl Site {
 
         site.start_balancer().await?;
         for role in options.roles() {
-            site.start_sidecar(*role, options.uses_balancer)?;
+            let sidecar = site.cluster.start_sidecar(*role, options.uses_balancer)?;
+            site.services.push(sidecar);
         }
         for client in site.clients() {
             let lists_keys = async || {
@@ -70,7 +61,7 @@ impl Site {
                     .then_some(())
                     .ok_or("it lists no keys")
             };
-            site.retry_for(START_MAX, "the sidecar", lists_keys).await?;
+            site.calendar.retry_start("the sidecar", lists_keys).await?;
         }
 
         for client in once(&mut site.primary).chain(&mut site.standby) {
@@ -99,7 +90,6 @@ impl Site {
         Ok(Self {
             dir: dir.to_owned(),
             calendar,
-            client: options.client,
             services: software
                 .start_chain(calendar.genesis_time, options.roles())
                 .await?,
@@ -116,7 +106,8 @@ impl Site {
 
     async fn start_cluster(&mut self, options: &Options) -> Result<(), Error> {
         let validators_root = self
-            .retry_for(START_MAX, "the beacon node", async || {
+            .calendar
+            .retry_start("the beacon node", async || {
                 self.primary.beacon.genesis_validators_root().await
             })
             .await?;
@@ -132,18 +123,23 @@ impl Site {
             ));
         }
 
-        self.cluster
-            .configure(
-                &options.client.network_file(),
+        let network_file = options.client.network_file();
+        let cluster = &mut self.cluster;
+        cluster
+            .init(
+                &network_file,
                 self.calendar.genesis_time,
                 &validators_root,
-                &settings.concat(),
+                "",
             )
             .await?;
-        Ok(self
-            .cluster
-            .form(&self.database, self.calendar.chain.validators)
-            .await?)
+        cluster.configure(&settings.concat()).await?;
+        run(cluster
+            .consigner("archive migrate")
+            .args(self.database.migrating()))
+        .await?;
+        cluster.form().await?;
+        Ok(cluster.import(self.calendar.chain.validators).await?)
     }
 
     /// Starts HAProxy, or reloads it.
@@ -159,30 +155,6 @@ impl Site {
         Ok(())
     }
 
-    fn start_sidecar(&mut self, role: Role, uses_balancer: bool) -> io::Result<()> {
-        let hosts = if uses_balancer {
-            vec!["localhost".to_owned()]
-        } else {
-            self.cluster.addresses()
-        };
-        let endpoints: Vec<String> = hosts
-            .iter()
-            .map(|host| format!("https://{host}:9000"))
-            .collect();
-        let files = format!("cluster/clients/{}", role.name());
-
-        let mut sidecar = self.cluster.consigner(&format!(
-            "connect --endpoint {} --ca {files}/ca.pem --cert {files}/cert.pem --key {files}/key.pem",
-            endpoints.join(",")
-        ));
-        sidecar.args(["--listen", role.sidecar_address()]);
-        sidecar.args(["--metrics-listen", role.sidecar_metrics_address()]);
-
-        let log = self.dir.join(format!("sidecar-{}.log", role.name()));
-        self.services.push(spawn(&mut sidecar, &log)?);
-        Ok(())
-    }
-
     /// Starts Prometheus, and waits until it would notice trouble.
     pub async fn monitor(&self) -> Result<Prometheus, Error> {
         let roles = Vec::from_iter(self.clients().map(|client| client.role));
@@ -190,7 +162,7 @@ impl Site {
             Prometheus::start(&self.dir, self.calendar, &self.cluster.nodes(), &roles)?;
 
         let is_watching = async || prometheus.check_watching(&NAMED_ALERTS).await;
-        self.retry_for(START_MAX, "Prometheus", is_watching).await?;
+        self.calendar.retry_start("Prometheus", is_watching).await?;
         Ok(prometheus)
     }
 
@@ -250,13 +222,10 @@ impl Site {
         }
 
         let urls = BTreeSet::from_iter(self.clients().map(|client| client.beacon.url.as_str()));
-        let mut resume = format!(
+        let resume = format!(
             "cluster resume --beacon-url {}",
             Vec::from_iter(urls).join(",")
         );
-        if !self.client.reports_liveness() {
-            resume.push_str(" --allow-live-keys");
-        }
         let outcome = self.cluster.operate(&resume).await;
         progress(
             &outcome
@@ -315,29 +284,6 @@ impl Site {
         what: &str,
         attempt: impl AsyncFnMut() -> Result<T, E>,
     ) -> Result<T, Error> {
-        let chain = self.calendar.chain;
-        let limit = chain.length_of(chain.first_slot(WAIT_EPOCHS_MAX));
-        self.retry_for(limit, what, attempt).await
-    }
-
-    async fn retry_for<T, E: Display>(
-        &self,
-        limit: Duration,
-        what: &str,
-        mut attempt: impl AsyncFnMut() -> Result<T, E>,
-    ) -> Result<T, Error> {
-        let deadline = self.calendar.now() + limit;
-        loop {
-            match attempt().await {
-                Ok(value) => return Ok(value),
-                Err(error) if self.calendar.now() > deadline => {
-                    return Err(Error::Failed(format!(
-                        "waited {limit:?} for {what}: {error}"
-                    )));
-                }
-                // The other programs send no events.
-                Err(_) => tokio::time::sleep(POLL).await,
-            }
-        }
+        self.calendar.retry(what, attempt).await
     }
 }

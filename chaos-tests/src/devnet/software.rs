@@ -74,12 +74,6 @@ impl Client {
     pub(super) const fn can_split(self) -> bool {
         !matches!(self, Self::Lodestar)
     }
-
-    /// Whether the beacon node says which validators are live. Lodestar 1.5.1 is older than that
-    /// route of the API.
-    pub(super) const fn reports_liveness(self) -> bool {
-        !matches!(self, Self::Lodestar)
-    }
 }
 
 /// As on the command line.

@@ -1,9 +1,9 @@
 //! `consigner-chaos devnet` from the command line.
 
 use consigner_chaos::binary;
-use consigner_chaos::devnet::Client;
+use consigner_chaos::devnet::{Client, doppelganger};
 use consigner_testkit::need;
-use consigner_testkit::process::async_command;
+use consigner_testkit::process::{async_command, is_child, this_test};
 use serde_json::Value;
 use std::path::Path;
 use tokio::process::Command;
@@ -106,6 +106,26 @@ async fn a_standby_performs_the_duties_of_a_killed_client() {
         standby["kill-preferred"]["covered"].as_u64() > Some(0),
         "{standby}"
     );
+}
+
+#[tokio::test]
+#[ignore = "needs root, iproute2 and Lodestar"]
+async fn held_keys_attest_only_once_the_chain_has_shown_them_silent() {
+    let binary = binary::under_test().unwrap().canonicalize().unwrap();
+    if is_child() {
+        let dir = std::env::current_dir().unwrap();
+        return doppelganger::run(&binary, &dir).await.unwrap();
+    }
+
+    if let Err(lack) = doppelganger::check_host().await {
+        need::missing("devnet", lack);
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let mut child = doppelganger::in_namespaces(this_test().env(binary::VARIABLE, binary));
+
+    let status = child.current_dir(dir.path()).status().await.unwrap();
+
+    assert!(status.success(), "the logs are in {}", dir.keep().display());
 }
 
 #[tokio::test]
