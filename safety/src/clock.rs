@@ -73,6 +73,12 @@ impl SlotClock {
         self.slots_per_epoch.get()
     }
 
+    /// Saturates at `u64::MAX`.
+    pub const fn epoch_duration_ms(self) -> u64 {
+        self.slot_duration_ms()
+            .saturating_mul(self.slots_per_epoch())
+    }
+
     /// Whether the chain has reached its genesis at this time.
     pub const fn has_begun(self, unix_ms: u64) -> bool {
         unix_ms >= self.genesis_ms

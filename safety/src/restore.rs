@@ -84,38 +84,12 @@ pub fn may_restore(
     !was_resumed && ids_in_use.all(|it| it != new)
 }
 
-/// How the allowlists of the old nodes, as far as they are known, let a new host call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Admission {
-    /// Its address is not on the allowlist, or is unknown.
-    None,
-    /// `init` adds an address with each host, but the nodes may never have got that change.
-    ByAddress,
-    /// Also by the list of the first `init`, which every node has had.
-    ByNetwork,
-}
-
-/// A node of an old cluster that the restore could not stop.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct LostNode {
-    /// The fence calls a node by its name, and so misses one whose name has gone to another machine.
-    pub has_lost_name: bool,
-    /// Its directory had a change waiting for `apply`, so it may have another allowlist than is known.
-    pub may_lack_settings: bool,
-}
-
-impl LostNode {
-    /// Whether a restore may leave it to the fence, and resume by itself. A node that shuts out all new
-    /// hosts never hears of its successor, and would sign again with its power. With each host comes
-    /// whether the old cluster's log names it as a member.
-    pub fn can_be_fenced(self, mut new_hosts: impl Iterator<Item = (Admission, bool)>) -> bool {
-        !self.has_lost_name
-            && new_hosts.any(|(admission, was_member)| match admission {
-                Admission::None => false,
-                Admission::ByAddress => was_member,
-                Admission::ByNetwork => was_member || !self.may_lack_settings,
-            })
-    }
+/// Whether a restore may resume although it could not stop an old node.
+///
+/// Nobody can tell whether the fence will reach that node. So the new cluster must hold its keys in case
+/// the old one still runs, and the old one must hold its keys in case it returns.
+pub const fn may_resume_beside_lost_node(old_is_protected: bool, new_is_protected: bool) -> bool {
+    old_is_protected && new_is_protected
 }
 
 /// A machine on which a restore has put a node, or would have.
@@ -215,29 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_node_is_left_to_the_fence_only_if_it_surely_admits_a_new_host() {
-        use Admission::{ByAddress, ByNetwork, None};
-
-        for (admission, was_member, may_lack_settings, expected) in [
-            (None, true, false, false),
-            (ByAddress, false, false, false),
-            (ByAddress, true, true, true),
-            (ByNetwork, false, false, true),
-            (ByNetwork, false, true, false),
-            (ByNetwork, true, true, true),
-        ] {
-            let hosts = || [(None, false), (admission, was_member)].into_iter();
-            let mut node = LostNode {
-                has_lost_name: false,
-                may_lack_settings,
-            };
-            assert_eq!(
-                node.can_be_fenced(hosts()),
-                expected,
-                "{admission:?}, {node:?}"
-            );
-            node.has_lost_name = true;
-            assert!(!node.can_be_fenced(hosts()));
-        }
+    fn a_lost_node_delays_the_resume_unless_both_clusters_hold_their_keys() {
+        assert!(may_resume_beside_lost_node(true, true));
+        assert!(!may_resume_beside_lost_node(true, false));
+        assert!(!may_resume_beside_lost_node(false, true));
     }
 }

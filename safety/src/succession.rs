@@ -4,6 +4,7 @@
 //! believes none that its own cluster was lost. It looks at its log, and at its members' hosts.
 
 use crate::primitives::ClusterId;
+use crate::quorum::majority;
 use crate::timeline::{GAP_MS, LONG_GAP_MS};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -114,6 +115,73 @@ impl Recipient<'_> {
     }
 }
 
+/// What a node of a predecessor says of itself when it is called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Answer {
+    /// It is ready, which takes a quorum, and has a key that is not held.
+    Signs,
+    /// It is ready, and has held keys that may start by themselves.
+    Waits,
+    Idle,
+    /// It runs 0.5.0 or older, or its certificate is revoked.
+    Unsure,
+}
+
+impl Answer {
+    /// What a node says, given how many keys it has, how many are held, and how many of those blocked.
+    pub const fn of(is_ready: bool, keys: u64, held: u64, blocked: u64) -> Self {
+        if !is_ready || keys <= blocked {
+            Self::Idle
+        } else if keys <= held {
+            Self::Waits
+        } else {
+            Self::Signs
+        }
+    }
+}
+
+/// Whether a successor that would itself give the answer `own` meets a predecessor at work, given how
+/// many members that has and what they answer.
+///
+/// Held keys never stop running ones: they will see them on the chain, and stay blocked.
+pub fn is_at_work(members: usize, answers: &[Answer], own: Answer) -> bool {
+    let unsure = answers.iter().filter(|answer| **answer == Answer::Unsure);
+    answers.contains(&Answer::Signs)
+        || (answers.contains(&Answer::Waits) && own != Answer::Signs)
+        || unsure.count() >= majority(members)
+}
+
+/// What a node of a resumed successor concludes from its rounds of calls to the old members.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Encounters {
+    /// How many rounds in a row have met a signing predecessor.
+    in_a_row: u8,
+    was_first: bool,
+}
+
+impl Encounters {
+    pub const fn record_round(&mut self, meets_signing_predecessor: bool, is_ready: bool) {
+        if meets_signing_predecessor {
+            self.in_a_row = self.in_a_row.saturating_add(1);
+            self.was_first &= is_ready;
+        } else {
+            self.in_a_row = 0;
+            self.was_first = true;
+        }
+    }
+
+    /// Whether it may tell old nodes to stop. One that comes back to find its predecessor at work is a
+    /// restore that was given up.
+    pub const fn may_fence(self) -> bool {
+        self.was_first
+    }
+
+    /// Whether it must give way itself. A predecessor that yields is gone by the second round.
+    pub const fn must_pause(self) -> bool {
+        self.in_a_row >= 2
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -172,6 +240,46 @@ mod tests {
             (notice.resumed_ms + 1, next_term),
         ];
         yields(node, &notice, &entries)
+    }
+
+    #[test]
+    fn a_predecessor_signs_if_one_node_says_so_or_most_do_not_deny_it() {
+        use Answer::{Idle, Signs, Unsure};
+
+        assert!(is_at_work(3, &[Signs], Signs));
+        assert!(is_at_work(3, &[Unsure, Idle, Unsure], Signs));
+        assert!(!is_at_work(3, &[Unsure, Idle, Idle], Signs));
+        assert!(!is_at_work(1, &[], Signs));
+    }
+
+    #[test]
+    fn a_held_predecessor_stops_only_a_successor_that_is_not_signing() {
+        let [signs, waits, blocked] =
+            [(1, 1), (2, 1), (2, 2)].map(|(held, blocked)| Answer::of(true, 2, held, blocked));
+        assert_eq!(Answer::of(false, 2, 0, 0), Answer::Idle);
+
+        assert!(!is_at_work(3, &[waits], signs));
+        assert!(is_at_work(3, &[waits], waits));
+        assert!(!is_at_work(3, &[blocked], waits));
+    }
+
+    #[test]
+    fn a_successor_fences_only_if_it_was_first_and_pauses_after_two_meetings() {
+        let after = |rounds: &[(bool, bool)]| {
+            let mut encounters = Encounters::default();
+            for (meets, is_ready) in rounds {
+                encounters.record_round(*meets, *is_ready);
+            }
+            (encounters.may_fence(), encounters.must_pause())
+        };
+        let [alone, meeting, meeting_unready] = [(false, true), (true, true), (true, false)];
+
+        assert_eq!(after(&[]), (false, false));
+        assert_eq!(after(&[alone, meeting]), (true, false));
+        assert_eq!(after(&[alone, meeting, alone, meeting]), (true, false));
+        assert_eq!(after(&[alone, meeting, meeting]), (true, true));
+        assert_eq!(after(&[meeting]), (false, false));
+        assert_eq!(after(&[alone, meeting_unready, meeting]), (false, true));
     }
 
     #[test]

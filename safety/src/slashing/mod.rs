@@ -11,6 +11,7 @@ mod overtaken;
 #[cfg(test)]
 mod tests;
 
+use crate::hold::Hold;
 use crate::primitives::{Epoch, PublicKey, RequestId, Root, Slot};
 pub use attestation::{AttestationMark, NewestAttestation};
 pub use block::BlockMark;
@@ -188,6 +189,9 @@ pub enum Violation {
         .0.slot, .0.source, .0.target
     )]
     AboveCeiling(Floor),
+    /// Another signer may have the key.
+    #[error("doppelganger protection: {0}")]
+    Held(Hold),
 }
 
 /// A validator's signing history, reduced to constant-size watermarks.

@@ -4,9 +4,9 @@
 //! A doubt counts both ways: the key is not reported as absent, and no repair deals it.
 
 use super::agreement::WITNESSES;
-use super::command::{Report, has_enough_holders};
+use super::command::Report;
 use super::{HolderSet, Stop, threshold};
-use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
+use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::slashing::FloorCause;
 use crate::timeline::operator::is_long_ago;
 
@@ -128,24 +128,6 @@ pub fn is_unconfirmed_deletion(reports: &[Option<Report>]) -> bool {
     (1..WITNESSES).contains(&deletions(reports))
 }
 
-/// Whether these very holders can sign with the key, or could in the epochs that beacon nodes report
-/// on. Only then can the cluster be why the key is live.
-pub fn is_signer(reports: &[Option<Report>]) -> bool {
-    let could_sign = |Report { holder, record, .. }: &Report| {
-        let is_recent = |(stop, clock): (&Stop, SlotClock)| {
-            clock.epoch_at(stop.at_ms).saturating_add(1) >= clock.epoch_at(holder.now_ms)
-        };
-        record.accepted_as == Some(holder.id)
-            && (record.share.is_some()
-                || record
-                    .last_stop
-                    .as_ref()
-                    .zip(holder.clock)
-                    .is_some_and(is_recent))
-    };
-    Standing::of(reports, true) == Standing::Held && are_enough(reports, could_sign)
-}
-
 /// How many more holders may fail before the key stops attesting; `None` if too few can sign now.
 /// `vouched_for` counts further holders, which could not be asked.
 pub fn spare_holders(reports: &[Option<Report>], vouched_for: usize) -> Option<usize> {
@@ -224,11 +206,4 @@ fn is_confirmed(reports: &[Option<Report>]) -> bool {
 fn deletions(reports: &[Option<Report>]) -> usize {
     let reports = reports.iter().flatten();
     reports.filter_map(|it| it.record.deleted_at_ms()).count()
-}
-
-/// Whether the holders that match are a threshold of one import.
-fn are_enough(reports: &[Option<Report>], matches: impl Fn(&Report) -> bool) -> bool {
-    has_enough_holders(&Vec::from_iter(
-        reports.iter().map(|it| it.clone().filter(&matches)),
-    ))
 }

@@ -3,10 +3,10 @@
 //!
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
-use super::agreement::{WITNESSES, reached};
+use super::agreement::WITNESSES;
 use super::holder::{Holder, Record};
 use super::{HolderSet, threshold};
-use crate::primitives::{Epoch, HolderId, PublicKey, Slot};
+use crate::primitives::{HolderId, PublicKey};
 use crate::slashing::{Floor, History, HistoryImport};
 use crate::timeline::LONG_GAP_MS;
 use crate::timeline::operator::is_long_ago;
@@ -100,28 +100,6 @@ pub fn is_timely(reports: &[Option<Report>], history: &HistoryImport) -> bool {
         holder.clock.is_none() || limit.max(highest_marks(history)) == limit
     };
     reports.iter().flatten().filter(vouches).count() >= WITNESSES
-}
-
-/// The highest block slot and vote target that two holders have reached, so that an honest one has.
-/// A holder that has missed a deletion goes on signing in vain, so then it takes as many as must sign.
-pub fn confirmed_marks(reports: &[Option<Report>]) -> (Option<Slot>, Option<Epoch>) {
-    let answered = || reports.iter().flatten();
-    let is_deleted = answered().any(|it| it.record.deleted_at_ms().is_some());
-    let needed = if is_deleted {
-        threshold(reports.len())
-    } else {
-        WITNESSES
-    };
-    (
-        reached(
-            needed,
-            answered().filter_map(|it| Some(it.watermarks.block?.max_slot)),
-        ),
-        reached(
-            needed,
-            answered().filter_map(|it| Some(it.watermarks.attestation?.max_target)),
-        ),
-    )
 }
 
 /// Checks the answers to an import's stop, and returns the watermarks that the new shares start

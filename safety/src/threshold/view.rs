@@ -1,7 +1,7 @@
 //! All that a command may know about a key. The holders' reports go in, and only conclusions come out.
 
 use super::census::{
-    Standing, best_dealing, is_floor_stuck, is_held_by_most, is_signer, is_unconfirmed_deletion,
+    Standing, best_dealing, is_floor_stuck, is_held_by_most, is_unconfirmed_deletion,
     may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
@@ -82,12 +82,6 @@ impl KeyView {
     /// But they would undo a deletion that has reached only the holders.
     pub fn may_split(&self) -> bool {
         self.is_whole() && !self.reports.contains(&None) && !self.may_have_left()
-    }
-
-    /// Whether this cluster can be why the key is live. Records cannot tell that: aggregates and sync
-    /// committee messages leave none, and pass a floor.
-    pub fn is_signed_here(&self) -> bool {
-        self.is_whole() || (self.standing().is_logged() && is_signer(&self.reports))
     }
 
     /// See [`is_dealt`].

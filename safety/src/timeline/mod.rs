@@ -11,6 +11,7 @@ pub mod stand_in;
 mod tests;
 
 use crate::clock::SlotClock;
+use crate::hold::Hold;
 use crate::lineage::Lineage;
 use crate::primitives::{Epoch, Root};
 use crate::slashing::{
@@ -77,6 +78,13 @@ pub struct Correction {
     pub justified: Option<Epoch>,
 }
 
+/// What bounds one key, beside its history.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct KeyBounds {
+    pub floor: Option<ActiveFloor>,
+    pub hold: Option<Hold>,
+}
+
 /// The part of the replicated state that depends on time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Timeline {
@@ -87,7 +95,7 @@ pub struct Timeline {
     floor: Option<ActiveFloor>,
     /// The source to which the floor falls back when every voter has returned.
     fallback_source: Option<Epoch>,
-    /// The start of the gap after which the cluster waits for its operator.
+    /// The start of the gap, or the time of the pause, after which the cluster waits for its operator.
     paused_since_ms: Option<u64>,
     /// Source and target of the last vote that was refused only for a floor's source.
     blocked_vote: Option<(Epoch, Epoch)>,
@@ -168,6 +176,21 @@ impl Timeline {
         })
     }
 
+    /// Whether an entry with this time ends a silence in which a watching signer may have started with
+    /// the keys. A proof that no record was lost does not disprove that.
+    pub fn is_long_silence(&self, now_ms: u64) -> bool {
+        self.rules
+            .zip(self.newest_ms)
+            .is_some_and(|(rules, newest_ms)| {
+                now_ms.saturating_sub(newest_ms) > GAP_MS.max(rules.clock.epoch_duration_ms())
+            })
+    }
+
+    /// Signs nothing more until the operator resumes the cluster.
+    pub fn pause(&mut self, now_ms: u64) {
+        self.paused_since_ms.get_or_insert(now_ms);
+    }
+
     /// Raises the floor because records may be lost, and starts a branch. If the chain was stalled,
     /// `stalled_at` is its last justified epoch: see [`stalled_at`].
     pub fn raise(&mut self, floor: ActiveFloor, stalled_at: Option<Epoch>) {
@@ -190,7 +213,7 @@ impl Timeline {
     pub fn judge(
         &mut self,
         entry: (u64, Edition),
-        (history, key_floor): (&mut History, Option<ActiveFloor>),
+        (history, key): (&mut History, KeyBounds),
         (duty, signing_root): (&AgreedDuty, &Root),
         limit: Option<&HighWatermark>,
     ) -> Ruling {
@@ -204,7 +227,13 @@ impl Timeline {
         let result = updated_history
             .judge(duty, signing_root, limit)
             .and_then(|allowed| {
-                self.check_bounds(entry, key_floor, duty)?;
+                // Also for a held key, so that a stalled chain is reported before the hold ends.
+                let bounds = self.check_bounds(entry, key.floor, duty);
+                let is_exit = matches!(duty, AgreedDuty::VoluntaryExit { .. });
+                if let Some(hold) = key.hold.filter(|_| !is_exit) {
+                    return Err(Violation::Held(hold));
+                }
+                bounds?;
                 *history = updated_history;
                 Ok(allowed)
             });

@@ -60,7 +60,7 @@ fn judge(timeline: &mut Timeline, now_ms: u64, duty: AgreedDuty) -> Ruling {
     let mut history = History::default();
     let ruling = timeline.judge(
         at(now_ms),
-        (&mut history, None),
+        (&mut history, KeyBounds::default()),
         (&duty, &Root([1; 32])),
         None,
     );
@@ -168,8 +168,12 @@ fn before_genesis_nothing_is_signed_and_neither_a_gap_nor_a_resumption_sets_a_fl
         let mut signs = |duty| {
             let history = &mut History::default();
             let message = (&duty, &Root([1; 32]));
-            timeline.judge((genesis_ms - 1, edition), (history, None), message, None)
-                == Ruling::Safe
+            timeline.judge(
+                (genesis_ms - 1, edition),
+                (history, KeyBounds::default()),
+                message,
+                None,
+            ) == Ruling::Safe
         };
         assert_eq!(signs(vote(0, 0)), edition == Edition::Rules5);
         assert!(signs(exit));

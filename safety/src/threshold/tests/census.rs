@@ -7,7 +7,7 @@ use crate::threshold::census::Standing::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    is_floor_stuck, is_signer, may_finish_repair, may_trust_log, missed_deletion, spare_holders,
+    is_floor_stuck, may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use crate::threshold::holder::OrderRefusal;
 use crate::timeline::LONG_GAP_MS;
@@ -190,29 +190,6 @@ fn an_earlier_deletion_changes_no_record() {
         let mut record = before.record.clone();
         let result = record.stop(&before.holder, &Stop::EARLIER_DELETION, Waivers::default());
         assert_eq!((result, record), (expected, before.record));
-    }
-}
-
-#[test]
-fn the_cluster_is_the_signer_only_of_a_key_that_these_holders_have_kept() {
-    for (states, expected) in [
-        ([Dealt, Dealt, Dealt, New], true),
-        ([Redealt, Stopped, Stopped, Silent], true),
-        ([Dealt, Dealt, New, New], false),
-        ([Dealt, Restored, Restored, Restored], false),
-        ([Dealt, Dealt, Dealt, Deleted], false),
-        ([Dealt, Dealt, Returning, Returning], false),
-        ([Returning; 4], false),
-    ] {
-        assert_eq!(is_signer(&reports(&states)), expected, "{states:?}");
-    }
-
-    for (state, epochs, expected) in [(Stopped, 1, true), (Stopped, 2, false), (Dealt, 2, true)] {
-        let mut later = reports(&[state; 4]);
-        for report in later.iter_mut().flatten() {
-            report.holder.now_ms += epochs * EPOCH_MS;
-        }
-        assert_eq!(is_signer(&later), expected, "{state:?} {epochs}");
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::threshold::command::{
-    Obstacle, check_deletion, check_import, confirmed_marks, has_enough_holders,
-    history_without_witnesses, is_dealt, is_timely, may_sign_elsewhere, merge_logged,
+    Obstacle, check_deletion, check_import, has_enough_holders, history_without_witnesses,
+    is_dealt, is_timely, may_sign_elsewhere, merge_logged,
 };
 
 fn too_few(silent: &[usize], ahead: &[usize]) -> Result<HistoryImport, Obstacle> {
@@ -273,20 +273,6 @@ fn one_holder_cannot_vouch_for_a_history_in_the_future() {
 
     edit(&mut reports, 0).holder.clock = None;
     assert!(!is_timely(&reports, &until(110)));
-}
-
-#[test]
-fn one_holder_cannot_confirm_a_signature() {
-    let mut reports = dealt(4);
-    edit(&mut reports, 0)
-        .watermarks
-        .merge(&end_of(100).as_import(KEY));
-    assert_eq!(confirmed_marks(&reports), (None, None));
-
-    edit(&mut reports, 1)
-        .watermarks
-        .merge(&end_of(9).as_import(KEY));
-    assert_eq!(confirmed_marks(&reports), (Some(319), Some(9)));
 }
 
 #[test]

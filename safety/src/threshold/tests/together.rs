@@ -3,7 +3,7 @@
 use super::*;
 use crate::threshold::agreement::Agreement;
 use crate::threshold::census::doubts_listing;
-use crate::threshold::command::{confirmed_marks, has_confirmed_history, has_enough_holders};
+use crate::threshold::command::{has_confirmed_history, has_enough_holders};
 use crate::threshold::protection::{
     Inclusion, export, inclusion, is_history_enforced, is_plausible, may_raise,
 };
@@ -208,18 +208,4 @@ fn only_the_holders_or_the_operator_vouch_for_a_listing() {
     let mut with_lie = new;
     with_lie[0] = Some(after(holder(0), &deletion(1)));
     assert!(doubts_listing(&with_lie, false));
-}
-
-#[test]
-fn a_holder_that_has_missed_a_deletion_does_not_explain_a_live_key() {
-    let mut reports = dealt(4);
-    for position in 0..2 {
-        edit(&mut reports, position)
-            .watermarks
-            .merge(&end_of(101).as_import(KEY));
-    }
-    assert_eq!(confirmed_marks(&reports).1, Some(101));
-
-    reports[3] = Some(after(holder(3), &deletion(1)));
-    assert_eq!(confirmed_marks(&reports).1, None);
 }

@@ -14,22 +14,18 @@ fn view(listing: Listing, states: &[State]) -> KeyView {
 }
 
 #[test]
-fn the_log_or_the_holders_make_a_key_suspect_but_only_both_explain_its_votes() {
-    for (listing, states, may_sign_here, is_with_holders, is_signed_here) in [
-        (Whole, [New; 4], true, false, true),
-        (Shared, [Dealt; 4], true, true, true),
-        (Shared, [New; 4], true, false, false),
-        (Absent, [Dealt; 4], true, true, false),
-        (Absent, [New; 4], false, false, false),
+fn the_log_or_the_holders_make_a_key_suspect() {
+    for (listing, states, may_sign_here, is_with_holders) in [
+        (Whole, [New; 4], true, false),
+        (Shared, [Dealt; 4], true, true),
+        (Shared, [New; 4], true, false),
+        (Absent, [Dealt; 4], true, true),
+        (Absent, [New; 4], false, false),
     ] {
         let key = view(listing, &states);
         assert_eq!(
-            (
-                key.may_sign_here(),
-                key.is_with_holders(),
-                key.is_signed_here()
-            ),
-            (may_sign_here, is_with_holders, is_signed_here),
+            (key.may_sign_here(), key.is_with_holders()),
+            (may_sign_here, is_with_holders),
             "{listing:?}, {states:?}"
         );
     }

@@ -24,7 +24,7 @@ use consigner_safety::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, His
 use consigner_safety::timeline::operator::{NewKey, check_justified, earliest_resumption};
 use consigner_safety::timeline::outlook::{BlockedVote, FloorEnd, floor_end};
 use consigner_safety::timeline::{
-    Correction, Edition, LONG_GAP_MS, TimeRules, Timeline, stalled_at,
+    Correction, Edition, KeyBounds, LONG_GAP_MS, TimeRules, Timeline, stalled_at,
 };
 use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use std::collections::BTreeSet;
@@ -119,7 +119,13 @@ impl Log {
         !self.is_deleted
             && self.timeline.judge(
                 (now_ms, Edition::Current),
-                (&mut self.history, self.key_floor),
+                (
+                    &mut self.history,
+                    KeyBounds {
+                        floor: self.key_floor,
+                        hold: None,
+                    },
+                ),
                 (&duty, &Root([root; 32])),
                 None,
             ) == Ruling::Safe
@@ -572,7 +578,7 @@ impl World {
         let target = Floor::ceiling(clock(), now_ms).target;
         log.timeline.judge(
             (now_ms, Edition::Current),
-            (&mut log.other_history, None),
+            (&mut log.other_history, KeyBounds::default()),
             (
                 &vote(self.stalled_at.unwrap_or(target - 1), target),
                 &Root([1; 32]),

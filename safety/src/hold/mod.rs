@@ -1,0 +1,206 @@
+//! Doppelganger protection: a silent key is *held* until a beacon node has watched a whole epoch
+//! without seeing it.
+//!
+//! Only an import, a resume or a long silence starts a hold. What a beacon node says can end a hold or
+//! block it, but never stops a running key: signers that stop on a stalled chain keep it stalled.
+
+pub mod protection;
+#[cfg(test)]
+mod tests;
+pub mod watch;
+
+use crate::clock::SlotClock;
+use crate::primitives::{Epoch, PublicKey};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// With a working beacon node, a hold ends within four epochs, or five after a failover.
+const OVERDUE_EPOCHS: u64 = 6;
+
+/// Why keys are held. The text is stored in the archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum HoldCause {
+    /// Also the repair of a key that was silent.
+    Import,
+    Restore,
+    /// A long silence of the log, or a pause.
+    Outage,
+}
+
+impl fmt::Display for HoldCause {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Import => "after an import",
+            Self::Restore => "after a restore",
+            Self::Outage => "after an outage",
+        })
+    }
+}
+
+/// Keys that were held in one epoch for one cause. They share their fate, because beacon nodes miss
+/// validators, and a signer that has one of them probably has the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Group {
+    pub since: Epoch,
+    pub cause: HoldCause,
+}
+
+impl Group {
+    /// The first epoch, at or after `epoch`, in which these keys may start.
+    ///
+    /// New keys start in even epochs, and returning keys in odd ones. So a returning cluster and its
+    /// replacement never start together, and the later one sees the earlier.
+    pub fn next_start(self, epoch: Epoch) -> Epoch {
+        let after_watch = epoch.max(self.since.saturating_add(2));
+        let wants_odd = self.cause == HoldCause::Outage;
+        after_watch.saturating_add(u64::from((after_watch % 2 == 1) != wants_odd))
+    }
+
+    /// The first epoch in which a key may still start, if its floor covers `floor_target`.
+    ///
+    /// A key that starts must show itself in that same epoch, because another signer may be watching
+    /// it. So a hold ends only in an epoch's first half, and never under a floor.
+    pub fn earliest_start(
+        self,
+        floor_target: Option<Epoch>,
+        clock: SlotClock,
+        now_ms: u64,
+    ) -> Epoch {
+        let half_epoch_ms = clock.epoch_duration_ms() / 2;
+        let by_clock = clock.epoch_at(now_ms.saturating_add(half_epoch_ms));
+        let by_floor = floor_target.map_or(0, |target| target.saturating_add(1));
+        self.next_start(by_clock.max(by_floor))
+    }
+
+    /// Whether a key starts now, given that nobody saw the group in or after the `watched` epoch.
+    pub fn may_start(
+        self,
+        watched: Epoch,
+        floor_target: Option<Epoch>,
+        clock: SlotClock,
+        now_ms: u64,
+    ) -> bool {
+        let current = clock.epoch_at(now_ms);
+        watched.checked_add(1) == Some(current)
+            && self.earliest_start(floor_target, clock, now_ms) == current
+    }
+
+    /// Whether a key that was live in this epoch has another signer. An earlier sighting may be the
+    /// former signer's last vote, which Lodestar dates by the block that includes it.
+    pub const fn is_blocked_by(self, seen_in: Epoch) -> bool {
+        seen_in > self.since.saturating_add(1)
+    }
+
+    /// Whether the keys have waited so long that evidence is unlikely to come without the operator.
+    pub fn is_overdue(self, floor_target: Option<Epoch>, current: Epoch) -> bool {
+        let waits_from = self.since.max(floor_target.unwrap_or(0).saturating_sub(1));
+        current >= waits_from.saturating_add(OVERDUE_EPOCHS)
+    }
+}
+
+/// What beacon nodes have shown of a held key. Only the operator undoes a sighting: otherwise the key
+/// would start during the other signer's next reboot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Standing {
+    Waiting,
+    /// Another key of its group was seen.
+    Blocked,
+    /// It was live in this epoch.
+    Seen(Epoch),
+}
+
+/// The hold of one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Hold {
+    pub group: Group,
+    pub standing: Standing,
+}
+
+impl Hold {
+    /// The hold of a key that has a new cause to wait in this epoch.
+    ///
+    /// A blocked key stays blocked. A key that has never started here stays new, so that it does not
+    /// start together with a cluster that returns.
+    pub fn renewed(earlier: Option<Self>, since: Epoch, cause: HoldCause) -> Self {
+        match earlier {
+            Some(earlier) if earlier.is_blocked() => earlier,
+            Some(earlier) if cause == HoldCause::Outage => earlier.restarted(since),
+            Some(_) | None => Self::waiting(Group { since, cause }),
+        }
+    }
+
+    /// The hold after the operator has said that the other signer is stopped. That is checked anew.
+    #[must_use]
+    pub const fn restarted(self, since: Epoch) -> Self {
+        Self::waiting(Group {
+            since,
+            ..self.group
+        })
+    }
+
+    pub const fn waiting(group: Group) -> Self {
+        Self {
+            group,
+            standing: Standing::Waiting,
+        }
+    }
+
+    pub const fn is_blocked(self) -> bool {
+        !matches!(self.standing, Standing::Waiting)
+    }
+}
+
+/// The reason for a refusal. The archive stores and verifies it, so a released text must not change.
+impl fmt::Display for Hold {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const WAY_OUT: &str = "Stop that signer, or delete the keys that have moved, and then run \
+             `consigner cluster resume`";
+        let Group { since, cause } = self.group;
+        match self.standing {
+            Standing::Waiting => write!(
+                formatter,
+                "this key is held since epoch {since}, {cause}, until a beacon node has watched a \
+                 whole epoch without seeing it; that is not before epoch {}",
+                self.group.next_start(since)
+            ),
+            Standing::Blocked => write!(
+                formatter,
+                "this key is blocked, because another signer was seen with a key that is held with \
+                 it since epoch {since}, {cause}. {WAY_OUT}"
+            ),
+            Standing::Seen(epoch) => write!(
+                formatter,
+                "this key is blocked, because another signer was seen with it in epoch {epoch}. \
+                 {WAY_OUT}"
+            ),
+        }
+    }
+}
+
+/// Whether a key is held when it gets new shares, because it has not been signing here.
+///
+/// `accounted_until` is the target of its last signed vote, or of its floor: a key that pauses under a
+/// floor is still running.
+pub fn is_silent(accounted_until: Option<Epoch>, current: Epoch) -> bool {
+    accounted_until.is_none_or(|epoch| epoch.saturating_add(1) < current)
+}
+
+/// What a cluster's log has learnt about held keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldChange {
+    /// Holds these silent keys, because they are about to get new shares.
+    Begin(Vec<PublicKey>),
+    /// A beacon node has watched this epoch, and none has seen the group in or after it.
+    Watched { group: Group, epoch: Epoch },
+    /// No beacon node knows these keys, so no signer can have duties for them.
+    NoDeposit(Vec<PublicKey>),
+    /// Blocks the group, of which these keys were live in these epochs.
+    Block {
+        group: Group,
+        seen: Vec<(PublicKey, Epoch)>,
+    },
+    /// The operator has the blocked keys watched anew.
+    Unblock,
+    /// The operator vouches for every key that is not blocked.
+    Override,
+}

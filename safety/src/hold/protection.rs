@@ -1,0 +1,48 @@
+//! When a cluster turns doppelganger protection on or off, and when it takes no new key.
+
+use serde::{Deserialize, Serialize};
+
+/// What a node's settings ask for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Wish {
+    /// The operator has opted out, or a test network names no beacon node.
+    #[default]
+    Off,
+    On,
+}
+
+impl Wish {
+    /// `chosen` is the operator's setting. Without a trusted clock, no epoch can be watched.
+    pub fn of(
+        chosen: Option<bool>,
+        has_clock: bool,
+        has_beacon_nodes: bool,
+        is_public: bool,
+    ) -> Self {
+        if has_clock && chosen.unwrap_or(has_beacon_nodes || is_public) {
+            Self::On
+        } else {
+            Self::Off
+        }
+    }
+}
+
+/// Whether a node turns the protection on.
+///
+/// A cluster that `may_be_signing` waits for a beacon node's usable answer. Otherwise a wrong URL would
+/// turn its next outage into one that lasts until the operator comes.
+pub fn turns_on(wish: Wish, may_be_signing: bool, has_usable_beacon_node: bool) -> bool {
+    wish == Wish::On && (has_usable_beacon_node || !may_be_signing)
+}
+
+/// Whether the leader turns the protection off, given the wishes of the members that answer. That ends
+/// holds, so one node with a wrong configuration must not do it.
+pub fn turns_off(wishes: &[Wish]) -> bool {
+    !wishes.is_empty() && wishes.iter().all(|wish| *wish == Wish::Off)
+}
+
+/// Whether a new key is refused, because it would start without the hold that the node asks for.
+pub fn refuses_new_keys(wish: Wish, is_on: bool) -> bool {
+    wish == Wish::On && !is_on
+}

@@ -1,0 +1,186 @@
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use super::protection::{Wish, refuses_new_keys, turns_off, turns_on};
+use super::watch::{Conclusion, Evidence, Streak, has_no_deposit};
+use super::*;
+
+const SLOT_MS: u64 = 12_000;
+const EPOCH_MS: u64 = 32 * SLOT_MS;
+
+const IMPORTED: Group = Group {
+    since: 100,
+    cause: HoldCause::Import,
+};
+const RETURNING: Group = Group {
+    since: 100,
+    cause: HoldCause::Outage,
+};
+
+fn clock() -> SlotClock {
+    SlotClock::new(0, SLOT_MS, 32).unwrap()
+}
+
+#[test]
+fn new_keys_start_in_even_epochs_and_returning_keys_in_odd_ones() {
+    for (cause, since, expected) in [
+        (HoldCause::Import, 100, 102),
+        (HoldCause::Import, 101, 104),
+        (HoldCause::Restore, 100, 102),
+        (HoldCause::Outage, 100, 103),
+        (HoldCause::Outage, 101, 103),
+    ] {
+        assert_eq!(Group { since, cause }.next_start(0), expected);
+    }
+    assert_eq!(IMPORTED.next_start(107), 108);
+}
+
+#[test]
+fn a_watched_epoch_counts_only_in_the_first_half_of_the_next_and_above_the_floor() {
+    let start_ms = 102 * EPOCH_MS;
+    for (group, watched, floor_target, now_ms, expected) in [
+        (IMPORTED, 101, None, start_ms, true),
+        (IMPORTED, 101, Some(101), start_ms + EPOCH_MS / 2 - 1, true),
+        (IMPORTED, 101, None, start_ms + EPOCH_MS / 2, false),
+        (IMPORTED, 101, None, start_ms - 1, false),
+        (IMPORTED, 101, Some(102), start_ms, false),
+        (IMPORTED, 101, None, start_ms + 2 * EPOCH_MS, false),
+        (IMPORTED, 99, None, start_ms - 2 * EPOCH_MS, false),
+        (RETURNING, 101, None, start_ms, false),
+        (RETURNING, 100, None, start_ms - EPOCH_MS, false),
+        (RETURNING, 102, None, start_ms + EPOCH_MS, true),
+    ] {
+        assert_eq!(
+            group.may_start(watched, floor_target, clock(), now_ms),
+            expected,
+            "{group:?} {watched} {floor_target:?} {now_ms}"
+        );
+    }
+}
+
+#[test]
+fn a_sighting_in_the_next_epoch_prolongs_and_a_later_one_blocks() {
+    use Conclusion::{Block, End, Wait};
+
+    for (last_seen, watched, current, expected) in [
+        (None, None, 102, Wait),
+        (None, Some(101), 102, End(101)),
+        (Some(100), Some(101), 102, End(101)),
+        (Some(101), Some(101), 102, Wait),
+        (Some(101), Some(102), 103, Wait),
+        (Some(101), Some(103), 104, End(103)),
+        (Some(102), Some(101), 102, Block),
+        (Some(102), Some(105), 106, Block),
+        (Some(102), None, 102, Block),
+    ] {
+        let evidence = Evidence { last_seen, watched };
+        assert_eq!(
+            evidence.conclude(IMPORTED, clock(), current * EPOCH_MS),
+            expected,
+            "{evidence:?}"
+        );
+    }
+}
+
+#[test]
+fn a_streak_covers_an_epoch_only_without_a_break_and_with_a_head_beyond_it() {
+    let covers = |first: u64, missed: &[u64], head_lag: u64| {
+        let mut streak = Streak::default();
+        for slot in (first..=64).filter(|slot| !missed.contains(slot)) {
+            streak.extend(slot - head_lag, clock(), slot * SLOT_MS);
+        }
+        streak.covers(1, clock(), 64 * SLOT_MS)
+    };
+
+    assert!(covers(32, &[], 0));
+    assert!(covers(20, &[40], 0));
+    assert!(!covers(33, &[], 0));
+    assert!(!covers(20, &[40, 41], 0));
+    assert!(!covers(20, &[], 1));
+}
+
+#[test]
+fn a_streak_ends_with_a_pause_and_with_a_clock_that_goes_back() {
+    let mut streak = Streak::default();
+    streak.extend(64, clock(), 100_000);
+
+    let head_at = |now_ms| streak.head_epoch(clock(), now_ms);
+    assert_eq!([head_at(100_000), head_at(128_000)], [Some(2); 2]);
+    assert_eq!([head_at(99_999), head_at(128_001)], [None; 2]);
+}
+
+#[test]
+fn no_new_cause_unblocks_a_key_or_makes_a_new_key_a_returning_one() {
+    let renewed = |earlier, cause| Hold::renewed(earlier, 105, cause);
+    let waiting = |cause| Hold::waiting(Group { since: 105, cause });
+
+    for standing in [Standing::Blocked, Standing::Seen(103)] {
+        let blocked = Hold {
+            group: IMPORTED,
+            standing,
+        };
+        assert_eq!(renewed(Some(blocked), HoldCause::Import), blocked);
+        assert_eq!(renewed(Some(blocked), HoldCause::Outage), blocked);
+        assert_eq!(blocked.restarted(105), waiting(HoldCause::Import));
+    }
+    for (earlier, cause, expected) in [
+        (None, HoldCause::Outage, HoldCause::Outage),
+        (Some(IMPORTED), HoldCause::Outage, HoldCause::Import),
+        (Some(RETURNING), HoldCause::Import, HoldCause::Import),
+    ] {
+        assert_eq!(
+            renewed(earlier.map(Hold::waiting), cause),
+            waiting(expected)
+        );
+    }
+}
+
+#[test]
+fn a_hold_is_overdue_after_six_epochs_that_no_floor_explains() {
+    assert!(!IMPORTED.is_overdue(Some(101), 105));
+    assert!(IMPORTED.is_overdue(Some(101), 106));
+    assert!(IMPORTED.is_overdue(None, 106));
+    assert!(!IMPORTED.is_overdue(Some(200), 204));
+    assert!(IMPORTED.is_overdue(Some(200), 205));
+}
+
+#[test]
+fn a_key_that_voted_in_this_epoch_or_the_last_is_running() {
+    let verdicts = [None, Some(98), Some(99), Some(100)].map(|epoch| is_silent(epoch, 100));
+    assert_eq!(verdicts, [true, true, false, false]);
+}
+
+#[test]
+fn a_key_has_no_deposit_only_if_a_beacon_node_says_so_and_none_disagrees() {
+    assert!(has_no_deposit([Some(false), None]));
+    assert!(!has_no_deposit([Some(false), Some(true)]));
+    assert!(!has_no_deposit([None, None]));
+}
+
+#[test]
+fn the_protection_is_wanted_on_a_public_network_or_with_a_beacon_node() {
+    for (chosen, has_clock, has_beacon_nodes, is_public, expected) in [
+        (None, true, false, false, Wish::Off),
+        (None, true, true, false, Wish::On),
+        (None, true, false, true, Wish::On),
+        (Some(true), true, false, false, Wish::On),
+        (Some(false), true, true, true, Wish::Off),
+        (Some(true), false, true, true, Wish::Off),
+    ] {
+        assert_eq!(
+            Wish::of(chosen, has_clock, has_beacon_nodes, is_public),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_signing_cluster_waits_for_a_beacon_node_and_one_member_turns_nothing_off() {
+    assert!(turns_on(Wish::On, false, false) && turns_on(Wish::On, true, true));
+    assert!(!turns_on(Wish::On, true, false) && !turns_on(Wish::Off, false, true));
+
+    assert!(turns_off(&[Wish::Off, Wish::Off]));
+    assert!(!turns_off(&[Wish::Off, Wish::On]) && !turns_off(&[]));
+
+    assert!(refuses_new_keys(Wish::On, false));
+    assert!(!refuses_new_keys(Wish::On, true) && !refuses_new_keys(Wish::Off, false));
+}

@@ -1,0 +1,94 @@
+//! What the answers of beacon nodes prove about a group of held keys.
+
+use super::Group;
+use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
+use crate::primitives::{Epoch, Slot};
+
+/// How long a beacon node has been synced without a break. Most forget at a restart whom they have
+/// seen, and do not say so.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Streak(Option<Checks>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Checks {
+    first_ms: u64,
+    last_ms: u64,
+    head: Slot,
+}
+
+impl Streak {
+    /// Records that the beacon node is synced, with this head. It is checked in every slot, so a longer
+    /// pause, as of a frozen process, may hide a restart.
+    pub fn extend(&mut self, head: Slot, clock: SlotClock, now_ms: u64) {
+        let unbroken = self.unbroken(clock, now_ms);
+        self.0 = Some(Checks {
+            first_ms: unbroken.map_or(now_ms, |checks| checks.first_ms),
+            last_ms: now_ms,
+            head,
+        });
+    }
+
+    /// The epoch of the beacon node's head, if it is synced.
+    pub fn head_epoch(self, clock: SlotClock, now_ms: u64) -> Option<Epoch> {
+        Some(self.unbroken(clock, now_ms)?.head / clock.slots_per_epoch())
+    }
+
+    /// Whether the beacon node has been synced from before this epoch until its head passed it.
+    pub fn covers(self, epoch: Epoch, clock: SlotClock, now_ms: u64) -> bool {
+        self.unbroken(clock, now_ms).is_some_and(|checks| {
+            checks.first_ms <= clock.epoch_start_ms(epoch)
+                && checks.head / clock.slots_per_epoch() > epoch
+        })
+    }
+
+    fn unbroken(self, clock: SlotClock, now_ms: u64) -> Option<Checks> {
+        let pause_max_ms = 2 * clock.slot_duration_ms() + CLOCKS_APART_MAX_MS;
+        self.0.filter(|checks| {
+            now_ms
+                .checked_sub(checks.last_ms)
+                .is_some_and(|pause_ms| pause_ms <= pause_max_ms)
+        })
+    }
+}
+
+/// What all beacon nodes together have said of a group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Evidence {
+    /// The last epoch in which any of them saw any of its keys.
+    pub last_seen: Option<Epoch>,
+    /// An epoch that one of them [covers](Streak::covers), and for which it has since answered about
+    /// every key.
+    pub watched: Option<Epoch>,
+}
+
+/// What to propose for a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Conclusion {
+    Wait,
+    Block,
+    /// With the epoch that was watched.
+    End(Epoch),
+}
+
+impl Evidence {
+    /// Floors differ from key to key, so the log checks them when it applies an end.
+    pub fn conclude(self, group: Group, clock: SlotClock, now_ms: u64) -> Conclusion {
+        if self
+            .last_seen
+            .is_some_and(|epoch| group.is_blocked_by(epoch))
+        {
+            return Conclusion::Block;
+        }
+
+        self.watched
+            .filter(|watched| self.last_seen < Some(*watched))
+            .filter(|watched| group.may_start(*watched, None, clock, now_ms))
+            .map_or(Conclusion::Wait, Conclusion::End)
+    }
+}
+
+/// Whether a key needs no watch, given for each beacon node whether it knows the key. `None` stands for
+/// one that has not answered.
+pub fn has_no_deposit(answers: impl IntoIterator<Item = Option<bool>>) -> bool {
+    answers.into_iter().flatten().max() == Some(false)
+}

@@ -1,0 +1,322 @@
+//! A model of a running signer and a second one that imports its keys, with no route between them.
+//!
+//! Power cuts, the import, failovers and restarts of beacon nodes come between any two slots. The
+//! decisions are those of the nodes' code. A beacon node sees every vote while it runs.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use consigner_safety::clock::SlotClock;
+use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
+use consigner_safety::hold::{Hold, HoldCause, Standing};
+use consigner_safety::primitives::{Epoch, Root, Slot};
+use consigner_safety::slashing::{ActiveFloor, AgreedDuty, FloorCause, History, Ruling};
+use consigner_safety::timeline::operator::NewKey;
+use consigner_safety::timeline::{Edition, KeyBounds, TimeNote, TimeRules, Timeline};
+use stateright::{Checker as _, Model, Property};
+use std::collections::BTreeSet;
+
+const ONE_SIGNER: &str = "two signers vote in one epoch only within the stated limits";
+const KEEPS_RUNNING: &str = "a signer that never lost power votes in every epoch";
+const STARTS_ALONE: &str = "a lone signer without further faults starts within four epochs";
+const TAKES_OVER: &str = "the second signer votes, and the first is blocked on its return";
+const SHORT_OUTAGE: &str = "an outage that is too short for a hold gives two signers";
+
+const SLOT_MS: u64 = 12_000;
+const SLOTS: u64 = 4;
+const FIRST_SLOT: Slot = 100 * SLOTS;
+const LAST_SLOT: Slot = FIRST_SLOT + 10 * SLOTS;
+
+/// A hold ends in an epoch's first half, and every larger group has a duty after that.
+const DUTY: Slot = 2;
+
+fn clock() -> SlotClock {
+    SlotClock::new(0, SLOT_MS, SLOTS).unwrap()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Rule {
+    Real,
+    /// Floors alone, as in rules version 7.
+    NoHold,
+    /// New and returning keys start in the same epochs.
+    NoTurns,
+    /// Trusts a beacon node that has restarted.
+    NoStreak,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Action {
+    NextSlot,
+    Import,
+    SwitchPower(usize),
+    Failover(usize),
+    RestartBeaconNode(usize),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct Signer {
+    has_power: bool,
+    has_lost_power: bool,
+    timeline: Timeline,
+    key_floor: Option<ActiveFloor>,
+    hold: Option<Hold>,
+    last_vote: Option<Epoch>,
+    // The leader's memory.
+    streak: Streak,
+    last_seen: Option<Epoch>,
+    /// The epochs, of the last two, in which its beacon node has seen a vote.
+    live: BTreeSet<Epoch>,
+}
+
+impl Signer {
+    fn write_entry(&mut self, rule: Rule, now_ms: u64) {
+        let note = TimeNote {
+            rules: Some(TimeRules {
+                clock: clock(),
+                pauses: false,
+            }),
+            quiet_since_ms: None,
+            term: 1,
+        };
+        let was_silent = self.timeline.is_long_silence(now_ms);
+        self.timeline
+            .advance((now_ms, Edition::Current), Some(note), |_| None);
+        if was_silent && self.hold.is_none() {
+            self.begin_hold(rule, HoldCause::Outage, now_ms);
+        }
+    }
+
+    fn begin_hold(&mut self, rule: Rule, cause: HoldCause, now_ms: u64) {
+        let cause = match rule {
+            Rule::NoHold => return,
+            Rule::NoTurns => HoldCause::Import,
+            Rule::Real | Rule::NoStreak => cause,
+        };
+        self.hold = Some(Hold::renewed(self.hold, clock().epoch_at(now_ms), cause));
+    }
+
+    fn watch(&mut self, slot: Slot) {
+        let Some(hold) = self.hold.filter(|hold| !hold.is_blocked()) else {
+            return self.forget();
+        };
+        let now_ms = slot * SLOT_MS;
+        let last_epoch = slot / SLOTS - 1;
+        self.streak.extend(slot, clock(), now_ms);
+        self.last_seen = self.last_seen.max(self.live.last().copied());
+
+        let evidence = Evidence {
+            last_seen: self.last_seen,
+            watched: Some(last_epoch).filter(|epoch| self.streak.covers(*epoch, clock(), now_ms)),
+        };
+        let floor = self.timeline.floor_with(self.key_floor);
+        let floor_target = floor.map(|floor| floor.marks.target);
+        match evidence.conclude(hold.group, clock(), now_ms) {
+            Conclusion::Wait => {}
+            Conclusion::Block => {
+                let standing = Standing::Blocked;
+                self.hold = Some(Hold { standing, ..hold });
+            }
+            Conclusion::End(epoch) => {
+                self.hold
+                    .take_if(|_| hold.group.may_start(epoch, floor_target, clock(), now_ms));
+            }
+        }
+    }
+
+    fn forget(&mut self) {
+        self.streak = Streak::default();
+        self.last_seen = None;
+    }
+
+    fn votes(&mut self, slot: Slot) -> bool {
+        let epoch = slot / SLOTS;
+        let vote = AgreedDuty::Attestation {
+            source_epoch: epoch - 1,
+            target_epoch: epoch,
+        };
+        let bounds = KeyBounds {
+            floor: self.key_floor,
+            hold: self.hold,
+        };
+        let ruling = self.timeline.judge(
+            (slot * SLOT_MS, Edition::Current),
+            (&mut History::default(), bounds),
+            (&vote, &Root([0; 32])),
+            None,
+        );
+        ruling == Ruling::Safe
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct World {
+    slot: Slot,
+    signers: Vec<Signer>,
+    power_switches: u8,
+    other_faults: u8,
+    last_event: Slot,
+    /// The first limit: a signer came back so soon that it was not held.
+    had_short_outage: bool,
+    has_signed_twice: bool,
+    has_lost_a_duty: bool,
+}
+
+impl World {
+    fn next_slot(&mut self, rule: Rule) {
+        self.slot += 1;
+        let slot = self.slot;
+        let epoch = slot / SLOTS;
+
+        let mut votes = 0;
+        for (index, signer) in self.signers.iter_mut().enumerate() {
+            signer.live.retain(|seen| seen + 1 >= epoch);
+            if !signer.has_power {
+                continue;
+            }
+            let was_off = signer.timeline.newest_ms() < Some((slot - 1) * SLOT_MS);
+            signer.write_entry(rule, slot * SLOT_MS);
+            self.had_short_outage |= was_off && signer.hold.is_none() && rule != Rule::NoHold;
+            signer.watch(slot);
+
+            if slot % SLOTS == DUTY && signer.votes(slot) {
+                signer.last_vote = Some(epoch);
+                votes += 1;
+            } else if slot % SLOTS == DUTY && index == 0 && !signer.has_lost_power {
+                self.has_lost_a_duty = true;
+            }
+        }
+
+        self.has_signed_twice |= votes > 1;
+        for signer in &mut self.signers {
+            signer
+                .live
+                .extend((votes > 0 && signer.has_power).then_some(epoch));
+        }
+    }
+
+    fn import(&mut self, rule: Rule) {
+        let now_ms = self.slot * SLOT_MS;
+        let mut signer = Signer {
+            has_power: true,
+            key_floor: Some(ActiveFloor {
+                marks: NewKey::default().floor(clock(), now_ms).unwrap(),
+                cause: FloorCause::NewKey,
+                set_at_ms: now_ms,
+            }),
+            ..Signer::default()
+        };
+        signer.write_entry(rule, now_ms);
+        signer.begin_hold(rule, HoldCause::Import, now_ms);
+        self.signers.push(signer);
+    }
+
+    /// Whether a lone signer has been left in peace for four epochs, and still waits.
+    fn has_stuck_signer(&self) -> bool {
+        let mut running = self.signers.iter().filter(|signer| signer.has_power);
+        let (Some(signer), None) = (running.next(), running.next()) else {
+            return false;
+        };
+        self.slot > self.last_event + 4 * SLOTS
+            && signer.hold.is_some_and(|hold| !hold.is_blocked())
+    }
+}
+
+impl Model for Rule {
+    type State = World;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<World> {
+        let mut first = Signer {
+            has_power: true,
+            ..Signer::default()
+        };
+        first.write_entry(*self, FIRST_SLOT * SLOT_MS);
+        vec![World {
+            slot: FIRST_SLOT,
+            signers: vec![first],
+            ..World::default()
+        }]
+    }
+
+    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+        if world.slot == LAST_SLOT || world.has_signed_twice {
+            return;
+        }
+        actions.push(Action::NextSlot);
+        actions.extend((world.signers.len() == 1).then_some(Action::Import));
+        // Only the first signer loses power. Two that return together start together, the second limit.
+        actions.extend((world.power_switches < 2).then_some(Action::SwitchPower(0)));
+        for (index, signer) in world.signers.iter().enumerate() {
+            if world.other_faults == 0 && signer.has_power && signer.hold.is_some() {
+                actions.extend([Action::Failover(index), Action::RestartBeaconNode(index)]);
+            }
+        }
+    }
+
+    fn next_state(&self, before: &World, action: Action) -> Option<World> {
+        let mut world = before.clone();
+        match action {
+            Action::NextSlot => {
+                world.next_slot(*self);
+                return Some(world);
+            }
+            Action::Import => world.import(*self),
+            Action::SwitchPower(index) => {
+                let signer = &mut world.signers[index];
+                signer.has_power ^= true;
+                signer.has_lost_power = true;
+                signer.live.clear();
+                signer.forget();
+                world.power_switches += 1;
+            }
+            Action::Failover(index) => {
+                world.signers[index].forget();
+                world.other_faults += 1;
+            }
+            Action::RestartBeaconNode(index) => {
+                let signer = &mut world.signers[index];
+                signer.live.clear();
+                if *self != Self::NoStreak {
+                    signer.streak = Streak::default();
+                }
+                world.other_faults += 1;
+            }
+        }
+        world.last_event = world.slot;
+        Some(world)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let mut properties = vec![Property::<Self>::always(ONE_SIGNER, |_, world| {
+            !world.has_signed_twice || world.had_short_outage
+        })];
+        if *self != Self::Real {
+            return properties;
+        }
+
+        properties.extend([
+            Property::<Self>::always(KEEPS_RUNNING, |_, world| !world.has_lost_a_duty),
+            Property::<Self>::always(STARTS_ALONE, |_, world| !world.has_stuck_signer()),
+            Property::<Self>::sometimes(TAKES_OVER, |_, world| {
+                let [first, second] = &world.signers[..] else {
+                    return false;
+                };
+                second.last_vote.is_some() && first.hold.is_some_and(Hold::is_blocked)
+            }),
+            Property::<Self>::sometimes(SHORT_OUTAGE, |_, world| world.has_signed_twice),
+        ]);
+        properties
+    }
+}
+
+#[test]
+fn a_hold_leaves_one_signer_and_stops_no_running_key() {
+    Rule::Real.checker().spawn_dfs().join().assert_properties();
+}
+
+#[test]
+fn each_weaker_rule_gives_two_signers() {
+    for rule in [Rule::NoHold, Rule::NoTurns, Rule::NoStreak] {
+        let checker = rule.checker().spawn_dfs().join();
+        assert!(checker.discovery(ONE_SIGNER).is_some(), "{rule:?}");
+    }
+}
