@@ -22,9 +22,7 @@ pub use audit::AuditEntry;
 pub use command::{
     Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict,
 };
-pub use consigner_safety::{
-    clock, key_sources, primitives, sighting, slashing, threshold, timeline,
-};
+pub use consigner_safety::{clock, hold, key_sources, primitives, slashing, threshold, timeline};
 pub use message::{
     Moment, ParseError, ParsedRequest, RequestDetails, SignBatch, SignRequest, Signable,
     SignedObject, SigningType,

@@ -89,6 +89,8 @@ pub enum Outcome {
     TimelineUpdated,
     /// The finding about a key source is recorded.
     KeySourceNoted,
+    /// The holds have taken the command into account.
+    HoldsChanged,
 }
 
 /// Result of a key deletion; matches the statuses of the key manager API.

@@ -19,6 +19,9 @@ pub const RULES_WITH_SPLIT: u32 = 8;
 /// The first rules version that withholds a key which has left its sources.
 pub const RULES_WITH_KEY_SOURCES: u32 = 8;
 
+/// The first rules version with doppelganger protection, and with [`Command::Pause`].
+pub const RULES_WITH_HOLDS: u32 = 8;
+
 /// The first rules version whose nodes can decode a policy that grants
 /// [`SigningType::CommitBoost`].
 const RULES_WITH_COMMIT_BOOST: u32 = 5;
@@ -129,6 +132,7 @@ impl Command {
             | Self::VotersReturned { .. }
             | Self::ImportKeyWithFloor { .. } => RULES_WITH_TIMELINE,
             Self::NoteKeySource { .. } => RULES_WITH_KEY_SOURCES,
+            Self::SetProtection(_) | Self::ChangeHolds(_) | Self::Pause => RULES_WITH_HOLDS,
         }
     }
 }

@@ -11,6 +11,7 @@ mod recorded;
 mod tests;
 
 pub use crate::codec::COMMAND_BYTES_MAX;
+use crate::hold::HoldChange;
 use crate::key_sources::{Finding, Source};
 use crate::policy::{Policy, TokenRecord};
 pub use crate::primitives::ClusterIdentity;
@@ -23,8 +24,8 @@ use crate::timeline::{Correction, TimeNote};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{
     AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition,
-    RULES_WITH_BACKUP_RIGHT, RULES_WITH_KEY_SOURCES, RULES_WITH_SHARED_KEYS, RULES_WITH_SPLIT,
-    RULES_WITH_TIMELINE,
+    RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SHARED_KEYS,
+    RULES_WITH_SPLIT, RULES_WITH_TIMELINE,
 };
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
@@ -180,6 +181,12 @@ pub enum Command {
         finding: Finding,
         keys: Vec<PublicKey>,
     },
+    /// Turns doppelganger protection on or off.
+    SetProtection(bool),
+    /// Begins, ends or blocks holds.
+    ChangeHolds(HoldChange),
+    /// Stops a restored cluster until its operator resumes it, because its predecessor still signs.
+    Pause,
 }
 
 /// The recorded head of an audit log.

@@ -4,6 +4,7 @@ use super::{
     Command, DataKey, Floor, HighWatermark, HistoryImport, JoinToken, KeyDeletion, Outcome,
     ResealedKey, SealedKey,
 };
+use crate::hold::HoldChange;
 use crate::key_sources::{Finding, Source};
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::PublicKey;
@@ -97,6 +98,26 @@ pub fn note_key_source(source: Source, finding: Finding, keys: Vec<PublicKey>) -
         },
         answer,
     }
+}
+
+/// [`Command::ChangeHolds`].
+pub fn change_holds(change: HoldChange) -> Proposal<()> {
+    Proposal {
+        command: Command::ChangeHolds(change),
+        answer: holds_changed,
+    }
+}
+
+/// [`Command::SetProtection`].
+pub fn set_protection(is_on: bool) -> Proposal<()> {
+    Proposal {
+        command: Command::SetProtection(is_on),
+        answer: holds_changed,
+    }
+}
+
+fn holds_changed(outcome: Outcome) -> Option<()> {
+    (outcome == Outcome::HoldsChanged).then_some(())
 }
 
 /// [`Command::Reseal`].

@@ -8,6 +8,7 @@ use crate::command::{
 };
 use crate::primitives::PublicKey;
 use crate::slashing::{History, Ruling};
+use crate::timeline::KeyBounds;
 
 /// The first rules version whose records name the node that received the request.
 const RULES_VERSION_WITH_NODE_IDS: u32 = 3;
@@ -135,6 +136,9 @@ impl BatchApplier<'_> {
                 finding,
                 keys,
             } => self.note_key_source(*source, *finding, keys),
+            Command::SetProtection(is_on) => self.set_protection(*is_on),
+            Command::ChangeHolds(change) => self.change_holds(change),
+            Command::Pause => self.pause(),
         }
     }
 
@@ -194,14 +198,16 @@ impl BatchApplier<'_> {
         };
 
         let mut history = validator.history;
+        let bounds = KeyBounds {
+            floor: validator.floor,
+            hold: validator.hold,
+        };
         let message = (&intent.duty, &intent.signing_root);
         let entry = self.entry_time();
-        let ruling = self.state.timeline.judge(
-            entry,
-            (&mut history, validator.floor),
-            message,
-            limit.as_ref(),
-        );
+        let ruling =
+            self.state
+                .timeline
+                .judge(entry, (&mut history, bounds), message, limit.as_ref());
         self.replace_history(&intent.public_key, history);
 
         ruling

@@ -56,7 +56,8 @@ impl State {
     /// tokens, join tokens, node records, positions and audit anchors. Also drops the archive cursor, which
     /// belongs to the old cluster id, and the instance id, since the old cluster may still run.
     /// Admissions under the old policy version become stale. Keys not in `input` are dropped, and
-    /// so are floors: the next one covers them.
+    /// so are floors and holds: the resume brings new ones. The new nodes' settings decide on
+    /// doppelganger protection.
     #[must_use]
     pub fn into_restored(self, input: RestoreInput) -> Self {
         // The records that are kept need the old cluster's rules, and the wait for a floor needs
@@ -74,6 +75,7 @@ impl State {
                 Validator {
                     key: None,
                     floor: None,
+                    hold: None,
                     ..validator
                 },
             )

@@ -38,7 +38,7 @@ impl State {
         }
     }
 
-    /// A key without sources has no record.
+    /// A key without sources has no record. One that is deleted or withheld loses its hold.
     pub(super) fn update_key_sources(
         &mut self,
         public_key: &PublicKey,
@@ -56,6 +56,9 @@ impl State {
             self.digest
                 .add(&records::key_sources_record(public_key, &sources));
             self.key_sources.insert(*public_key, sources);
+        }
+        if !self.signs_with(public_key) {
+            self.set_hold(public_key, None);
         }
     }
 }

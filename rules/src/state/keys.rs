@@ -9,6 +9,7 @@ use crate::command::{
     Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, RULES_WITH_SPLIT, Rejection,
     ResealedKey, SealedKey,
 };
+use crate::hold::HoldCause;
 use crate::key_sources::KeySources;
 use crate::primitives::PublicKey;
 use crate::slashing::History;
@@ -144,6 +145,10 @@ impl BatchApplier<'_> {
             self.merge_history(history);
         }
 
+        // A split or a repair neither starts a hold nor ends one.
+        let was_signing = self.state.signs_with(&public_key);
+        let earlier_hold = self.state.hold_of(&public_key);
+
         // A withheld key may sign elsewhere, so a split must not start it.
         let may_split =
             self.state.rules_version() >= RULES_WITH_SPLIT && !self.state.withholds(&public_key);
@@ -173,6 +178,13 @@ impl BatchApplier<'_> {
         } else if let Some(floor) = floor.filter(|_| sealed.is_shared()) {
             // The holders have just set this floor, and the status should explain it.
             self.set_key_floor(public_key, floor);
+        }
+
+        // Only a take-over from a signer that was just stopped brings no floor.
+        if was_signing {
+            self.state.set_hold(&public_key, earlier_hold);
+        } else if floor.is_some() {
+            self.hold(&[public_key], HoldCause::Import, floor);
         }
 
         Outcome::KeyImported {

@@ -9,6 +9,7 @@ mod apply;
 mod archive;
 mod digest;
 mod floor;
+mod holds;
 mod key_sources;
 mod keys;
 mod nodes;
@@ -25,6 +26,7 @@ use crate::command::{
     AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, JoinToken,
     NodePosition, Outcome, SealedKey,
 };
+use crate::hold::Hold;
 use crate::key_sources::KeySources;
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
@@ -33,6 +35,7 @@ use crate::timeline::Timeline;
 use digest::Digest;
 pub use digest::digest_of;
 pub use floor::RestoreInput;
+pub use holds::HeldKeys;
 pub use nodes::NodeRecord;
 pub use outlook::FloorInForce;
 pub use records::CorruptRecord;
@@ -55,6 +58,10 @@ pub struct State {
     /// No key's own floor has a later target. It spares the status a search of all validators, and
     /// may differ between nodes, because only a start lowers it.
     key_floor_target_max: u64,
+    is_protected: bool,
+    has_met_predecessor: bool,
+    /// Derived from the validators, like `key_counts`.
+    held_keys: HeldKeys,
     policy: Option<StoredPolicy>,
     tokens: BTreeMap<[u8; 8], Arc<TokenRecord>>,
     audit_anchors: BTreeMap<[u8; 32], AuditAnchor>,
@@ -102,6 +109,8 @@ pub struct Validator {
     /// Covers what the validator may have signed before its import. The cluster's floor applies
     /// too: see [`State::floor_of`].
     pub floor: Option<ActiveFloor>,
+    /// Set while doppelganger protection keeps the key from signing.
+    pub hold: Option<Hold>,
     /// How often its key was deleted.
     pub deletions: u64,
 }

@@ -14,21 +14,25 @@
 //! | `l` + public key | [`ActiveFloor`] |
 //! | `m` | [`ArchiveCursor`], once something was archived |
 //! | `n` + node id | [`NodeRecord`] |
+//! | `o` + public key | [`Hold`] |
 //! | `p` | [`StoredPolicy`] |
 //! | `q` + node id | [`NodePosition`] |
 //! | `s` + public key | [`KeySources`] |
 //! | `t` + token id | [`TokenRecord`] |
+//! | `u` | nothing; it marks a cluster that has paused beside its predecessor |
+//! | `v` | nothing; it marks a cluster with doppelganger protection |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
-//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `s` with 8. A new kind of
-//! record needs a new version of the rules, and a kind never changes its form.
+//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `o`, `s`, `u` and `v` with 8.
+//! A new kind of record needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
 use super::{Cluster, NodeRecord, Record, RestoreFloor, State, StoredPolicy, supported_rules};
 use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
+use crate::hold::Hold;
 use crate::key_sources::KeySources;
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
@@ -48,10 +52,13 @@ const KEY: u8 = b'k';
 const KEY_FLOOR: u8 = b'l';
 const ARCHIVE_CURSOR: u8 = b'm';
 const NODE: u8 = b'n';
+const HOLD: u8 = b'o';
 const POLICY: u8 = b'p';
 const POSITION: u8 = b'q';
 const KEY_SOURCES: u8 = b's';
 const TOKEN: u8 = b't';
+pub(super) const MET_PREDECESSOR: u8 = b'u';
+pub(super) const PROTECTION: u8 = b'v';
 const DELETIONS: u8 = b'x';
 
 /// A record that this binary cannot read. The store it came from must not be used.
@@ -161,6 +168,21 @@ pub(super) fn key_floor_record(public_key: &PublicKey, floor: &ActiveFloor) -> R
     }
 }
 
+pub(super) fn hold_record(public_key: &PublicKey, hold: &Hold) -> Record {
+    Record {
+        key: record_key(HOLD, public_key.as_bytes()),
+        value: codec::encode(hold),
+    }
+}
+
+/// A record whose presence is all that it says.
+pub(super) fn mark_record(kind: u8, is_set: bool) -> Option<Record> {
+    is_set.then(|| Record {
+        key: vec![kind],
+        value: codec::encode(&()),
+    })
+}
+
 pub(super) fn key_sources_record(public_key: &PublicKey, sources: &KeySources) -> Record {
     Record {
         key: record_key(KEY_SOURCES, public_key.as_bytes()),
@@ -229,6 +251,7 @@ impl State {
                 .chain(validator.key.as_deref().map(key_record))
                 .chain(deletions)
                 .chain(floor)
+                .chain(validator.hold.map(|hold| hold_record(public_key, &hold)))
         });
 
         let key_sources = self
@@ -275,6 +298,8 @@ impl State {
             .chain(positions)
             .chain(archive_cursor)
             .chain(instance)
+            .chain(mark_record(MET_PREDECESSOR, self.has_met_predecessor))
+            .chain(mark_record(PROTECTION, self.is_protected))
     }
 
     /// Builds a state from records in any order. One unreadable record fails the whole load.
@@ -322,6 +347,7 @@ impl State {
             digest,
             key_floor_target_max: key_floors.map(|it| it.marks.target).max().unwrap_or(0),
             key_counts: self.count_keys(),
+            held_keys: self.collect_held_keys(),
             ..self
         }
     }
@@ -356,6 +382,13 @@ impl State {
                 self.validators.entry(public_key).or_default().floor =
                     Some(decode_value(*kind, value)?);
             }
+            (HOLD, PublicKey::LENGTH) => {
+                let public_key = decode_public_key(id)?;
+                self.validators.entry(public_key).or_default().hold =
+                    Some(decode_value(*kind, value)?);
+            }
+            (MET_PREDECESSOR, 0) => self.has_met_predecessor = true,
+            (PROTECTION, 0) => self.is_protected = true,
             (KEY_SOURCES, PublicKey::LENGTH) => {
                 self.key_sources
                     .insert(decode_public_key(id)?, decode_value(*kind, value)?);

@@ -3,6 +3,7 @@
 use super::apply::BatchApplier;
 use super::{State, Validator, records};
 use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejection};
+use crate::hold::HoldCause;
 use crate::network::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{ActiveFloor, AttestationMark, FloorCause, History};
@@ -104,10 +105,14 @@ impl BatchApplier<'_> {
         };
 
         let mut timeline = std::mem::take(&mut self.state.timeline);
+        let was_silent = timeline.is_long_silence(self.now_ms);
         timeline.advance(self.entry_time(), note, |epoch| {
             stalled_at(self.state.highest_vote(epoch))
         });
         self.state.timeline = timeline;
+        if was_silent {
+            self.hold_after_silence();
+        }
     }
 
     /// Updates the digest if the timeline has a record, and emits a change if the cluster's floor
@@ -173,6 +178,7 @@ impl BatchApplier<'_> {
         let entry = self.entry_time();
         let state = &mut *self.state;
         let is_restored = state.awaits_first_resume();
+        let was_waiting = state.awaiting_floor();
         let Some(limit) = state.timeline.resume(entry, correction, is_restored) else {
             return Outcome::Rejected(Rejection::CorrectionOutdated);
         };
@@ -207,6 +213,16 @@ impl BatchApplier<'_> {
             });
         }
 
+        state.set_has_met_predecessor(false);
+        if is_restored {
+            self.hold_after_resume(HoldCause::Restore, limit);
+        } else if was_waiting {
+            self.hold_after_resume(HoldCause::Outage, limit);
+        } else {
+            self.restart_holds_from_the_future();
+        }
+
+        let state = &*self.state;
         let below_floor = state
             .validators
             .values()

@@ -1031,3 +1031,108 @@ fn the_command_and_the_record_of_key_sources_are_pinned() {
         format!("01{record}")
     );
 }
+
+#[test]
+fn the_commands_and_the_records_of_holds_are_pinned() {
+    use consigner_rules::hold::{Group, Hold, HoldCause, HoldChange, Standing};
+
+    let group = Group {
+        since: 3,
+        cause: HoldCause::Import,
+    };
+    let group_bytes = fields(&["03", &text("Import")]);
+    let keys_bytes = fields(&[&bytes(1, 48)]);
+    let seen_bytes = fields(&[&fields(&[&bytes(1, 48), "05"])]);
+    for (change, expected) in [
+        (
+            HoldChange::Begin(vec![key(1)]),
+            variant("Begin", &keys_bytes),
+        ),
+        (
+            HoldChange::Watched { group, epoch: 5 },
+            variant("Watched", &fields(&[&group_bytes, "05"])),
+        ),
+        (
+            HoldChange::NoDeposit(vec![key(1)]),
+            variant("NoDeposit", &keys_bytes),
+        ),
+        (
+            HoldChange::Block {
+                group,
+                seen: vec![(key(1), 5)],
+            },
+            variant("Block", &fields(&[&group_bytes, &seen_bytes])),
+        ),
+        (HoldChange::Unblock, text("Unblock")),
+        (HoldChange::Override, text("Override")),
+    ] {
+        assert_bytes(
+            &Command::ChangeHolds(change),
+            &variant("ChangeHolds", &expected),
+        );
+    }
+    assert_bytes(
+        &Command::SetProtection(true),
+        &variant("SetProtection", "c3"),
+    );
+    assert_bytes(&Command::Pause, &text("Pause"));
+    assert_bytes(&HoldCause::Restore, &text("Restore"));
+    assert_bytes(&HoldCause::Outage, &text("Outage"));
+
+    for (standing, standing_bytes, reason) in [
+        (
+            Standing::Waiting,
+            text("Waiting"),
+            "is held since epoch 3, after an import, until a beacon node has watched a whole epoch \
+             without seeing it; that is not before epoch 6",
+        ),
+        (
+            Standing::Blocked,
+            text("Blocked"),
+            "is blocked, because another signer was seen with a key that is held with it since epoch 3, \
+             after an import. Stop that signer, or delete the keys that have moved, and then run \
+             `consigner cluster resume`",
+        ),
+        (
+            Standing::Seen(5),
+            variant("Seen", "05"),
+            "is blocked, because another signer was seen with it in epoch 5. Stop that signer, or \
+             delete the keys that have moved, and then run `consigner cluster resume`",
+        ),
+    ] {
+        let violation = Violation::Held(Hold { group, standing });
+        assert_bytes(
+            &violation,
+            &variant("Held", &fields(&[&group_bytes, &standing_bytes])),
+        );
+        assert_eq!(
+            violation.to_string(),
+            format!("doppelganger protection: this key {reason}")
+        );
+    }
+
+    let mut state = State::default();
+    state.apply(&batch(vec![
+        Command::Initialise(identity().0),
+        Command::RaiseRules { version: 8 },
+        Command::SetProtection(true),
+        Command::Pause,
+        Command::ImportKeyWithFloor {
+            sealed: SealedKey::shared(key(1)),
+            history: None,
+            deletions_seen: 0,
+            floor: Floor {
+                slot: 127,
+                source: 2,
+                target: 3,
+            },
+        },
+    ]));
+    let records = records(&state);
+    let hold = fields(&[&group_bytes, &text("Waiting")]);
+    assert_eq!(records[&name('o', &"01".repeat(48))], format!("01{hold}"));
+    assert_eq!(
+        [&records[&name('u', "")], &records[&name('v', "")]],
+        ["01c0"; 2]
+    );
+}

@@ -213,6 +213,20 @@ impl SigningType {
         self.traits().names_fee_recipient
     }
 
+    /// Whether a held key signs this type. No beacon node counts these as signs of life, so the key cannot
+    /// be taken for its own doppelganger. Clients ask for selection proofs ahead of the duty.
+    #[must_use]
+    pub const fn is_signed_while_held(self) -> bool {
+        matches!(
+            self,
+            Self::ValidatorRegistration
+                | Self::AggregationSlot
+                | Self::SyncCommitteeSelectionProof
+                | Self::Deposit
+                | Self::VoluntaryExit
+        )
+    }
+
     /// The priority under overload.
     #[must_use]
     pub const fn priority(self) -> Priority {

@@ -325,6 +325,9 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             | Command::CorrectFloors(_)
             | Command::VotersReturned { .. }
             | Command::NoteKeySource { .. }
+            | Command::SetProtection(_)
+            | Command::ChangeHolds(_)
+            | Command::Pause
             | Command::ImportKeyWithFloor { .. } => false,
         };
         assert!(

@@ -1,0 +1,327 @@
+//! What begins a hold, what ends it, and what does neither.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use crate::clock::SlotClock;
+use crate::command::{Command, CommandBatch, Rejection, SignIntent};
+use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
+use crate::key_sources::{Finding, Source, SourceKind};
+use crate::slashing::{AgreedDuty, Ruling, Violation};
+use crate::state::tests::*;
+use crate::state::*;
+use crate::timeline::{Correction, TimeNote, TimeRules};
+
+const EPOCH_MS: u64 = 384_000;
+
+const IMPORTED: Group = Group {
+    since: 100,
+    cause: HoldCause::Import,
+};
+
+fn clock() -> SlotClock {
+    SlotClock::new(0, 12_000, 32).unwrap()
+}
+
+fn note_time(quiet_since_ms: Option<u64>) -> Command {
+    Command::NoteTime(TimeNote {
+        rules: Some(TimeRules {
+            clock: clock(),
+            pauses: true,
+        }),
+        quiet_since_ms,
+        term: 2,
+    })
+}
+
+/// A protected cluster in epoch 100, which signs with [`KEY`].
+struct Log {
+    state: State,
+    now_ms: u64,
+}
+
+impl Log {
+    fn new() -> Self {
+        let mut log = Self {
+            state: ready(),
+            now_ms: 100 * EPOCH_MS,
+        };
+        log.apply(Command::RaiseRules { version: 8 });
+        log.apply(note_time(None));
+        log.apply(Command::SetProtection(true));
+        log
+    }
+
+    /// Also checks that a restart would find the same holds.
+    fn apply(&mut self, command: Command) -> Outcome {
+        let mut applied = self.state.apply(&CommandBatch {
+            proposed_at_ms: self.now_ms,
+            checkpoint: None,
+            commands: vec![command],
+        });
+        let loaded = reloaded(&self.state);
+        assert_eq!(loaded.digest(), self.state.digest());
+        assert_eq!(loaded.held_keys(), self.state.held_keys());
+        applied.outcomes.remove(0)
+    }
+
+    fn change(&mut self, change: HoldChange) {
+        self.apply(Command::ChangeHolds(change));
+    }
+
+    fn run_until(&mut self, epoch: u64) {
+        while self.now_ms < epoch * EPOCH_MS {
+            self.now_ms += 12_000;
+            self.apply(note_time(None));
+        }
+    }
+
+    fn import(&mut self, sealed: SealedKey) {
+        let floor = Floor::covering(clock(), self.now_ms).unwrap();
+        self.apply(import_with_floor(sealed, floor));
+    }
+
+    fn resume(&mut self, epoch: u64) {
+        self.apply(Command::CorrectFloors(Correction {
+            asked_at_ms: self.now_ms,
+            limit: Floor::before(clock(), epoch).unwrap(),
+            justified: None,
+        }));
+    }
+
+    fn watched(&mut self, group: Group, epoch: u64) {
+        self.change(HoldChange::Watched { group, epoch });
+    }
+
+    fn sign(&mut self, key: PublicKey, duty: AgreedDuty) -> Ruling {
+        let intent = SignIntent {
+            duty,
+            ..block(key, 0, A)
+        };
+        ruling(self.apply(Command::Sign(intent))).unwrap()
+    }
+
+    fn vote(&mut self, key: PublicKey) -> Ruling {
+        let target_epoch = clock().epoch_at(self.now_ms);
+        let vote = AgreedDuty::Attestation {
+            source_epoch: target_epoch - 1,
+            target_epoch,
+        };
+        self.sign(key, vote)
+    }
+
+    fn standing(&self, key: PublicKey) -> Option<Standing> {
+        Some(self.state.hold_of(&key)?.standing)
+    }
+}
+
+#[test]
+fn an_imported_key_signs_only_exits_until_an_epoch_was_watched() {
+    let mut log = Log::new();
+    log.import(sealed(OTHER, 2));
+    log.run_until(102);
+
+    let held = Ruling::Refused(Violation::Held(Hold::waiting(IMPORTED)));
+    assert_eq!(log.vote(OTHER), held);
+    assert_eq!(log.sign(OTHER, AgreedDuty::Block { slot: 3_264 }), held);
+    let exit = AgreedDuty::VoluntaryExit {
+        epoch: 1,
+        validator_index: 2,
+    };
+    assert_eq!(
+        [log.sign(OTHER, exit), log.vote(KEY)],
+        [Ruling::Safe, Ruling::Safe]
+    );
+
+    log.watched(IMPORTED, 100);
+    assert_eq!(log.vote(OTHER), held);
+    log.watched(IMPORTED, 101);
+    assert_eq!(log.vote(OTHER), Ruling::Safe);
+}
+
+#[test]
+fn a_take_over_a_duplicate_a_split_and_a_repair_neither_begin_a_hold_nor_end_one() {
+    let mut log = Log::new();
+    log.apply(import_key(PublicKey([3; 48]), None));
+    log.import(sealed(OTHER, 2));
+    log.run_until(101);
+
+    for key in [KEY, OTHER] {
+        log.import(sealed(key, 3));
+        log.import(SealedKey::shared(key));
+        log.import(SealedKey::shared(key));
+    }
+    let expected = [(Hold::waiting(IMPORTED), [OTHER].into())].into();
+    assert_eq!(*log.state.held_keys(), expected);
+
+    log.change(HoldChange::Begin(vec![KEY, PublicKey([9; 48])]));
+    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.state.validators().len(), 3);
+}
+
+#[test]
+fn nothing_that_beacon_nodes_report_stops_a_running_key() {
+    let mut log = Log::new();
+    log.change(HoldChange::Block {
+        group: IMPORTED,
+        seen: vec![(KEY, 100)],
+    });
+    assert_eq!(log.vote(KEY), Ruling::Safe);
+}
+
+#[test]
+fn a_blocked_group_outlasts_everything_but_the_operators_resume() {
+    let mut log = Log::new();
+    let third = PublicKey([3; 48]);
+    log.import(sealed(OTHER, 2));
+    log.import(sealed(third, 2));
+    log.run_until(102);
+    log.change(HoldChange::Block {
+        group: IMPORTED,
+        seen: vec![(OTHER, 102)],
+    });
+
+    log.run_until(104);
+    log.watched(IMPORTED, 103);
+    log.change(HoldChange::NoDeposit(vec![OTHER, third]));
+    log.change(HoldChange::Begin(vec![OTHER, third]));
+    log.change(HoldChange::Override);
+    log.now_ms += 20 * EPOCH_MS;
+    log.apply(Command::SetProtection(false));
+    log.apply(Command::SetProtection(true));
+    log.resume(126);
+    assert_eq!(
+        [log.standing(OTHER), log.standing(third)],
+        [Some(Standing::Seen(102)), Some(Standing::Blocked)]
+    );
+    assert_eq!(log.state.blocked_key_count(), 2);
+
+    log.change(HoldChange::Unblock);
+    let restarted = Hold::waiting(Group {
+        since: 124,
+        ..IMPORTED
+    });
+    assert_eq!(log.state.held_keys()[&restarted], [OTHER, third].into());
+}
+
+#[test]
+fn only_a_silence_of_over_an_epoch_holds_running_keys_even_if_no_record_was_lost() {
+    for (silence_ms, is_protected, is_held) in [
+        (EPOCH_MS, true, false),
+        (EPOCH_MS + 1, true, true),
+        (EPOCH_MS + 1, false, false),
+    ] {
+        let mut log = Log::new();
+        log.apply(Command::SetProtection(is_protected));
+        log.now_ms += silence_ms;
+        log.apply(note_time(Some(0)));
+        assert_eq!(log.vote(KEY) != Ruling::Safe, is_held, "{silence_ms}");
+    }
+}
+
+#[test]
+fn a_pause_ends_no_hold_and_its_resume_begins_a_new_one_above_its_floor() {
+    let mut log = Log::new();
+    log.import(sealed(OTHER, 2));
+    log.apply(Command::Pause);
+    assert!(log.state.has_met_predecessor());
+    assert_eq!(log.vote(KEY), Ruling::AwaitingFloor);
+    log.run_until(102);
+    log.watched(IMPORTED, 101);
+    assert_eq!(log.standing(OTHER), Some(Standing::Waiting));
+
+    log.resume(106);
+    let returning = Group {
+        since: 102,
+        cause: HoldCause::Outage,
+    };
+    assert!(!log.state.has_met_predecessor());
+    log.run_until(105);
+    log.watched(returning, 104);
+    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(returning)));
+    log.run_until(107);
+    log.watched(returning, 106);
+    assert_eq!(log.vote(KEY), Ruling::Safe);
+}
+
+#[test]
+fn a_restored_cluster_holds_its_keys_even_if_it_is_resumed_before_it_has_a_clock() {
+    let mut log = Log::new();
+    log.state = log.state.into_restored(RestoreInput {
+        identity: identity(7),
+        data_keys: vec![data_key(1)],
+        keys: vec![sealed(KEY, 2)],
+        rules_max: 8,
+    });
+    log.apply(Command::SetProtection(true));
+    log.resume(102);
+
+    let restored = Group {
+        since: 101,
+        cause: HoldCause::Restore,
+    };
+    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(restored)));
+}
+
+#[test]
+fn a_correction_brings_back_a_hold_that_a_fast_clock_has_begun() {
+    let mut log = Log::new();
+    log.now_ms += 9 * EPOCH_MS;
+    log.apply(note_time(None));
+    log.now_ms -= 9 * EPOCH_MS;
+    log.resume(102);
+    assert_eq!(log.state.hold_of(&KEY).unwrap().group.since, 100);
+}
+
+#[test]
+fn a_key_that_is_deleted_or_withheld_has_no_hold() {
+    let mut log = Log::new();
+    log.import(sealed(OTHER, 2));
+    log.apply(delete_key(OTHER));
+    for finding in [Finding::Offered, Finding::Lacking] {
+        log.apply(Command::NoteKeySource {
+            source: Source {
+                node: 1,
+                kind: SourceKind::Keystores,
+            },
+            finding,
+            keys: vec![KEY],
+        });
+    }
+    log.now_ms += 2 * EPOCH_MS;
+    log.apply(note_time(None));
+    assert!(log.state.held_keys().is_empty());
+
+    log.import(sealed(KEY, 2));
+    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+}
+
+#[test]
+fn the_override_the_opt_out_and_a_missing_deposit_end_a_hold_and_leave_the_floor() {
+    for command in [
+        Command::ChangeHolds(HoldChange::Override),
+        Command::ChangeHolds(HoldChange::NoDeposit(vec![OTHER])),
+        Command::SetProtection(false),
+    ] {
+        let mut log = Log::new();
+        log.import(sealed(OTHER, 2));
+        log.apply(command);
+        assert!(matches!(
+            log.vote(OTHER),
+            Ruling::Refused(Violation::BelowFloor(_))
+        ));
+        log.run_until(101);
+        assert_eq!(log.vote(OTHER), Ruling::Safe);
+    }
+}
+
+#[test]
+fn older_rules_know_no_protection() {
+    let mut state = ready();
+    one(&mut state, Command::RaiseRules { version: 7 });
+    for command in [Command::SetProtection(true), Command::Pause] {
+        assert_eq!(
+            one(&mut state, command),
+            Outcome::Rejected(Rejection::NeedsRules { needed: 8 })
+        );
+    }
+}
