@@ -4,10 +4,13 @@
 //! with its own wording and severities. The only input is a [`ClusterStatus`], which every release
 //! serves, so the commands can also judge a cluster of older nodes.
 
+use crate::hold_health::{beacon_findings, hold_findings};
 use crate::holder_health::HolderHealth;
 use crate::wire::{ClusterStatus, Finding, Level, MemberStatus};
-use consigner_raft::{FloorStatus, NodeStatus, OtherSigner, Sealing, majority};
-use consigner_rules::command::{RULES_WITH_BACKUP_RIGHT, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT};
+use consigner_raft::{FloorStatus, HoldsStatus, NodeStatus, OtherSigner, Sealing, majority};
+use consigner_rules::command::{
+    RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -24,7 +27,11 @@ const MEMBER_LAG_MAX: u64 = 1_000;
 
 /// The protections that a rules version brings, each as what happens without it. The rules before
 /// these have checks of their own in the doctor.
-const LACKING_BELOW_RULES: [(u32, &str); 3] = [
+const LACKING_BELOW_RULES: [(u32, &str); 4] = [
+    (
+        RULES_WITH_HOLDS,
+        "no key is held while beacon nodes look for a second signer",
+    ),
     (
         RULES_WITH_KEY_SOURCES,
         "a key signs on after its keystore has left its source",
@@ -52,6 +59,8 @@ pub struct ClusterHealth<'a> {
     pub floor_alert: Option<&'a str>,
     /// The floor in force, whether or not it needs the operator.
     pub floor: Option<&'a FloorStatus>,
+    /// The held keys, according to the member that has applied the most.
+    pub holds: Option<&'a HoldsStatus>,
     /// Lists each member's master key, if they differ.
     pub master_key_mismatch: Option<String>,
     /// The distinct versions of the members that answer.
@@ -98,6 +107,10 @@ impl<'a> ClusterHealth<'a> {
             leader: status.leader().filter(|_| quorum.is_confirmed),
             floor_alert: current_reports().find_map(|node| node.description.floor_alert()),
             floor: current_reports().find_map(|node| node.description.floor()),
+            holds: current_reports()
+                .filter(|node| node.description.beacon.is_some())
+                .max_by_key(|node| node.applied_index)
+                .map(|node| &node.description.holds),
             master_key_mismatch: Sealing::disagreement(sealings),
             versions: reports.iter().map(|node| node.version.as_str()).collect(),
             leases_differ: leases.len() > 1,
@@ -125,6 +138,18 @@ impl<'a> ClusterHealth<'a> {
         self.holders.as_ref().map_or(&[], |it| &it.findings)
     }
 
+    /// Says of each group of held keys why it waits, the most urgent first.
+    #[must_use]
+    pub fn hold_findings(&self) -> Vec<Finding> {
+        self.holds.map(hold_findings).unwrap_or_default()
+    }
+
+    /// Names the members that lack a usable beacon node.
+    #[must_use]
+    pub fn beacon_findings(&self) -> Vec<Finding> {
+        beacon_findings(self.reports())
+    }
+
     /// Names the nodes of other clusters with the same keys that the members have met.
     #[must_use]
     pub fn other_signer_finding(&self) -> Option<Finding> {
@@ -149,7 +174,7 @@ impl<'a> ClusterHealth<'a> {
                 what: "another cluster with the same keys runs".to_owned(),
                 why: format!("This cluster has just met {names}"),
                 cure: format!(
-                    "Two signers get the keys slashed. If this lasts over half a minute, stop one of the clusters for good ({page})."
+                    "Two signers get the keys slashed. Unless the old one stops by itself within half a minute, stop one of the clusters for good ({page})."
                 ),
             }
         } else {

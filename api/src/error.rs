@@ -62,12 +62,12 @@ pub(crate) enum ApiError {
     #[error("{0}")]
     NoMemory(String),
     /// Refused by slashing protection. `log_index` is the index of the refusal in the cluster's
-    /// log; it is `None` if the keyholder refused.
+    /// log; it is `None` if the log was not asked, or the keyholder refused.
     #[error("{violation}{}", advice.as_deref().map(|advice| format!(". {advice}")).unwrap_or_default())]
     Refused {
         violation: Violation,
         log_index: Option<u64>,
-        /// What to do about the floor that refused the request.
+        /// What to do about the floor or the hold that refused the request.
         advice: Option<String>,
     },
     #[error(
@@ -335,7 +335,7 @@ impl From<AuthorizeError> for ApiError {
                 log_index,
             } => Self::Refused {
                 violation,
-                log_index: Some(log_index),
+                log_index,
                 advice: None,
             },
             AuthorizeError::Denied { reason } => Self::Forbidden(reason),

@@ -30,6 +30,7 @@ pub mod fuzzing;
 mod graceful_close;
 mod health;
 mod history;
+mod hold_health;
 pub mod holder_health;
 mod idle;
 mod import_request;

@@ -46,7 +46,7 @@ pub(crate) const OUTCOMES: [&str; 12] = [
 ];
 
 /// Every `reason` of a refusal.
-const REASONS: [&str; 12] = [
+const REASONS: [&str; 13] = [
     "block_below",
     "double_block",
     "source_after_target",
@@ -59,6 +59,7 @@ const REASONS: [&str; 12] = [
     "floor",
     "floor_source",
     "ceiling",
+    "held",
 ];
 
 /// The outcomes for which the node is at fault. They are the `reason` of a lost duty that was not
@@ -301,6 +302,7 @@ const fn violation_label(violation: &Violation) -> &'static str {
         Violation::BelowFloor(_) => "floor",
         Violation::SourceBelowFloor { .. } => "floor_source",
         Violation::AboveCeiling(_) => "ceiling",
+        Violation::Held(_) => "held",
     }
 }
 

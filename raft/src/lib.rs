@@ -75,7 +75,7 @@ pub use proposals::permit::SignPermit;
 pub use proposals::propose::ProposeError;
 pub use rejoin::guard::{AcceptRestartError, MembershipClaim};
 pub use restore::backup::{BackupMember, BackupSummary, Maxima, read_backup};
-pub use restore::old_members::ask_old_members;
+pub use restore::old_members::{Listeners, ask_old_members};
 pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::activity;
@@ -84,6 +84,7 @@ pub use status::description::{
     OtherSigner, SealerHealth, Sealing, TimeStatus,
 };
 pub use status::floor::FloorStatus;
+pub use status::holds::{BeaconNodeStatus, BeaconStatus, GroupState, GroupStatus, HoldsStatus};
 pub use types::{
     Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnIntent, OnPolicy, Role,
     TimeSettings, Timing, Unavailable,

@@ -11,6 +11,7 @@
 //! | `import` | which keys may come in, and with which history and floor |
 //! | `delete`, `history`, `watermarks` | keys that leave; merged, raised and exported histories |
 //! | `resume` | the one way to lower a floor |
+//! | `holds` | doppelganger protection, and what beacon nodes have shown of held keys |
 //! | `key_sources` | what the key sources offer, and the keys that have left them |
 //! | `data_key` | the data keys under which keys are sealed |
 //! | `admin` | policy, tokens and members |
@@ -21,6 +22,7 @@ mod data_key;
 mod delete;
 mod error;
 mod history;
+mod holds;
 mod import;
 mod key_sources;
 mod keys;
@@ -43,7 +45,7 @@ pub use import::protection::{Import, Objection, Objections, Protection, Screenin
 pub use import::result::{ImportResult, ImportStatus};
 pub use keys::view::{KeyView, KeyholderView, SealerSummary};
 pub use keys::wiring::NodeKeys;
-pub use resume::{ResumePlan, ResumeRequest};
+pub use resume::{HoldOrder, ResumePlan, ResumeRequest};
 pub use sign::NotSigned;
 pub use signer::{Signer, SourceKeys};
 pub use threshold::{HolderSettings, HoldersError, NO_WHOLE_KEYS, WRONG_PARTIALS};

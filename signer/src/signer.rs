@@ -7,11 +7,13 @@ use crate::threshold::{HolderSettings, Threshold};
 use consigner_raft::{Cluster, Committer};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Rejection;
+use consigner_rules::hold::protection::Wish;
 use consigner_rules::threshold::limits::Exits;
 use consigner_rules::{Network, PublicKey, Root};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::watch;
 
 /// Signs, and makes every change to keys, histories, floors, policy and members.
@@ -25,6 +27,8 @@ pub struct Signer {
     pub(crate) has_sources: bool,
     pub(crate) awaits_sources: watch::Sender<bool>,
     pub(crate) withheld_here: RwLock<SourceKeys>,
+    pub(crate) protection: Wish,
+    pub(crate) has_usable_beacon_node: AtomicBool,
 }
 
 /// Keys, each with how often it had been deleted when a source last had it. After a further deletion
@@ -44,6 +48,8 @@ impl Signer {
             has_sources: false,
             awaits_sources: watch::Sender::new(false),
             withheld_here: RwLock::default(),
+            protection: Wish::Off,
+            has_usable_beacon_node: AtomicBool::new(false),
         }
     }
 

@@ -4,9 +4,10 @@ use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::offload::run_blocking;
-use crate::wire::{Data, InSources, KeyEntry};
+use crate::wire::{Data, Held, InSources, KeyEntry};
 use axum::response::Response;
 use consigner_rules::command::RULES_WITH_KEY_SOURCES;
+use consigner_rules::hold::Standing;
 use consigner_rules::{PublicKey, State};
 use std::collections::BTreeMap;
 
@@ -25,7 +26,10 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .map(|sealed| {
                 let sources = in_sources(state, &sealed.public_key)
                     .or(follows_sources.then_some(InSources::Absent));
-                (sealed.public_key, (sealed.data_key, sources))
+                (
+                    sealed.public_key,
+                    (sealed.data_key, sources, held(state, &sealed.public_key)),
+                )
             })
             .collect();
         let sealers: BTreeMap<[u8; 16], String> = state
@@ -51,7 +55,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .key_access()?
             .filter_allowed(keys.keys().copied().collect());
         let to_entry = |pubkey: PublicKey| {
-            let (data_key, sources) = keys.get(&pubkey)?;
+            let (data_key, sources, hold) = keys.get(&pubkey)?;
             let shared = shared.binary_search(&pubkey).is_ok();
             Some(KeyEntry {
                 pubkey,
@@ -64,6 +68,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 open: admin.app.signer.keys().is_open(&pubkey) || open_shares.contains(&pubkey),
                 shared,
                 sources: *sources,
+                hold: *hold,
             })
         };
 
@@ -82,5 +87,13 @@ fn in_sources(state: &State, key: &PublicKey) -> Option<InSources> {
         InSources::Leaving
     } else {
         InSources::Offered
+    })
+}
+
+fn held(state: &State, key: &PublicKey) -> Option<Held> {
+    Some(match state.hold_of(key)?.standing {
+        Standing::Waiting => Held::Waiting,
+        Standing::Blocked => Held::Blocked,
+        Standing::Seen(_) => Held::Seen,
     })
 }

@@ -1,5 +1,5 @@
-//! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor, or
-//! corrects the floors of a running cluster.
+//! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor,
+//! corrects the floors of a running cluster, or changes its holds.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
@@ -7,13 +7,14 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{Number, Resume, ResumeFloor, Resumed};
 use axum::extract::Request;
+use consigner_raft::HoldsStatus;
 use consigner_raft::restore::ResumeAt;
 use consigner_rules::Epoch;
 use consigner_rules::command::Floor;
-use consigner_signer::ResumeRequest;
+use consigner_signer::{HoldOrder, ResumeRequest};
 use std::time::Duration;
 
-/// The body is two numbers and two flags.
+/// The body is two numbers and three flags.
 const BODY: BodyLimits = BodyLimits {
     bytes_max: 1 << 10,
     time_max: Duration::from_secs(10),
@@ -27,11 +28,17 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     admin.key_access()?.require_all_keys()?;
 
     let signer = &admin.app.signer;
+    let holds = if options.no_other_signer {
+        HoldOrder::Override
+    } else {
+        HoldOrder::Unblock
+    };
     let request = ResumeRequest {
         at: resume_at,
         justified_epoch: options.justified_epoch,
         allow_future: options.allow_future,
         allow_lower_source: options.allow_lower_source,
+        holds,
     };
     let mut plan = signer.plan_resume(request).await?;
     admin.recheck_locally()?;
@@ -40,10 +47,11 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     let wait = plan.wait.take();
     let ahead = std::mem::take(&mut plan.ahead);
 
-    let epoch = first_epoch_above(max_floor);
-    let intent = format!(
-        "from epoch {epoch} on: floor slot {}, source {}, target {}",
-        max_floor.slot, max_floor.source, max_floor.target
+    let epoch = max_floor.map(first_epoch_above);
+    let intent = describe_intent(
+        max_floor,
+        holds,
+        &admin.app.cluster.status().description.holds,
     );
     let raised_count = admin.audited(Operation::ClusterResume, intent, move |admin| async move {
         Ok(Audited::done(admin.app.signer.resume(plan).await?))
@@ -52,7 +60,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
 
     // A correction does not raise a floor that is already lower, so read back the actual floor.
     admin.app.barrier().await?;
-    let highest = signer.highest_floor().unwrap_or(max_floor);
+    let highest = signer.highest_floor().or(max_floor).unwrap_or_default();
 
     let first_epoch = first_epoch_above(highest);
     let floor = ResumeFloor {
@@ -65,9 +73,31 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
         epoch: first_epoch,
         floor,
         raised: raised_count,
-        wait: wait.filter(|_| first_epoch == epoch),
+        wait: wait.filter(|_| Some(first_epoch) == epoch),
         ahead,
+        holds: admin.app.cluster.status().description.holds,
     }))
+}
+
+fn describe_intent(max_floor: Option<Floor>, order: HoldOrder, holds: &HoldsStatus) -> String {
+    let floor = max_floor.map(|floor| {
+        format!(
+            "from epoch {} on: floor slot {}, source {}, target {}",
+            first_epoch_above(floor),
+            floor.slot,
+            floor.source,
+            floor.target
+        )
+    });
+    let holds = match order {
+        HoldOrder::Override => Some("no other signer: held keys start without evidence".to_owned()),
+        HoldOrder::Unblock if holds.blocked > 0 => {
+            Some(format!("{} blocked keys are watched anew", holds.blocked))
+        }
+        HoldOrder::Unblock | HoldOrder::Keep => None,
+    };
+    let parts: Vec<String> = floor.into_iter().chain(holds).collect();
+    parts.join("; ")
 }
 
 /// A floor of all zeros stands for none, as before genesis.
@@ -86,12 +116,7 @@ fn parse_resume(body: &[u8]) -> Result<(Option<ResumeAt>, Resume), String> {
     let at = match request.at.take() {
         Some(Number::Whole(epoch)) => Some(ResumeAt::Epoch(epoch)),
         Some(Number::Text(word)) => Some(word.parse().map_err(|error| format!("at: {error}"))?),
-        None if request.justified_epoch.is_some() => None,
-        None => {
-            return Err(
-                "expected \"at\" (an epoch or \"now\"), \"justified_epoch\" or both".to_owned(),
-            );
-        }
+        None => None,
     };
     Ok((at, request))
 }
@@ -120,8 +145,9 @@ mod tests {
             (Some(ResumeAt::Now), true, None)
         );
 
+        assert_eq!(parse(b"{}"), (None, false, None));
+
         for bad in [
-            r#"{}"#,
             r#"{"at": -1}"#,
             r#"{"at": "soon"}"#,
             r#"{"at": 1, "force": true}"#,

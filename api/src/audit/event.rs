@@ -129,7 +129,7 @@ pub enum Operation {
     RestartAccept,
     /// Taking a backup, with the keys sealed.
     ClusterBackup,
-    /// Letting a restored cluster sign again.
+    /// Letting a cluster sign again, correcting its floors, or ending its holds without evidence.
     ClusterResume,
     /// Refilling an archive that lost rows.
     ArchiveBackfill,

@@ -302,13 +302,17 @@ impl<'a> Evidence<'a> {
         }
 
         if let Some(record) = self.records(duty).next() {
-            // Report a refusal by a floor as a failure: a floor is the cluster's own precaution,
+            // Report a refusal by a floor or a hold as a failure: it is the cluster's own precaution,
             // and the request was not at fault.
-            let is_floor = matches!(
+            let is_precaution = matches!(
                 record.violation,
-                Some(Violation::BelowFloor(_) | Violation::SourceBelowFloor { .. })
+                Some(
+                    Violation::BelowFloor(_)
+                        | Violation::SourceBelowFloor { .. }
+                        | Violation::Held(_)
+                )
             );
-            let outcome = if is_floor {
+            let outcome = if is_precaution {
                 DutyOutcome::Failed
             } else {
                 DutyOutcome::Refused

@@ -13,7 +13,7 @@ use axum::body::HttpBody as _;
 use axum::extract::Request;
 use consigner_base::time::now_ms;
 use consigner_base::trace::annotate;
-use consigner_raft::{Admit, FloorStatus, Routing};
+use consigner_raft::{Admit, FloorStatus, GroupStatus, Routing};
 use consigner_rules::message::Priority;
 use consigner_rules::timeline::outlook::floor_end;
 use consigner_rules::{Network, ParseError, ParsedRequest, PublicKey, Signature, Violation};
@@ -152,8 +152,8 @@ pub(super) async fn sign(
         .sign(served, &client.name, routing, admit, on_permit)
         .await;
 
-    let to_api_error = |error| match error {
-        NotSigned::Cluster(error) => with_floor_advice(error.into(), app),
+    let to_api_error = |error, request: &ParsedRequest| match error {
+        NotSigned::Cluster(error) => with_advice(error.into(), &request.public_key, app),
         NotSigned::Keyring(error) => error.into(),
         NotSigned::Holders(error) => error.into(),
     };
@@ -162,7 +162,8 @@ pub(super) async fn sign(
         .map(|_| Err(shed_request(priority_label(granted_priority))));
     results
         .into_iter()
-        .map(|result| result.map_err(to_api_error))
+        .zip(served)
+        .map(|(result, request)| result.map_err(|error| to_api_error(error, request)))
         .chain(shed)
         .collect()
 }
@@ -180,18 +181,28 @@ async fn hold(client: &Client, wait: Duration, attempts: &mut [SignAttempt<'_>])
     tokio::time::sleep(wait).await;
 }
 
-/// Adds to a refusal by a floor when that floor ends.
-fn with_floor_advice(mut error: ApiError, app: &App) -> ApiError {
-    if let ApiError::Refused {
-        violation: Violation::BelowFloor(floor),
-        advice,
-        ..
-    } = &mut error
-        && let Some(clock) = app.signer.clock().and_then(Network::clock)
+/// Adds to a refusal by a floor or a hold when that ends. The text of a blocked key has its way out.
+fn with_advice(mut error: ApiError, key: &PublicKey, app: &App) -> ApiError {
+    let clock = app.signer.clock().and_then(Network::clock);
+    let (
+        ApiError::Refused {
+            violation, advice, ..
+        },
+        Some(clock),
+    ) = (&mut error, clock)
+    else {
+        return error;
+    };
+
+    let now_ms = now_ms();
+    if let Violation::BelowFloor(floor) = *violation {
+        let end = floor_end(floor, None, clock, now_ms);
+        *advice = end.map(|end| FloorStatus::of(floor, end, 1, now_ms).cure);
+    } else if let Violation::Held(hold) = *violation
+        && !hold.is_blocked()
     {
-        let now_ms = now_ms();
-        let end = floor_end(*floor, None, clock, now_ms);
-        *advice = end.map(|end| FloorStatus::of(*floor, end, 1, now_ms).cure);
+        let floor_target = app.cluster.read(|state| state.floor_target_of(key));
+        *advice = Some(GroupStatus::waiting(hold.group, 1, floor_target, clock, now_ms).cure);
     }
     error
 }

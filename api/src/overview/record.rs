@@ -10,6 +10,8 @@ use consigner_rules::{Epoch, PublicKey, SigningType, Violation};
 pub(super) const BELOW_FLOOR: &str = "Duty below a floor";
 pub(super) const SOURCE_BELOW_FLOOR: &str = "Vote with its source below a floor";
 
+pub(super) const HELD: &str = "Key held by doppelganger protection";
+
 /// The causes that the rival of a signed duty usually has.
 pub(super) const DOUBLE_BLOCK: &str = "Double block";
 pub(super) const DOUBLE_VOTE: &str = "Double vote";
@@ -83,6 +85,7 @@ fn cause_label(error: &ApiError) -> &'static str {
             Violation::BelowFloor(_) => BELOW_FLOOR,
             Violation::SourceBelowFloor { .. } => SOURCE_BELOW_FLOOR,
             Violation::AboveCeiling(_) => "Duty ahead of the clock",
+            Violation::Held(_) => HELD,
         };
     }
 

@@ -1,10 +1,11 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
-use super::record::{BELOW_FLOOR, DOUBLE_BLOCK, DOUBLE_VOTE, SOURCE_BELOW_FLOOR};
+use super::record::{BELOW_FLOOR, DOUBLE_BLOCK, DOUBLE_VOTE, HELD, SOURCE_BELOW_FLOOR};
 use super::words::{count, format_relative, number, singular_or_plural};
 use crate::cluster_health::{
     ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
 };
+use crate::hold_health::group_problem;
 use crate::wire::{Finding, Level, Minute, Overview, Refusal, Verdict};
 use consigner_raft::NodeStatus;
 use std::cmp::Reverse;
@@ -65,6 +66,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     };
     findings.extend(facts.maintenance_findings());
     findings.extend(facts.whole_keys_finding());
+    findings.extend(health.beacon_findings());
     findings.extend(health.pending_rules_finding());
     let other_signer = health.other_signer_finding();
     let has_rival = other_signer
@@ -78,9 +80,11 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     let is_signing = overview.total(QUIET_MINUTES).signed > 0 || validators.attesting > 0;
     let is_signing = is_signing && facts.quiet_minutes().is_none();
 
+    let hold_of_all = facts.hold_of_all();
     let (level, headline) = match findings.first() {
         Some(worst) if has_rival => (worst.level, format!("Risk of slashing: {}", worst.what)),
         Some(worst) if is_outage => (worst.level, format!("Not signing: {}", worst.what)),
+        Some(worst) if let Some(headline) = hold_of_all => (worst.level, headline),
         Some(worst) if facts.does_floor_hold_all() => {
             (worst.level, format!("Waiting: {}", facts.floor_problem()))
         }
@@ -160,6 +164,19 @@ impl Facts<'_> {
         self.health
             .floor
             .is_some_and(|floor| floor.until.is_some() && floor.waiting_keys >= total)
+    }
+
+    /// The headline, if doppelganger protection holds every validator.
+    fn hold_of_all(&self) -> Option<String> {
+        let holds = self.health.holds?;
+        let worst = holds.groups.first()?;
+        let state = if holds.needs_operator() {
+            "Not signing"
+        } else {
+            "Waiting"
+        };
+        (holds.held() >= self.overview.validators.total)
+            .then(|| format!("{state}: {}", group_problem(worst)))
     }
 
     fn floor_problem(&self) -> String {
@@ -428,6 +445,15 @@ impl Facts<'_> {
             ));
         }
 
+        findings.extend(self.health.hold_findings());
+        // The clients are not at fault, and the end of a floor is not when the keys start.
+        if self.hold_of_all().is_some() {
+            findings.extend(
+                self.floor_finding()
+                    .filter(|floor| floor.level == Level::Critical),
+            );
+            return findings;
+        }
         findings.extend(self.floor_finding());
 
         if let Some(minutes) = self.quiet_minutes() {
@@ -511,13 +537,17 @@ impl Facts<'_> {
             let is_counted = |refusal: &Refusal| !refusal.failed && !is_rival(refusal);
             let cause = self.unsigned_cause(recent.signed, is_counted);
             let mut refusals = self.overview.refusals.iter();
-            let is_by_floor = refusals
-                .find(|refusal| is_counted(refusal))
-                .is_some_and(|last| [BELOW_FLOOR, SOURCE_BELOW_FLOOR].contains(&&*last.cause));
-            let advice = if is_by_floor {
-                "A floor is the cluster's own precaution, and no sign of a fault in a client."
-            } else {
-                "See the last refusals, and check the client that they name, its beacon node and its clock."
+            let last = refusals.find(|refusal| is_counted(refusal));
+            let advice = match last.map(|refusal| &*refusal.cause) {
+                Some(BELOW_FLOOR | SOURCE_BELOW_FLOOR) => {
+                    "A floor is the cluster's own precaution, and no sign of a fault in a client."
+                }
+                Some(HELD) => {
+                    "A hold is the cluster's own precaution, and no sign of a fault in a client."
+                }
+                Some(_) | None => {
+                    "See the last refusals, and check the client that they name, its beacon node and its clock."
+                }
             };
             findings.push(finding(
                 unsigned_level(refused, recent.signed),

@@ -5,7 +5,7 @@ pub use consigner_raft::MembershipChange;
 use super::history::Number;
 use consigner_raft::restore::Ahead;
 pub use consigner_raft::restore::Wait;
-use consigner_raft::{NodeStatus, Role, Unavailable};
+use consigner_raft::{HoldsStatus, NodeStatus, Role, Unavailable};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -264,8 +264,8 @@ pub struct JoinTokenEntry {
     pub expired: bool,
 }
 
-/// Lets a restored or paused cluster sign again, or corrects its floors.
-#[derive(Debug, Serialize, Deserialize)]
+/// Lets a restored or paused cluster sign again, corrects its floors, or changes its holds.
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Resume {
     /// The first epoch to sign for, or `now`. If absent, only the source epoch of the floors
@@ -281,6 +281,9 @@ pub struct Resume {
     /// Accept a `justified_epoch` below the source of an attestation that the cluster has signed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_lower_source: bool,
+    /// Starts the held keys that are not blocked. Without it, blocked keys are watched anew.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_other_signer: bool,
 }
 
 /// The response to [`Resume`].
@@ -297,6 +300,9 @@ pub struct Resumed {
     /// Validators whose records lie above the floor.
     #[serde(default)]
     pub ahead: Vec<Ahead>,
+    /// The keys that are held afterwards, and may start later than `epoch`.
+    #[serde(default)]
+    pub holds: HoldsStatus,
 }
 
 /// The low watermarks that [`Resume`] gives every validator.

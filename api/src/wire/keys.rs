@@ -22,6 +22,21 @@ pub struct KeyEntry {
     /// `None` in a cluster that follows no key source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<InSources>,
+    /// Set while doppelganger protection keeps it from signing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Held>,
+}
+
+/// Why a held key does not sign yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Held {
+    /// No beacon node has watched a whole epoch yet.
+    Waiting,
+    /// Another signer was seen with a key that is held with it.
+    Blocked,
+    /// Another signer was seen with it.
+    Seen,
 }
 
 /// Whether the key sources have a key.

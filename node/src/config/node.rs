@@ -88,6 +88,10 @@ pub struct Config {
     /// Whether the cluster waits for its operator after a long gap. If `None`, the default depends
     /// on how the cluster was formed.
     pub pause_after_outage: Option<bool>,
+    /// `None` leaves it to the network and to `beacon_urls`.
+    pub doppelganger_protection: Option<bool>,
+    /// The beacon nodes that watch held keys. A path may hold a token.
+    pub beacon_urls: Vec<String>,
     /// Set if this node runs in Web3Signer's place.
     pub stand_in: Option<StandIn>,
     /// Log entries between snapshots.
@@ -287,6 +291,8 @@ impl Resolver<'_> {
             rules_max: NonZeroU32::new(self.get_or_default(&TABLE.raft.rules_max)),
             clock_protection: self.get_or_default(&TABLE.cluster.clock_protection),
             pause_after_outage: self.get(&TABLE.cluster.pause_after_outage),
+            doppelganger_protection: self.get(&TABLE.cluster.doppelganger_protection),
+            beacon_urls: self.get(&TABLE.beacon.url).unwrap_or_default(),
             snapshot_every: self.get_or_default(&TABLE.raft.snapshot_every),
             disk: self.disk(),
             archive: self.archive(),

@@ -3,6 +3,7 @@
 use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
 use super::describe::describer;
+use super::doppelganger::Beacons;
 use super::parts::{OnFatal, Parts};
 use super::preflight::Secrets;
 use super::readiness::Readiness;
@@ -27,7 +28,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 impl Parts {
-    pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self> {
+    pub(super) async fn new(config: &Config, secrets: Secrets, chain: &Network) -> Result<Self> {
         let Secrets {
             certificates,
             sealers,
@@ -65,6 +66,7 @@ impl Parts {
 
         Ok(Self {
             own_refusal: Arc::default(),
+            beacons: Arc::new(Beacons::new(config, chain)),
             keys,
             keyholder,
             decrypt,
@@ -180,6 +182,7 @@ pub(super) fn cluster_options(
             parts.listener_tls.clone(),
             readiness.clone(),
             parts.own_refusal.clone(),
+            parts.beacons.clone(),
             config.preferred_leader,
         ),
         join_token: join_token::reader(config.node.join_token_file.clone()),
@@ -208,7 +211,8 @@ pub(super) fn signer(
     let sources = &config.keys.source;
     let has_sources = !sources.is_empty() && !sources.awaits_history;
     let signer = Signer::new(committer, parts.keys.clone(), floor, chain.clone())
-        .following_sources(has_sources, config.stand_in.is_some());
+        .following_sources(has_sources, config.stand_in.is_some())
+        .with_protection(parts.beacons.wish);
     let Some(settings) = config.keys.threshold.clone() else {
         return Arc::new(signer);
     };

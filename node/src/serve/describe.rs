@@ -1,6 +1,7 @@
 //! The details of this process that `cluster status` shows in addition to its Raft status: keys,
-//! readiness and certificates.
+//! readiness, certificates and beacon nodes.
 
+use super::doppelganger::Beacons;
 use super::readiness::Readiness;
 use crate::config::ListenerName;
 use consigner_api::OwnRefusal;
@@ -17,6 +18,7 @@ pub(super) fn describer(
     listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
     readiness: Readiness,
     own_refusal: Arc<OwnRefusal>,
+    beacons: Arc<Beacons>,
     prefers_to_lead: bool,
 ) -> Describe {
     Arc::new(move || {
@@ -28,6 +30,7 @@ pub(super) fn describer(
                 .or(keys.not_ready),
             certificate: earliest_expiry(&peer_tls, &listener_tls),
             prefers_to_lead,
+            beacon: Some(beacons.status()),
             warnings: Vec::from_iter(own_refusal.warning()),
             ..keys
         }

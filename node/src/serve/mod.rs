@@ -14,6 +14,7 @@ mod assembly;
 pub mod audit;
 mod describe;
 pub mod development_keys;
+pub mod doppelganger;
 mod exits;
 mod join_token;
 mod keyholder;
@@ -138,7 +139,7 @@ impl Node {
             genesis_validators_root,
         };
 
-        let mut parts = Parts::new(&config, secrets).await?;
+        let mut parts = Parts::new(&config, secrets, &chain).await?;
         let api_tls = parts
             .listener_tls
             .iter()
@@ -203,6 +204,8 @@ impl Node {
         tokio::spawn(background.clone().run_until_cancelled_owned(progress));
         start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
+        let watching = Arc::clone(&parts.beacons).run(app.signer.clone(), parts.audit.clone());
+        spawn_essential("watches held keys", watching, &background, &on_fatal);
         // An operator who asks for the ordinary pause also wants to be asked about floors.
         if config.stand_in.is_some() && config.pause_after_outage != Some(true) {
             let correcting = stuck_floors::correct(app.signer.clone(), parts.audit.clone());

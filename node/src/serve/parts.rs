@@ -2,6 +2,7 @@
 
 use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
+use super::doppelganger::Beacons;
 use super::keyholder;
 use super::token::TokenFile;
 use super::traces::Traces;
@@ -42,6 +43,7 @@ pub(super) struct Parts {
     pub oauth: Option<Arc<TokenVerifier>>,
     /// Where the API notes a refusal that the status is to show.
     pub own_refusal: Arc<OwnRefusal>,
+    pub beacons: Arc<Beacons>,
     /// The export of traces, if it is on.
     pub traces: Option<Traces>,
 }

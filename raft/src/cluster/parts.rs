@@ -377,7 +377,9 @@ impl Parts {
             peers: Arc::clone(peers),
             storage: Arc::clone(storage),
             readiness: readiness.clone(),
+            proposer: proposer.clone(),
             resumed_ms: Arc::default(),
+            encounters: Arc::default(),
         };
         let resume_check = ResumeCheck {
             peers: Arc::clone(peers),

@@ -2,6 +2,7 @@
 
 use super::Cluster;
 use crate::restore::backup::BackupSummary;
+use crate::restore::old_members::Listeners;
 use crate::restore::take_backup::{BackupError, take_backup};
 use crate::types::Unavailable;
 use consigner_base::error::Error;
@@ -44,8 +45,8 @@ impl Cluster {
 
     /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.
     /// Call this before proposing the floor.
-    pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
-        self.parts.resume_check.may_resume(now_ms).await
+    pub async fn may_resume(&self, now_ms: u64, listeners: Listeners) -> Result<(), Error> {
+        self.parts.resume_check.may_resume(now_ms, listeners).await
     }
 
     /// Fails while any member meets a node of another cluster that has the same keys.

@@ -137,7 +137,9 @@ impl PeerService {
                 };
                 if let Refusal::OtherCluster { theirs, .. } = &refusal {
                     self.record_stranger(theirs, &parts);
-                    headers.extend(self.cluster.parts.lookout.notice());
+                    let lookout = &self.cluster.parts.lookout;
+                    headers.extend(lookout.notice());
+                    headers.push(lookout.signs_header());
                 }
                 (Err(self.handle_refusal(&name, refusal)), headers)
             }

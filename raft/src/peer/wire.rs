@@ -50,6 +50,10 @@ pub const HEADER_TIME: &str = "x-consigner-time";
 /// named fields, hexadecimal. 0.4.0 and earlier ignore it.
 pub const HEADER_SUCCESSOR: &str = "x-consigner-successor";
 
+/// Header of a refusal to another cluster: `true` if the sender's cluster is signing, `held` if it
+/// will once a hold ends, else `false`. 0.5.0 and earlier do not send it.
+pub const HEADER_SIGNS: &str = "x-consigner-signs";
+
 /// Header of a CONNECT call: the id of the tunnel's destination node. The receiver relays the bytes
 /// to that node. If the id is the sender's own, the receiver keeps the tunnel for calling the
 /// sender.

@@ -25,12 +25,12 @@ pub struct Denied(pub String);
 /// Why there is no permit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorizeError {
-    /// Slashable; refused for ever (412).
+    /// Slashable, or of a held key (412).
     #[error("{violation}")]
     Refused {
         violation: Violation,
-        /// The log index of the entry in which it was refused.
-        log_index: u64,
+        /// The log index of the entry in which it was refused, if it needed one.
+        log_index: Option<u64>,
     },
     /// The request is for another chain (412).
     #[error("the request has genesis validators root {got}, but the cluster's is {expected}")]
@@ -85,6 +85,14 @@ pub fn awaited_resume(state: &State) -> Option<Unavailable> {
     if state.awaits_first_resume() {
         return Some(Unavailable::because(
             "the cluster was restored and signs nothing until `consigner cluster resume --at-epoch N` has set a floor",
+        ));
+    }
+
+    if state.has_met_predecessor() {
+        return Some(Unavailable::because(
+            "the cluster has paused itself, because the cluster that it was restored from still signs \
+             with the same keys. Stop one of the two for good. If this one is to sign, then run \
+             `consigner cluster resume --at-epoch now` (docs/runbooks/restore.md#if-old-hosts-return)",
         ));
     }
 

@@ -331,7 +331,7 @@ fn interpret_verdict(
         Ruling::Safe | Ruling::Repeat => Ok(Authorization::Agreed(logged)),
         Ruling::Refused(violation) => Err(AuthorizeError::Refused {
             violation,
-            log_index: logged.index,
+            log_index: Some(logged.index),
         }),
         Ruling::UnknownKey => Err(AuthorizeError::UnknownKey(intent.public_key)),
         Ruling::AwaitingFloor => Err(AuthorizeError::unavailable(

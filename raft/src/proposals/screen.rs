@@ -11,7 +11,7 @@ use crate::same_network::SameNetwork;
 use crate::types::Unavailable;
 use consigner_rules::message::SignPath;
 use consigner_rules::slashing::AgreedDuty;
-use consigner_rules::{SignRequest, State};
+use consigner_rules::{SignRequest, State, Violation};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -29,13 +29,20 @@ impl Progress {
     }
 
     /// Whether this answer may be given only under a live lease. That applies to denials, and to
-    /// unslashable messages, which are allowed without going through the log. Both rely on the
-    /// local copy of the policy, which may be outdated on a node that has just reconnected. With a
+    /// unslashable messages, which are allowed or refused without going through the log. Both rely on
+    /// the local copy of the state, which may be outdated on a node that has just reconnected. With a
     /// live lease, the node has applied every acknowledged change.
     const fn needs_lease(&self) -> bool {
         matches!(
             self,
-            Self::Done(Ok(Authorization::Local) | Err(AuthorizeError::Denied { .. }))
+            Self::Done(
+                Ok(Authorization::Local)
+                    | Err(AuthorizeError::Denied { .. }
+                        | AuthorizeError::Refused {
+                            log_index: None,
+                            ..
+                        })
+            )
         )
     }
 
@@ -183,8 +190,18 @@ fn screen_request(
         return Err(reason.into());
     }
 
-    Ok(match request.path {
-        SignPath::Agreed(duty) => Progress::Undecided(duty),
-        SignPath::Local(_) => Progress::Done(Ok(Authorization::Local)),
-    })
+    if let SignPath::Agreed(duty) = request.path {
+        return Ok(Progress::Undecided(duty));
+    }
+
+    // An aggregate or a sync committee message would make a held key seem to sign elsewhere.
+    match state.hold_of(&request.public_key) {
+        Some(hold) if !request.signing_type.is_signed_while_held() => {
+            Err(AuthorizeError::Refused {
+                violation: Violation::Held(hold),
+                log_index: None,
+            })
+        }
+        Some(_) | None => Ok(Progress::Done(Ok(Authorization::Local))),
+    }
 }

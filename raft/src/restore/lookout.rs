@@ -1,11 +1,14 @@
-//! A node of a restored cluster keeps the restore's record, and keeps calling the old members.
+//! A node of a restored cluster keeps the restore's record, and keeps calling the old members. It
+//! pauses its cluster if they go on signing.
 
 use crate::consensus::Consensus;
 use crate::disk::storage::OpenStorage;
 use crate::local::LocalNode;
 use crate::peer::error::CallError;
-use crate::peer::strangers::notice_header;
+use crate::peer::headers::sender_id;
+use crate::peer::strangers::{notice_header, refusing_cluster};
 use crate::peer::{Peers, wire};
+use crate::proposals::propose::Proposer;
 use crate::restore::old_members::{PROBE_TIMEOUT, call_stranger, is_anybody_at};
 use crate::status::readiness::Readiness;
 use consigner_base::backoff::Backoff;
@@ -14,12 +17,15 @@ use consigner_base::error::{Context as _, Result};
 use consigner_base::time::now_ms;
 use consigner_net::tls::{ALPN_PEER, ClientConfig};
 use consigner_net::{ChannelError, ReloadableClientTls};
+use consigner_rules::command::RULES_WITH_HOLDS;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::FloorCause;
-use consigner_safety::succession::{Descent, Notice};
+use consigner_rules::{Command, State};
+use consigner_safety::succession::{Answer, Descent, Encounters, Notice, is_at_work};
 use consigner_storage::backup::Restored;
-use http::{HeaderName, HeaderValue, StatusCode};
-use std::collections::BTreeMap;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -46,8 +52,13 @@ pub struct Lookout {
     pub peers: Arc<Peers>,
     pub storage: Arc<OpenStorage>,
     pub readiness: Readiness,
+    pub proposer: Proposer,
     pub resumed_ms: Arc<OnceLock<u64>>,
+    pub encounters: Arc<Mutex<Encounters>>,
 }
+
+/// What each node of another cluster has said of itself, by cluster and node id.
+type Answers = BTreeMap<(ClusterId, u64), Answer>;
 
 impl Lookout {
     /// Runs until it is cancelled, if this cluster was restored.
@@ -87,29 +98,78 @@ impl Lookout {
             } else {
                 LATER_LOOK_EVERY
             };
-            tokio::join!(self.look(record), sleep(interval));
+            tokio::join!(self.give_way_if_due(record), sleep(interval));
         }
+    }
+
+    async fn give_way_if_due(&self, record: &Restored) {
+        let answers = self.look(record).await;
+        let is_met = has_predecessor_at_work(record, &answers, self.own_answer());
+        let is_ready = self.readiness.ready_to_sign().is_ok();
+        let must_pause = {
+            let mut encounters = self.encounters.lock();
+            encounters.record_round(is_met, is_ready);
+            encounters.must_pause()
+        };
+        if !must_pause || !is_ready || !self.consensus.read(can_pause) {
+            return;
+        }
+
+        match self
+            .proposer
+            .propose(vec![Command::Pause], LOOK_EVERY)
+            .await
+        {
+            Ok(_) => tracing::error!(
+                "this cluster has paused itself, because the cluster that it was restored from still signs"
+            ),
+            Err(error) => {
+                tracing::error!(%error, "the cluster that this one was restored from still signs, and this one could not pause yet");
+            }
+        }
+    }
+
+    fn own_answer(&self) -> Answer {
+        let is_ready = self.readiness.ready_to_sign().is_ok();
+        self.consensus.read(|state| {
+            let held = state.held_key_count();
+            Answer::of(is_ready, state.key_count(), held, state.blocked_key_count())
+        })
+    }
+
+    /// What this node tells a successor.
+    pub fn signs_header(&self) -> (HeaderName, HeaderValue) {
+        let value = HeaderValue::from_static(match self.own_answer() {
+            Answer::Signs => "true",
+            Answer::Waits => "held",
+            Answer::Idle | Answer::Unsure => "false",
+        });
+        (HeaderName::from_static(wire::HEADER_SIGNS), value)
     }
 
     /// What this node tells the nodes of other clusters.
     pub fn notice(&self) -> Option<(HeaderName, HeaderValue)> {
+        // One of the two must stop. If this one cannot, it is the old one.
+        let may_fence = !self.consensus.read(can_pause) || self.encounters.lock().may_fence();
         Some(notice_header(&Notice {
             resumed_ms: *self.resumed_ms.get()?,
             descent: self.peers.links.strangers.descent(),
-            is_signing: self.readiness.ready_to_sign().is_ok(),
+            is_signing: may_fence && self.own_answer() != Answer::Idle,
         }))
     }
 
     /// Calls every old address that no member has taken over.
-    pub async fn look(&self, record: &Restored) {
+    pub async fn look(&self, record: &Restored) -> Answers {
         let members = record.all_members().into_iter();
         let addresses = BTreeMap::from_iter(members.map(|it| (it.peer_addr, it.cluster)));
         let calls = addresses.into_iter().map(|(address, cluster)| async move {
-            if self.member_at(&address).await.is_none() {
-                self.call(&address, cluster).await;
+            if self.member_at(&address).await.is_some() {
+                return None;
             }
+            self.call(&address, cluster).await
         });
-        futures::future::join_all(calls).await;
+        let answers = futures::future::join_all(calls).await;
+        answers.into_iter().flatten().collect()
     }
 
     /// The address of the member that has taken over this one, perhaps under another name.
@@ -132,26 +192,38 @@ impl Lookout {
         None
     }
 
-    async fn call(&self, address: &str, old_cluster: ClusterId) {
+    async fn call(
+        &self,
+        address: &str,
+        old_cluster: ClusterId,
+    ) -> Option<((ClusterId, u64), Answer)> {
         let links = &self.peers.links;
         let cluster = links.me().cluster_id;
         let headers = Vec::from_iter(self.notice().into_iter().chain([links.me().node_header()]));
         let mut answer = call_stranger(address, cluster, &headers, links.tls()).await;
 
         // Operators revoke the certificates of lost hosts. Such a node must still hear of its
-        // successor, but its own notice does not count.
+        // successor, but its own notice does not count, nor does its word alone pause this cluster.
         if let Err(ChannelError::Tls { .. }) = answer
             && let Some(tls) = self.tls_without_revocations().await
         {
             answer = call_stranger(address, cluster, &headers, &tls).await;
             if let Ok(answer) = &mut answer {
-                answer.headers_mut().remove(wire::HEADER_SUCCESSOR);
+                let headers = answer.headers_mut();
+                headers.remove(wire::HEADER_SUCCESSOR);
+                if read_answer(headers) != Answer::Idle {
+                    headers.remove(wire::HEADER_SIGNS);
+                }
             }
         }
         // Until the resume, `cluster resume` itself refuses while anything listens.
         let is_resumed = self.resumed_ms.get().is_some();
         match answer {
-            Ok(answer) => links.strangers.record_answer(address, &answer),
+            Ok(answer) => {
+                links.strangers.record_answer(address, &answer);
+                let node = (refusing_cluster(&answer)?, sender_id(answer.headers())?);
+                return Some((node, read_answer(answer.headers())));
+            }
             Err(ChannelError::Connect { source, .. })
                 if is_resumed
                     && source.kind() != io::ErrorKind::TimedOut
@@ -161,6 +233,7 @@ impl Lookout {
             }
             Err(_) => links.strangers.record_silence(address),
         }
+        None
     }
 
     async fn tls_without_revocations(&self) -> Option<Arc<ClientConfig>> {
@@ -271,6 +344,30 @@ impl Lookout {
             tracing::warn!(%error, "the file `restored` cannot be written; the next start tries again");
         }
     }
+}
+
+fn can_pause(state: &State) -> bool {
+    state.rules_version() >= RULES_WITH_HOLDS
+}
+
+fn read_answer(headers: &HeaderMap) -> Answer {
+    match headers.get(wire::HEADER_SIGNS).map(HeaderValue::as_bytes) {
+        Some(b"true") => Answer::Signs,
+        Some(b"held") => Answer::Waits,
+        Some(_) => Answer::Idle,
+        None => Answer::Unsure,
+    }
+}
+
+fn has_predecessor_at_work(record: &Restored, answers: &Answers, own: Answer) -> bool {
+    record.predecessors().clusters.into_iter().any(|cluster| {
+        let members = record.old_members.iter();
+        let members = members.filter(|member| member.cluster == cluster);
+        let members: BTreeSet<u64> = members.map(|member| member.node).collect();
+        let answers = answers.range((cluster, 0)..=(cluster, u64::MAX));
+        let answers: Vec<Answer> = answers.map(|(_, answer)| *answer).collect();
+        is_at_work(members.len(), &answers, own)
+    })
 }
 
 async fn until(condition: impl Fn() -> bool) {

@@ -37,12 +37,22 @@ enum ProbeResult {
     Unresolved(String),
 }
 
+/// What follows if something listens at an old address, and does not say what it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listeners {
+    /// It may be an old node that is frozen, or shuts this one out.
+    Refuse,
+    /// The keys will be held, or the operator vouches for them.
+    Ignore,
+}
+
 /// Probes the addresses of all old members at once. `new_cluster` is the restored cluster, whose
 /// nodes may have taken over the old addresses.
 pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
     new_cluster: ClusterId,
     tls: &Arc<ClientConfig>,
+    listeners: Listeners,
 ) -> Result<(), Error> {
     let probes = members
         .iter()
@@ -76,11 +86,11 @@ pub async fn ask_old_members(
         );
     }
 
-    if !unidentified.is_empty() {
+    if !unidentified.is_empty() && listeners == Listeners::Refuse {
         bail!(
             "something answers at an address of the old cluster, and cannot be identified: {}. \
              If it is a node of the old cluster, stop that node for good. If it is something \
-             else, keep this machine from reaching that address. Then retry",
+             else, run `consigner cluster resume --at-epoch now --no-other-signer`",
             unidentified.join(", ")
         );
     }

@@ -3,7 +3,7 @@
 use crate::peer::Peers;
 use crate::restore::check_clock;
 use crate::restore::lookout::Lookout;
-use crate::restore::old_members::ask_old_members;
+use crate::restore::old_members::{Listeners, ask_old_members};
 use crate::status::StatusReporter;
 use consigner_base::bail;
 use consigner_base::error::Error;
@@ -18,7 +18,7 @@ pub struct ResumeCheck {
 
 impl ResumeCheck {
     /// See [`crate::Cluster::may_resume`].
-    pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
+    pub async fn may_resume(&self, now_ms: u64, listeners: Listeners) -> Result<(), Error> {
         let Some(restored) = self.lookout.fetch_record().await? else {
             return Ok(());
         };
@@ -35,8 +35,8 @@ impl ResumeCheck {
             old_members.insert(member);
         }
         let links = &self.peers.links;
-        let asked = ask_old_members(&old_members, links.me().cluster_id, links.tls());
-        let (asked, ()) = tokio::join!(asked, self.lookout.look(&restored));
+        let asked = ask_old_members(&old_members, links.me().cluster_id, links.tls(), listeners);
+        let (asked, _) = tokio::join!(asked, self.lookout.look(&restored));
         asked?;
         self.check_sole_signer().await
     }
@@ -45,7 +45,8 @@ impl ResumeCheck {
     pub async fn check_sole_signer(&self) -> Result<(), Error> {
         let statuses = self.reporter.cluster_status().await.into_values().flatten();
         let mut others = statuses.flat_map(|status| status.description.other_signers);
-        match others.find(|it| it.is_running) {
+        // Anything may listen at a reused address, and must not keep a paused cluster silent.
+        match others.find(|other| other.is_running && !other.is_unidentified()) {
             None => Ok(()),
             Some(other) => bail!(
                 "{other} runs, and has the same keys. Stop one of the two clusters for good. If \

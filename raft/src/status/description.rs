@@ -2,6 +2,7 @@
 //! holds no secret.
 
 use crate::status::floor::FloorStatus;
+use crate::status::holds::{BeaconStatus, HoldsStatus};
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::Floor;
@@ -75,6 +76,12 @@ pub struct Description {
     /// The nodes of other clusters with the same keys that it has met within a day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_signers: Vec<OtherSigner>,
+    /// The held keys; 0.5.0 does not report them.
+    #[serde(default)]
+    pub holds: HoldsStatus,
+    /// Its beacon nodes; 0.5.0 has none.
+    #[serde(default)]
+    pub beacon: Option<BeaconStatus>,
 }
 
 /// A node of another cluster that has this cluster's keys.

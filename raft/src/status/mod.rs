@@ -4,6 +4,7 @@ pub mod activity;
 pub mod audit_search;
 pub mod description;
 pub mod floor;
+pub mod holds;
 pub mod measurements;
 pub mod readiness;
 pub mod telemetry;
@@ -22,7 +23,7 @@ use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
 use crate::status::description::Description;
 use crate::status::readiness::Readiness;
-use crate::status::time::{possible_gap_reason, time_status};
+use crate::status::time::{holds_status, possible_gap_reason, time_status};
 use crate::types::{Member, NodeStatus, Role, Unavailable};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -56,6 +57,7 @@ impl StatusReporter {
         let mut description = Description {
             network: self.network.own.clone(),
             time: Some(time_status(&self.local, &self.consensus)),
+            holds: holds_status(&self.local, &self.consensus),
             is_in_contact: Some(self.keeps_up()),
             other_signers: self.peers.links.strangers.other_signers(),
             ..self.measurements()

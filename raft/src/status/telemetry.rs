@@ -1,9 +1,11 @@
 //! Counters and gauges of applied changes, Raft and the links.
 
 use crate::peer::probe::Quality;
+use crate::status::description::Description;
 use crate::types::{NodeStatus, Role};
 use consigner_rules::Change;
 use consigner_rules::command::{Floor, RefusedRecord};
+use consigner_rules::hold::protection::Wish;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_storage::log::{FSYNC_BUCKETS_US, WalStats};
 use std::collections::BTreeMap;
@@ -105,6 +107,24 @@ pub fn gauge(name: &'static str, value: u64) {
     metrics::gauge!(name).set(value as f64);
 }
 
+fn publish_holds(Description { holds, beacon, .. }: &Description) {
+    gauge("consigner_doppelganger_protection", holds.is_on.into());
+    gauge("consigner_keys_held", holds.held());
+    gauge("consigner_keys_held_overdue", holds.overdue);
+    gauge("consigner_keys_blocked", holds.blocked);
+
+    let nodes = beacon.iter().flat_map(|beacon| &beacon.nodes);
+    let unusable = nodes.filter(|node| node.problem.is_some());
+    // A node that needs beacon nodes and has none is as blind as one whose only URL is dead.
+    let lacks_one = beacon
+        .as_ref()
+        .is_some_and(|beacon| beacon.wish == Wish::On && beacon.nodes.is_empty());
+    gauge(
+        "consigner_beacon_nodes_unusable",
+        unusable.count() as u64 + u64::from(lacks_one),
+    );
+}
+
 /// Publishes a node's own status and the log's counters.
 pub fn publish(status: &NodeStatus, wal: &WalStats) {
     gauge("consigner_raft_term", status.term);
@@ -112,6 +132,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
         "consigner_floor_needs_operator",
         status.description.floor_alert().is_some().into(),
     );
+    publish_holds(&status.description);
     gauge("consigner_raft_voters", status.voters.len() as u64);
 
     for (name, index) in [

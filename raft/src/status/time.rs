@@ -1,9 +1,10 @@
-//! What the operator has to know about the ceiling, the gap rule and the floors.
+//! What the operator has to know about the ceiling, the gap rule, the floors and the holds.
 
 use crate::consensus::Consensus;
 use crate::local::LocalNode;
 use crate::status::description::TimeStatus;
 use crate::status::floor::FloorStatus;
+use crate::status::holds::HoldsStatus;
 use consigner_base::time::now_ms;
 
 pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatus {
@@ -30,6 +31,13 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
             awaits_resume: state.awaiting_floor(),
             last_floor: state.timeline().floor().map(|it| it.marks),
         }
+    })
+}
+
+pub(super) fn holds_status(local: &LocalNode, consensus: &Consensus) -> HoldsStatus {
+    consensus.read(|state| {
+        let logged_clock = state.timeline().rules().map(|rules| rules.clock);
+        HoldsStatus::of(state, logged_clock.or(local.time.clock), now_ms())
     })
 }
 

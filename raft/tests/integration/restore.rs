@@ -9,8 +9,8 @@ use consigner_net::{
 };
 use consigner_raft::restore::{NewNode, Source, combine, write};
 use consigner_raft::{
-    AuthorizeError, Cluster, ClusterOptions, Committer, Leadership, Member, PeerService, Timing,
-    ask_old_members, read_backup,
+    AuthorizeError, Cluster, ClusterOptions, Committer, Leadership, Listeners, Member, PeerService,
+    Timing, ask_old_members, read_backup,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey, Floor};
 use consigner_rules::primitives::ClusterId;
@@ -362,7 +362,10 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     })
     .await;
 
-    let refused = cluster.may_resume(now_ms()).await.unwrap_err();
+    let refused = cluster
+        .may_resume(now_ms(), Listeners::Refuse)
+        .await
+        .unwrap_err();
     let message = refused.to_string();
     assert!(
         message.starts_with("the old cluster still runs") && message.contains("stop it"),
@@ -379,7 +382,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
 
     // As `cluster restore --resume-at-epoch` asks, without a node.
     let config = client_config(&tls(&lab), ALPN_PEER).unwrap();
-    let result = ask_old_members(&restored.old_members, NEW, &config).await;
+    let result = ask_old_members(&restored.old_members, NEW, &config, Listeners::Refuse).await;
     assert!(
         result
             .unwrap_err()
@@ -387,7 +390,10 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
             .starts_with("the old cluster still runs")
     );
 
-    let behind = cluster.may_resume(now_ms() - 3_600_000).await.unwrap_err();
+    let behind = cluster
+        .may_resume(now_ms() - 3_600_000, Listeners::Refuse)
+        .await
+        .unwrap_err();
     assert!(
         behind
             .to_string()
@@ -397,10 +403,15 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
 
     // A second restore of the same backup must not sign beside the first.
     lab.stop(1).await;
-    let second = ask_old_members(&restored.old_members, ClusterId([0x77; 16]), &config)
-        .await
-        .unwrap_err()
-        .to_string();
+    let second = ask_old_members(
+        &restored.old_members,
+        ClusterId([0x77; 16]),
+        &config,
+        Listeners::Refuse,
+    )
+    .await
+    .unwrap_err()
+    .to_string();
     assert!(
         second.starts_with("a node of another cluster is running")
             && second.contains(&addresses[1]),
@@ -410,7 +421,10 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     // A listener that accepts the connection without identifying itself may be an old member.
     let stranger = tokio::net::TcpListener::bind(&addresses[0]).await.unwrap();
     let hangs_up = tokio::spawn(async move { while stranger.accept().await.is_ok() {} });
-    let refused = cluster.may_resume(now_ms()).await.unwrap_err();
+    let refused = cluster
+        .may_resume(now_ms(), Listeners::Refuse)
+        .await
+        .unwrap_err();
     assert!(
         refused
             .to_string()
@@ -418,17 +432,27 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         "{refused}"
     );
     assert!(refused.to_string().contains(&addresses[0]), "{refused}");
+    cluster
+        .may_resume(now_ms(), Listeners::Ignore)
+        .await
+        .unwrap();
 
     hangs_up.abort();
     assert!(hangs_up.await.unwrap_err().is_cancelled());
-    cluster.may_resume(now_ms()).await.unwrap();
+    cluster
+        .may_resume(now_ms(), Listeners::Refuse)
+        .await
+        .unwrap();
     cluster.shutdown(Duration::from_secs(5)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_knows_what_one_disk_notes_of_the_restore() {
     let lab = Lab::up(2, 1_000).await;
-    lab.cluster(2).may_resume(0).await.unwrap();
+    lab.cluster(2)
+        .may_resume(0, Listeners::Refuse)
+        .await
+        .unwrap();
 
     let restored = Restored {
         newest_ms: now_ms(),
@@ -438,9 +462,17 @@ async fn every_member_knows_what_one_disk_notes_of_the_restore() {
     restored.write(&lab.data_dir(1)).unwrap();
 
     for id in [1, 2] {
-        let refused = lab.cluster(id).may_resume(0).await.unwrap_err().to_string();
+        let refused = lab
+            .cluster(id)
+            .may_resume(0, Listeners::Refuse)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("/mnt/node3"), "{refused}");
-        lab.cluster(id).may_resume(now_ms()).await.unwrap();
+        lab.cluster(id)
+            .may_resume(now_ms(), Listeners::Refuse)
+            .await
+            .unwrap();
     }
 }
 
@@ -448,7 +480,11 @@ async fn every_member_knows_what_one_disk_notes_of_the_restore() {
 async fn a_member_without_that_note_does_not_resume_while_another_is_silent() {
     let mut lab = Lab::up(2, 1_000).await;
     lab.stop(1).await;
-    let refused = lab.cluster(2).may_resume(now_ms()).await.unwrap_err();
+    let refused = lab
+        .cluster(2)
+        .may_resume(now_ms(), Listeners::Refuse)
+        .await
+        .unwrap_err();
     assert!(
         refused.to_string().contains("and node 1 does not answer"),
         "{refused}"

@@ -11,8 +11,8 @@ use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_raft::Committer;
-use consigner_rules::PublicKey;
 use consigner_rules::command::{Rejection, SealedKey, proposal};
+use consigner_rules::{PublicKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -51,6 +51,18 @@ impl Signer {
             return all_failed(reason);
         }
 
+        if let Err(error) = self.turn_protection_on().await {
+            return all_failed(one_line(&error));
+        }
+        let has_new_key = |state: &State| !keys.iter().all(|key| state.signs_with(key));
+        let objection = cluster.read(|state| {
+            self.objection_to_new_keys(state)
+                .filter(|_| has_new_key(state))
+        });
+        if let Some(objection) = objection {
+            return all_failed(objection.to_owned());
+        }
+
         let is_shared = |it: &ImportCandidate| matches!(it.secret, ImportSecret::Shared);
         let (mut existing, data_key) = match self.threshold {
             None => (
@@ -80,7 +92,9 @@ impl Signer {
                 continue;
             }
 
-            let key_starts = floor.prepare_import(cluster, &existing, &mut batch).await;
+            let key_starts = floor
+                .prepare_import(cluster, self.protection, &existing, &mut batch)
+                .await;
             let batch = Arc::new(batch);
             let mut attempts =
                 seal_and_propose(cluster, key_loader, data_key, &batch, &key_starts).await;

@@ -2,7 +2,7 @@
 //! history shows.
 
 use super::candidate::{ImportCandidate, ImportSecret};
-use super::note::Outlook;
+use super::note::{Outlook, Watch};
 use crate::error::SignerError;
 use crate::keys::held::signing_keys;
 use consigner_base::error::Error;
@@ -10,6 +10,7 @@ use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
 use consigner_raft::restore::newest_epoch;
 use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
+use consigner_rules::hold::protection::Wish;
 use consigner_rules::interchange::{Interchange, add_history};
 use consigner_rules::network::SlotClock;
 use consigner_rules::timeline::operator::{NewKey, NotJustified, check_justified, is_long_ago};
@@ -63,6 +64,7 @@ impl KeyFloor {
     pub(crate) async fn prepare_import(
         &self,
         cluster: &Cluster,
+        wish: Wish,
         existing: &BTreeSet<PublicKey>,
         batch: &mut [ImportCandidate],
     ) -> BTreeMap<PublicKey, KeyStart> {
@@ -135,6 +137,9 @@ impl KeyFloor {
                 came_with_history,
                 is_awaiting_floor,
                 needs_justified,
+                watch: cluster.read(|state| {
+                    Watch::of(state, &public_key, wish, floor, self.slot_clock(), now_ms)
+                }),
             };
             let start = KeyStart {
                 floor: floor.filter(|_| stores_floors_separately),

@@ -179,7 +179,7 @@ pub struct Import {
 }
 
 impl Signer {
-    /// Starts an import, and changes nothing yet. A key that is deleted after this point stays
+    /// Starts an import, and changes no key yet. A key that is deleted after this point stays
     /// deleted, however long the import takes.
     ///
     /// Fails if the cluster's records disprove the justified epoch.
@@ -188,6 +188,7 @@ impl Signer {
         mut protection: Protection,
     ) -> Result<Import, SignerError> {
         self.cluster.barrier(BARRIER_DEADLINE).await?;
+        self.turn_protection_on().await?;
         // Holders set the floor whatever the caller says.
         protection.is_signer_stopped &= self.threshold.is_none();
         let deletions = Deletions::seen(&self.cluster);
@@ -307,6 +308,11 @@ impl Screening<'_> {
                 check_split(state, key)?;
             } else if self.import.signer.threshold.is_some() && state.holds_whole(key) {
                 return Err(Objection(HELD_WHOLE.to_owned()));
+            }
+            if let Some(objection) = self.import.signer.objection_to_new_keys(state)
+                && !state.signs_with(key)
+            {
+                return Err(Objection(objection.to_owned()));
             }
             if let Some(objection) = protection.objection(&self.import.signer, state, key) {
                 return Err(Objection(objection));

@@ -32,7 +32,8 @@ impl Refusals {
             | Violation::DoubleVote { .. }
             | Violation::TargetBelow { .. }
             | Violation::HighWatermarkSlot { .. }
-            | Violation::HighWatermarkEpoch { .. } => false,
+            | Violation::HighWatermarkEpoch { .. }
+            | Violation::Held(_) => false,
         };
         if lasts {
             self.0.lock().insert(key, Instant::now());

@@ -2,7 +2,8 @@
 //! before the holders are asked.
 //!
 //! Any node may ask for a key's next vote, so the nodes tell each other when a key fails and when it
-//! recovers. While all keys sign, there is nothing to tell. Only reports use this.
+//! recovers. While all keys sign, there is nothing to tell. Reports use this, and so does a repair, which
+//! holds the keys that are silent.
 
 use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{Epoch, PublicKey};

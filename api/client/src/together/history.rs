@@ -11,9 +11,8 @@ use consigner_api::wire::{
 };
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
-use consigner_rules::threshold::command::confirmed_marks;
 use consigner_rules::threshold::protection::{self, Inclusion};
-use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
+use consigner_rules::{HistoryImport, PublicKey};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -152,32 +151,6 @@ pub async fn watermarks(
         data: rows.into_values().collect(),
     };
     Ok(Checked::doubted(watermarks, doubt))
-}
-
-/// The last block slot and vote target that the cluster has recorded for each key, without floors.
-pub async fn last_signed(
-    client: &ClusterClient,
-    keys: Vec<PublicKey>,
-) -> Result<BTreeMap<PublicKey, (Option<Slot>, Option<Epoch>)>, CallError> {
-    // Any member can put a record into the log. A lone holder, as after a restore, confirms none.
-    if let Some(holders) = client.holders()? {
-        let keys = holders.census_of(keys).await.keys.into_iter();
-        return Ok(keys
-            .map(|(key, reports)| (key, confirmed_marks(&reports)))
-            .collect());
-    }
-
-    let rows = records::watermarks(client, &KeySelection::These(keys))
-        .await?
-        .data;
-    let marks = rows.into_iter().filter_map(|row| {
-        let marks = row.floor.map_or(row.marks, |it| it.recorded);
-        Some((
-            row.pubkey.parse().ok()?,
-            (number(&marks.slot), number(&marks.target_epoch)),
-        ))
-    });
-    Ok(marks.collect())
 }
 
 /// Gives the holders the log's records of these keys, because they know nothing of what a key has signed

@@ -3,7 +3,7 @@
 use super::{View, reported_by_nodes};
 use crate::{CallError, ClusterClient, keys};
 use consigner_api::holder_health::STRAYS;
-use consigner_api::wire::{InSources, KeyEntry};
+use consigner_api::wire::{Held, InSources, KeyEntry};
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::KeyView;
@@ -38,6 +38,8 @@ pub struct ListedKey {
     pub shared: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sources: Option<InSources>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Held>,
     /// Each endpoint says this of itself.
     pub open_on: Vec<String>,
 }
@@ -132,6 +134,7 @@ impl ListedKey {
             sealer: entry.and_then(|it| it.sealer.clone()),
             shared: entry.is_none_or(|it| it.shared),
             sources: entry.and_then(|entry| entry.sources),
+            hold: entry.and_then(|entry| entry.hold),
             open_on: Vec::new(),
         }
     }

@@ -22,6 +22,7 @@ pub struct Order {
     pub justified: Justified,
     pub allow_future: bool,
     pub allow_lower_source: bool,
+    pub no_other_signer: bool,
     /// With this, an order without a justified epoch means that the chain has not stalled.
     pub has_asked_chain: bool,
 }
@@ -40,6 +41,7 @@ impl Order {
             allow_future: self.allow_future,
             justified_epoch: self.justified.for_log(names_an_epoch, has_holders),
             allow_lower_source: self.allow_lower_source,
+            no_other_signer: self.no_other_signer,
         }
     }
 }
@@ -59,6 +61,18 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
         times.any(|time| time.awaits_resume)
     };
     fact(client, awaits).await
+}
+
+/// Changes the holds and no floor. Only the log has holds, so no holder is told.
+pub async fn change_holds(
+    client: &ClusterClient,
+    no_other_signer: bool,
+) -> Result<Resumed, CallError> {
+    let request = Resume {
+        no_other_signer,
+        ..Resume::default()
+    };
+    client.post(path::RESUME, &request).await
 }
 
 /// With threshold keys, an empty request only has the holders catch up with the log.

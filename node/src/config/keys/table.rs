@@ -36,6 +36,7 @@ section! {
         /// Genesis time, if the network does not define it. The ceiling, floors and the policy's
         /// future-slots depend on it.
         genesis_time: Setting<u64> = optional(date()),
+        beacon: Beacon = Beacon::new(),
         api: Api = Api::new(),
         peer: Peer = Peer::new(),
         metrics: Metrics = Metrics::new(),
@@ -77,6 +78,14 @@ section! {
         /// Whether signing waits for `cluster resume` after an outage of over an hour. On by
         /// default in newly formed clusters.
         pause_after_outage: Setting<bool> = optional(switch()),
+        /// Whether a key that was silent waits until a beacon node has watched an epoch without
+        /// seeing it. On by default on a public network, and wherever beacon.url is set.
+        doppelganger_protection: Setting<bool> = optional(switch()),
+    }
+
+    Beacon {
+        /// Your beacon nodes, which doppelganger protection asks whether held keys sign elsewhere.
+        url: Setting<Vec<String>> = optional(urls()),
     }
 
     Api {

@@ -167,6 +167,17 @@ pub(super) fn texts() -> Type<Vec<String>> {
     Type::list(Form::Texts, |texts, _| values::texts(texts))
 }
 
+/// Whoever calls them checks them, so that a wrong one stops no node, and no error quotes a token.
+pub(super) fn urls() -> Type<Vec<String>> {
+    Type::new(Form::Texts, |texts, _| {
+        let urls = texts.iter().map(|text| text.trim());
+        Ok(urls
+            .filter(|url| !url.is_empty())
+            .map(str::to_owned)
+            .collect())
+    })
+}
+
 pub(super) fn pairs() -> Type<Vec<(String, String)>> {
     Type::list(Form::Pairs, |texts, _| values::pairs(texts))
 }

@@ -10,7 +10,7 @@ use crate::proposals::order::order;
 use crate::types::Logged;
 use consigner_rules::{Command, CommandBatch, Outcome, Ruling, SignIntent, Verdict};
 use consigner_safety::proposal::Delay;
-use consigner_safety::timeline::Edition;
+use consigner_safety::timeline::{Edition, KeyBounds};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use openraft::EntryPayload;
@@ -204,7 +204,7 @@ impl Node {
 
         let ruling = self.disk.timeline.judge(
             (now_ms, Edition::Current),
-            (&mut self.disk.history, None),
+            (&mut self.disk.history, KeyBounds::default()),
             (&duty, &signing_root),
             None,
         );

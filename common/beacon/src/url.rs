@@ -5,7 +5,7 @@ use consigner_base::error::Result;
 use http::uri::Authority;
 
 /// No message repeats the URL, which may hold a secret.
-pub(crate) fn check_url(url: &str) -> Result<()> {
+pub fn check_url(url: &str) -> Result<()> {
     const URL: &str = "a beacon node's URL";
     if url.contains('@') {
         bail!("{URL} cannot hold a user name or password: use a local proxy for those");

@@ -1,30 +1,35 @@
 //! The calls to one beacon node.
 
-use super::url::check_url;
+use crate::url::check_url;
 use bytes::Bytes;
 use consigner_base::bail;
 use consigner_base::error::{Error, Result, one_line};
 use consigner_net::tls::anonymous_client;
 use consigner_net::{HttpsClient, Response};
 use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
-use consigner_rules::{Epoch, Network, PublicKey, Root};
+use consigner_rules::{Epoch, Network, PublicKey, Root, Slot};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Validators in the body of one call, and in the query of one. The API allows 64 in a query.
-const POST_KEYS_MAX: usize = 1_000;
+/// Validators in the body of one call.
+pub const KEYS_PER_CALL: usize = 1_000;
+
+/// The API allows 64 in a query.
 const GET_KEYS_MAX: usize = 30;
 
-/// The answer about [`POST_KEYS_MAX`] validators has about 500 kB.
+/// The answer about [`KEYS_PER_CALL`] validators has about 500 kB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// The longest part of an answer that a message repeats.
+const QUOTE_CHARS_MAX: usize = 200;
 
 /// A shorter part of a path, such as `eth` or `v1`, is no token, and occurs in ordinary text.
 const TOKEN_BYTES_MIN: usize = 8;
@@ -37,18 +42,18 @@ struct Envelope<T> {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Genesis {
+pub struct Genesis {
     #[serde(deserialize_with = "decimal")]
-    pub(super) genesis_time: u64,
-    pub(super) genesis_validators_root: Root,
+    pub genesis_time: u64,
+    pub genesis_validators_root: Root,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Syncing {
+pub struct Syncing {
     #[serde(deserialize_with = "decimal")]
-    pub(super) head_slot: u64,
+    pub head_slot: u64,
     #[serde(deserialize_with = "decimal")]
-    pub(super) sync_distance: u64,
+    pub sync_distance: u64,
     is_syncing: bool,
     #[serde(default)]
     is_optimistic: bool,
@@ -86,20 +91,18 @@ struct Liveness {
     is_live: bool,
 }
 
-pub(super) fn decimal<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> std::result::Result<u64, D::Error> {
+pub fn decimal<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<u64, D::Error> {
     let text = String::deserialize(deserializer)?;
     text.parse().map_err(D::Error::custom)
 }
 
 /// A beacon node with an older head has stalled, even if it calls itself synced.
-pub(super) const fn oldest_current_slot(clock: SlotClock, now_ms: u64) -> u64 {
+pub const fn oldest_current_slot(clock: SlotClock, now_ms: u64) -> u64 {
     let slot = clock.slot_at(now_ms.saturating_sub(CLOCKS_APART_MAX_MS));
     slot.saturating_sub(clock.slots_per_epoch())
 }
 
-pub(super) struct BeaconNode {
+pub struct BeaconNode {
     /// Scheme, host and port.
     origin: String,
     /// The URL's path. Providers put an access token there, so no message may contain it.
@@ -108,7 +111,7 @@ pub(super) struct BeaconNode {
 }
 
 impl BeaconNode {
-    pub(super) fn new(url: &str) -> Result<Self> {
+    pub fn new(url: &str) -> Result<Self> {
         check_url(url)?;
         let client = if url.starts_with("https://") {
             HttpsClient::new(anonymous_client(None)?, 1)
@@ -128,8 +131,17 @@ impl BeaconNode {
         })
     }
 
-    pub(super) fn name(&self) -> String {
+    /// Scheme, host and port.
+    pub fn origin(&self) -> &str {
+        &self.origin
+    }
+
+    pub fn name(&self) -> String {
         format!("the beacon node at {}", self.origin)
+    }
+
+    fn quote(&self, text: &str) -> String {
+        self.redact(text).chars().take(QUOTE_CHARS_MAX).collect()
     }
 
     /// Removes the URL's path from a text, and each part of it that may be a token.
@@ -151,7 +163,7 @@ impl BeaconNode {
 
     /// Fails unless the node's chain has this genesis validators root and clock, as far as they are
     /// given.
-    pub(super) async fn check_network(
+    pub async fn check_network(
         &self,
         root: Option<Root>,
         clock: Option<SlotClock>,
@@ -179,7 +191,7 @@ impl BeaconNode {
     }
 
     /// Fails unless the node calls itself synced.
-    pub(super) async fn synced_head(&self) -> Result<Syncing> {
+    pub async fn synced_head(&self) -> Result<Syncing> {
         let status: Syncing = self.call("/eth/v1/node/syncing", None).await?;
         if status.is_syncing || status.is_optimistic || status.el_offline {
             bail!(
@@ -190,27 +202,68 @@ impl BeaconNode {
         Ok(status)
     }
 
-    pub(super) async fn justified(&self) -> Result<Epoch> {
+    /// The slot of the node's head. Fails unless the node is synced, and at the slot of `now_ms`.
+    pub async fn current_head(&self, clock: SlotClock, now_ms: impl Fn() -> u64) -> Result<Slot> {
+        let asked_at_ms = now_ms();
+        let status = self.synced_head().await?;
+
+        // Some beacon nodes report no distance while they count as synced, so missed slots make
+        // them seem behind.
+        let slot = status.head_slot.saturating_add(status.sync_distance);
+        let earliest = oldest_current_slot(clock, asked_at_ms);
+        let latest = clock.slot_at(now_ms() + CLOCKS_APART_MAX_MS);
+        if !(earliest..=latest).contains(&slot) {
+            bail!(
+                "{} is at slot {slot}, but the cluster's clock shows slot {}: set the clocks, and \
+                 check that the beacon node is synced",
+                self.name(),
+                clock.slot_at(asked_at_ms)
+            );
+        }
+
+        // An old head has an old justified epoch, which would be taken for a stall.
+        if status.head_slot < earliest {
+            bail!(
+                "the head of {} is {} slots old: wait until it has caught up, or name another. If \
+                 the whole chain has no blocks, give --justified-epoch instead of --beacon-url, and \
+                 --no-other-signer for held keys",
+                self.name(),
+                status.sync_distance
+            );
+        }
+        Ok(status.head_slot)
+    }
+
+    pub async fn justified(&self) -> Result<Epoch> {
         let path = "/eth/v1/beacon/states/head/finality_checkpoints";
         let checkpoints: Checkpoints = self.call(path, None).await?;
         Ok(checkpoints.current_justified.epoch)
     }
 
-    /// The keys by their validator index. Keys without a deposit are left out.
-    pub(super) async fn indices(&self, keys: &[PublicKey]) -> Result<BTreeMap<u64, PublicKey>> {
-        let entries = self.validators::<ValidatorEntry>(keys).await?.into_iter();
-        Ok(entries
-            .map(|entry| (entry.index, entry.validator.pubkey))
-            .collect())
+    /// The validator index of each key. Keys without a deposit are left out.
+    pub async fn indices(&self, keys: &[PublicKey]) -> Result<BTreeMap<PublicKey, u64>> {
+        let entries = self.validators::<ValidatorEntry>(keys).await?;
+        let indices: BTreeMap<_, _> = entries
+            .iter()
+            .map(|entry| (entry.validator.pubkey, entry.index))
+            .collect();
+
+        // Otherwise a wrong answer could have another validator watched, or none.
+        let asked: BTreeSet<_> = keys.iter().collect();
+        let distinct: BTreeSet<_> = indices.values().collect();
+        if distinct.len() < indices.len() || !indices.keys().all(|key| asked.contains(key)) {
+            bail!(
+                "{} answers {VALIDATORS} with other validators than it was asked for",
+                self.name()
+            );
+        }
+        Ok(indices)
     }
 
     /// The head state's entries for those of the keys that have a deposit.
-    pub(super) async fn validators<T: DeserializeOwned>(
-        &self,
-        keys: &[PublicKey],
-    ) -> Result<Vec<T>> {
+    pub async fn validators<T: DeserializeOwned>(&self, keys: &[PublicKey]) -> Result<Vec<T>> {
         let mut entries: Vec<T> = Vec::new();
-        for chunk in keys.chunks(POST_KEYS_MAX) {
+        for chunk in keys.chunks(KEYS_PER_CALL) {
             let response = self.send(VALIDATORS, Some(json!({ "ids": chunk }))).await?;
             if response.status == StatusCode::OK {
                 entries.extend(self.parse::<Vec<_>>(VALIDATORS, &response)?);
@@ -230,36 +283,30 @@ impl BeaconNode {
         Ok(entries)
     }
 
-    /// Those of these validators that the node has seen at work in this epoch.
-    pub(super) async fn live(&self, indices: &[u64], epoch: Epoch) -> Result<Vec<u64>> {
+    /// Those of at most [`KEYS_PER_CALL`] validators that the node has seen at work in this epoch.
+    pub async fn live(&self, indices: &[u64], epoch: Epoch) -> Result<BTreeSet<u64>> {
         let path = format!("/eth/v1/validator/liveness/{epoch}");
-        let mut live = Vec::new();
-        for chunk in indices.chunks(POST_KEYS_MAX) {
-            let body = Vec::from_iter(chunk.iter().map(ToString::to_string));
-            let answers: Vec<Liveness> = self.call(&path, Some(json!(body))).await?;
-            if answers.len() < chunk.len() {
-                bail!(
-                    "{} left validators out of its answer to {path}",
-                    self.name()
-                );
-            }
+        let body: Vec<_> = indices.iter().map(ToString::to_string).collect();
+        let answers: Vec<Liveness> = self.call(&path, Some(json!(body))).await?;
 
-            let answers = answers.into_iter().filter(|answer| answer.is_live);
-            live.extend(answers.map(|answer| answer.index));
+        let answered: BTreeSet<_> = answers.iter().map(|answer| answer.index).collect();
+        if !indices.iter().all(|index| answered.contains(index)) {
+            bail!(
+                "{} left validators out of its answer to {path}",
+                self.name()
+            );
         }
-        Ok(live)
+
+        let live = answers.into_iter().filter(|answer| answer.is_live);
+        Ok(live.map(|answer| answer.index).collect())
     }
 
-    pub(super) async fn call<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<T> {
+    pub async fn call<T: DeserializeOwned>(&self, path: &str, body: Option<Value>) -> Result<T> {
         self.parse(path, &self.send(path, body).await?)
     }
 
     /// A POST if there is a body, else a GET.
-    pub(super) async fn send(&self, path: &str, body: Option<Value>) -> Result<Response> {
+    pub async fn send(&self, path: &str, body: Option<Value>) -> Result<Response> {
         let json = HeaderValue::from_static("application/json");
         let mut headers = vec![(ACCEPT, json.clone())];
         let (method, body) = match body {
@@ -278,11 +325,10 @@ impl BeaconNode {
         })
     }
 
-    pub(super) fn check_status(&self, path: &str, response: &Response) -> Result<()> {
+    pub fn check_status(&self, path: &str, response: &Response) -> Result<()> {
         if response.status != StatusCode::OK {
             let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-            let message = self.redact(body["message"].as_str().unwrap_or_default());
-            let message = String::from_iter(message.chars().take(200));
+            let message = self.quote(body["message"].as_str().unwrap_or_default());
             bail!(
                 "{} answers {path} with status {} {message:?}",
                 self.name(),
@@ -298,7 +344,7 @@ impl BeaconNode {
             Error::new(format!(
                 "{} does not answer {path} as a beacon node does: {}",
                 self.name(),
-                self.redact(&error.to_string())
+                self.quote(&error.to_string())
             ))
         })?;
         Ok(envelope.data)

@@ -1,0 +1,105 @@
+//! Judges doppelganger protection from the members' reports.
+
+use crate::overview::words::count;
+use crate::wire::{Finding, Level};
+use consigner_raft::{GroupState, GroupStatus, HoldsStatus, NodeStatus};
+use consigner_rules::command::RULES_WITH_HOLDS;
+use consigner_rules::hold::protection::Wish;
+use std::collections::BTreeMap;
+
+const NAME_BEACON_NODES: &str = "Name your beacon nodes in beacon.url (`consigner init update --beacon-url URL` and `consigner \
+     apply`, or CONSIGNER_BEACON_URL), or opt out with cluster.doppelganger-protection: false \
+     (--no-doppelganger-protection).";
+
+/// What keeps the keys of this group silent.
+pub(crate) fn group_problem(group: &GroupStatus) -> String {
+    let validators = count(group.keys, "validator");
+    match (group.state, &group.until) {
+        (GroupState::Blocked, _) => format!("another signer blocks {validators}"),
+        (GroupState::Waiting, Some(until)) => {
+            format!("doppelganger protection holds {validators} until {until} at the earliest")
+        }
+        (GroupState::Waiting | GroupState::Overdue, _) => {
+            format!("doppelganger protection has held {validators} for too long")
+        }
+    }
+}
+
+/// One finding for each group of held keys, the most urgent first.
+#[must_use]
+pub fn hold_findings(holds: &HoldsStatus) -> Vec<Finding> {
+    let finding = |group: &GroupStatus| Finding {
+        level: match group.state {
+            GroupState::Waiting => Level::Warning,
+            GroupState::Overdue | GroupState::Blocked => Level::Critical,
+        },
+        what: group_problem(group),
+        why: format!("They are {}", group.why),
+        cure: group.cure.clone(),
+    };
+    holds.groups.iter().map(finding).collect()
+}
+
+/// What would keep a hold from beginning, or from ending.
+pub fn beacon_findings<'a>(reports: impl Iterator<Item = &'a NodeStatus>) -> Vec<Finding> {
+    let mut without_urls = Vec::new();
+    let mut problems: BTreeMap<&str, (&str, Vec<&str>)> = BTreeMap::new();
+    let mut is_awaited = false;
+    for node in reports {
+        let beacon = node.description.beacon.as_ref();
+        let Some(beacon) = beacon.filter(|beacon| beacon.wish == Wish::On) else {
+            continue;
+        };
+        is_awaited |= node.rules >= RULES_WITH_HOLDS
+            && node.keys > 0
+            && !node.description.holds.is_on
+            && !beacon.has_usable_node();
+        if beacon.nodes.is_empty() {
+            without_urls.push(node.member.name.as_str());
+        }
+        for beacon_node in &beacon.nodes {
+            if let Some(problem) = &beacon_node.problem {
+                let (_, members) = problems
+                    .entry(&beacon_node.name)
+                    .or_insert((problem, Vec::new()));
+                members.push(&node.member.name);
+            }
+        }
+    }
+
+    let mut findings = Vec::new();
+    let mut warn = |what: String, why: &str, cure: &str| {
+        findings.push(Finding {
+            level: Level::Warning,
+            what,
+            why: why.to_owned(),
+            cure: cure.to_owned(),
+        });
+    };
+    if is_awaited {
+        warn(
+            "doppelganger protection is not on yet".to_owned(),
+            "No beacon node has answered. The keys sign on, but nothing looks for a second signer after \
+             an outage, and the cluster takes no new key",
+            NAME_BEACON_NODES,
+        );
+    } else if !without_urls.is_empty() {
+        warn(
+            format!("no beacon node is named on {}", without_urls.join(", ")),
+            "Without one, keys that are held after an import or an outage never start by themselves",
+            NAME_BEACON_NODES,
+        );
+    }
+    for (name, (problem, members)) in problems {
+        warn(
+            format!(
+                "{} cannot use the beacon node at {name}",
+                members.join(", ")
+            ),
+            problem,
+            "Running keys need no beacon node, but held keys start only with one. Mend it or the route \
+             to it, or correct beacon.url (`consigner init update --beacon-url URL`).",
+        );
+    }
+    findings
+}

@@ -1,0 +1,214 @@
+//! One beacon node, and what this node has learnt from it.
+
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::time::now_ms;
+use consigner_beacon::{BeaconNode, KEYS_PER_CALL};
+use consigner_raft::BeaconNodeStatus;
+use consigner_rules::clock::SlotClock;
+use consigner_rules::hold::watch::Streak;
+use consigner_rules::{Epoch, PublicKey, Root};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+const NO_LIVENESS: &str = "it does not say which validators are live (Teku needs \
+     --beacon-liveness-tracking-enabled, Grandine --track-liveness, and Nimbus two epochs after its start)";
+
+/// For networks with short slots.
+const DEADLINE_MIN: Duration = Duration::from_secs(4);
+
+pub(super) struct Observer {
+    /// A wrong URL must not keep a node from starting, because running keys need no beacon node.
+    node: Result<BeaconNode>,
+    root: Root,
+    clock: SlotClock,
+    health: Mutex<Health>,
+    /// Each beacon node has its own, so that a wrong one cannot mislead the watch of another.
+    indices: Mutex<HashMap<PublicKey, u64>>,
+}
+
+#[derive(Default)]
+struct Health {
+    streak: Streak,
+    /// When it last passed a whole trial; `None` since a failure.
+    tried_in: Option<Epoch>,
+    problem: Option<String>,
+    /// A trial does not ask about the held keys, so it cannot clear this.
+    problem_with_keys: Option<String>,
+}
+
+/// What one beacon node has answered about the held keys.
+#[derive(Default)]
+pub(super) struct Look {
+    /// The last epoch in which each was live. It counts even if the beacon node has failed later.
+    pub seen: BTreeMap<PublicKey, Epoch>,
+    /// Whether it has said of every key whether it knows it.
+    pub has_indices: bool,
+    /// The last epoch, if it has watched that, and has answered about every key that it knows.
+    pub watched: Option<Epoch>,
+}
+
+impl Observer {
+    pub fn new(url: &str, root: Root, clock: SlotClock) -> Self {
+        Self {
+            node: BeaconNode::new(url),
+            root,
+            clock,
+            health: Mutex::default(),
+            indices: Mutex::default(),
+        }
+    }
+
+    pub fn status(&self) -> BeaconNodeStatus {
+        let health = self.health.lock();
+        let problem = health.problem.clone().or(health.problem_with_keys.clone());
+        BeaconNodeStatus {
+            name: (self
+                .node
+                .as_ref()
+                .map_or("an invalid URL", BeaconNode::origin))
+            .to_owned(),
+            is_usable: health.tried_in.is_some() && problem.is_none(),
+            problem,
+        }
+    }
+
+    /// Whether no check has ended yet, or none lately although it was usable.
+    pub fn is_unchecked(&self) -> bool {
+        self.head_epoch().is_none() && self.health.lock().problem.is_none()
+    }
+
+    /// The epoch of its head, while it is synced.
+    pub fn head_epoch(&self) -> Option<Epoch> {
+        self.health.lock().streak.head_epoch(self.clock, now_ms())
+    }
+
+    pub fn knows(&self, key: &PublicKey) -> bool {
+        self.indices.lock().contains_key(key)
+    }
+
+    pub fn forget_keys(&self) {
+        *self.indices.lock() = HashMap::new();
+        self.health.lock().problem_with_keys = None;
+    }
+
+    /// Call this in every slot. Without held keys, it asks a usable beacon node once in an epoch.
+    pub async fn check(&self, is_watching: bool) {
+        let epoch = self.clock.epoch_at(now_ms());
+        let needs_trial = self.health.lock().tried_in != Some(epoch);
+        if !self.clock.has_begun(now_ms()) || !(needs_trial || is_watching) {
+            return;
+        }
+
+        let checking = async {
+            let node = self.node.as_ref().map_err(Error::clone)?;
+            if needs_trial {
+                node.check_network(Some(self.root), Some(self.clock))
+                    .await?;
+            }
+            let head = node.current_head(self.clock, now_ms).await?;
+            if needs_trial {
+                let head_epoch = head / self.clock.slots_per_epoch();
+                node.live(&[0], head_epoch).await.context(NO_LIVENESS)?;
+            }
+            Ok(head)
+        };
+
+        match self.within(self.clock.slot_duration_ms(), checking).await {
+            Ok(head) => {
+                let mut health = self.health.lock();
+                health.streak.extend(head, self.clock, now_ms());
+                health.tried_in = Some(epoch);
+                if health.problem.take().is_some() {
+                    tracing::info!("a beacon node is usable again");
+                }
+            }
+            Err(error) => self.fail(&error),
+        }
+    }
+
+    /// Asks which of the keys were live in the `current` epoch and in the last.
+    pub async fn look(&self, keys: &[PublicKey], current: Epoch) -> Look {
+        let mut look = Look::default();
+        let (Ok(node), Some(head_epoch)) = (&self.node, self.head_epoch()) else {
+            return look;
+        };
+        let last = current.saturating_sub(1);
+        // Before and after: it may fail, and come back without its memory, between two calls.
+        let covers_last = || self.health.lock().streak.covers(last, self.clock, now_ms());
+        let covered_before = covers_last();
+
+        let asking = async {
+            let keys = self.resolve(node, keys).await?;
+            look.has_indices = true;
+            let indices: Vec<u64> = keys.keys().copied().collect();
+            // Some beacon nodes refuse an epoch that their head has not reached.
+            for epoch in last..=head_epoch.clamp(last, current) {
+                for indices in indices.chunks(KEYS_PER_CALL) {
+                    let live = node.live(indices, epoch).await.context(NO_LIVENESS)?;
+                    let live = live.iter().filter_map(|index| keys.get(index));
+                    look.seen.extend(live.map(|key| (*key, epoch)));
+                }
+            }
+            Ok(())
+        };
+
+        // The other beacon nodes' answers wait for this one, and count only for half an epoch.
+        match self
+            .within(self.clock.epoch_duration_ms() / 4, asking)
+            .await
+        {
+            Ok(()) => {
+                self.health.lock().problem_with_keys = None;
+                look.watched = (covered_before && covers_last()).then_some(last);
+            }
+            // A beacon node refuses the last epoch as soon as that is no longer the last.
+            Err(_) if self.clock.epoch_at(now_ms()) != current => {}
+            Err(error) => {
+                self.fail(&error);
+                self.health.lock().problem_with_keys = Some(error.to_string());
+            }
+        }
+        look
+    }
+
+    /// The keys that the beacon node knows, by their indices.
+    async fn resolve(
+        &self,
+        node: &BeaconNode,
+        keys: &[PublicKey],
+    ) -> Result<BTreeMap<u64, PublicKey>> {
+        let unknown = keys.iter().filter(|key| !self.knows(key));
+        let unknown: Vec<PublicKey> = unknown.copied().collect();
+        for keys in unknown.chunks(KEYS_PER_CALL) {
+            let found = node.indices(keys).await?;
+            self.indices.lock().extend(found);
+        }
+
+        let indices = self.indices.lock();
+        let known = keys
+            .iter()
+            .filter_map(|key| Some((*indices.get(key)?, *key)));
+        Ok(known.collect())
+    }
+
+    async fn within<T>(&self, limit_ms: u64, calls: impl Future<Output = Result<T>>) -> Result<T> {
+        let limit = Duration::from_millis(limit_ms).max(DEADLINE_MIN);
+        tokio::time::timeout(limit, calls).await.map_err(|_| {
+            let name = self.status().name;
+            Error::new(format!(
+                "the beacon node at {name} has not answered within {limit:?}"
+            ))
+        })?
+    }
+
+    fn fail(&self, error: &Error) {
+        let mut health = self.health.lock();
+        health.streak = Streak::default();
+        health.tried_in = None;
+        let was_fine = health.problem.replace(error.to_string()).is_none();
+        if was_fine && health.problem_with_keys.is_none() {
+            tracing::warn!(%error, "a beacon node cannot watch held keys");
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Tells the operator why keys are held, until when, and what to do.
+
+use consigner_base::time::format_clock_time;
+use consigner_rules::clock::SlotClock;
+use consigner_rules::hold::protection::Wish;
+use consigner_rules::hold::{Group, Standing};
+use consigner_rules::{Epoch, PublicKey, State};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Every epoch with an import adds a group, for as long as no beacon node answers.
+const GROUPS_MAX: usize = 16;
+
+/// `consigner keys list` marks all of them.
+const SEEN_KEYS_MAX: usize = 3;
+
+const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved to it (`consigner keys list` marks \
+     those that were seen). Then run `consigner cluster resume`, and the keys are watched anew.";
+
+const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
+     wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \
+     --no-other-signer` ends the hold.";
+
+/// Doppelganger protection in the replicated state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HoldsStatus {
+    pub is_on: bool,
+    /// How many keys wait for a beacon node's evidence, and may still get it in time.
+    pub waiting: u64,
+    /// How many have waited too long.
+    pub overdue: u64,
+    /// How many wait for the operator, because another signer was seen.
+    pub blocked: u64,
+    /// The most urgent first.
+    pub groups: Vec<GroupStatus>,
+}
+
+/// Keys that are held together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupStatus {
+    pub keys: u64,
+    pub since_epoch: Epoch,
+    pub state: GroupState,
+    /// When they start at the earliest, unless they are blocked.
+    pub until: Option<String>,
+    pub why: String,
+    /// What to do.
+    pub cure: String,
+}
+
+/// In the order of urgency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupState {
+    Waiting,
+    Overdue,
+    Blocked,
+}
+
+/// What one node knows of its beacon nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeaconStatus {
+    /// Whether its settings ask for doppelganger protection.
+    pub wish: Wish,
+    pub nodes: Vec<BeaconNodeStatus>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeaconNodeStatus {
+    /// Its URL without the path, which may hold a token.
+    pub name: String,
+    pub is_usable: bool,
+    /// Why it is not. Without a problem, it has not been tried yet.
+    pub problem: Option<String>,
+}
+
+impl BeaconStatus {
+    #[must_use]
+    pub fn has_usable_node(&self) -> bool {
+        self.nodes.iter().any(|node| node.is_usable)
+    }
+}
+
+/// The keys of a group, as far as the status names them.
+#[derive(Default)]
+struct Members {
+    count: u64,
+    /// Of the first key. Keys that were imported in one epoch have nearly the same floor.
+    floor_target: Option<Epoch>,
+    seen_count: u64,
+    seen: Vec<(PublicKey, Epoch)>,
+}
+
+impl HoldsStatus {
+    /// Reads only the groups, so it is quick with any number of keys. While the cluster waits to be
+    /// resumed, no hold is the reason for its silence.
+    #[must_use]
+    pub fn of(state: &State, clock: Option<SlotClock>, now_ms: u64) -> Self {
+        let mut status = Self {
+            is_on: state.is_protected(),
+            ..Self::default()
+        };
+        let Some(clock) = clock.filter(|_| !state.awaiting_floor()) else {
+            return status;
+        };
+
+        let mut groups: BTreeMap<(Group, bool), Members> = BTreeMap::new();
+        for (hold, keys) in state.held_keys() {
+            let members = groups.entry((hold.group, hold.is_blocked())).or_default();
+            members.count += keys.len() as u64;
+            members.floor_target = keys.first().and_then(|key| state.floor_target_of(key));
+            if let Standing::Seen(epoch) = hold.standing {
+                members.seen_count += keys.len() as u64;
+                let room = SEEN_KEYS_MAX - members.seen.len();
+                members
+                    .seen
+                    .extend(keys.iter().take(room).map(|key| (*key, epoch)));
+            }
+        }
+
+        for ((group, is_blocked), members) in groups {
+            let group = if is_blocked {
+                GroupStatus::blocked(group, &members)
+            } else {
+                GroupStatus::waiting(group, members.count, members.floor_target, clock, now_ms)
+            };
+            *match group.state {
+                GroupState::Waiting => &mut status.waiting,
+                GroupState::Overdue => &mut status.overdue,
+                GroupState::Blocked => &mut status.blocked,
+            } += group.keys;
+            status.groups.push(group);
+        }
+        status.groups.sort_by_key(|group| Reverse(group.state));
+        status.groups.truncate(GROUPS_MAX);
+        status
+    }
+
+    #[must_use]
+    pub const fn held(&self) -> u64 {
+        self.waiting + self.overdue + self.blocked
+    }
+
+    /// Whether keys stay silent unless the operator acts.
+    #[must_use]
+    pub const fn needs_operator(&self) -> bool {
+        self.overdue + self.blocked > 0
+    }
+}
+
+impl GroupStatus {
+    /// For so many keys that are not blocked, and whose floor covers `floor_target`.
+    #[must_use]
+    pub fn waiting(
+        group: Group,
+        keys: u64,
+        floor_target: Option<Epoch>,
+        clock: SlotClock,
+        now_ms: u64,
+    ) -> Self {
+        let epoch = group.earliest_start(floor_target, clock, now_ms);
+        let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
+        let until = format!("{start} (epoch {epoch})");
+        let (state, cure) = if group.is_overdue(floor_target, clock.epoch_at(now_ms)) {
+            (GroupState::Overdue, MEND_OR_OVERRIDE.to_owned())
+        } else {
+            let cure = format!(
+                "Signing starts by itself, at {until} at the earliest. Make sure that no other signer \
+                 runs."
+            );
+            (GroupState::Waiting, cure)
+        };
+
+        Self {
+            keys,
+            since_epoch: group.since,
+            state,
+            until: Some(until),
+            why: format!(
+                "held since epoch {}, {}, and no beacon node has yet watched a whole epoch without \
+                 seeing another signer",
+                group.since, group.cause
+            ),
+            cure,
+        }
+    }
+
+    fn blocked(group: Group, members: &Members) -> Self {
+        let named = members.seen.iter();
+        let named: Vec<_> = named
+            .map(|(key, epoch)| format!("{key} in epoch {epoch}"))
+            .collect();
+        let seen = if named.is_empty() {
+            "keys that have been deleted since".to_owned()
+        } else {
+            format!("{} of them: {}", members.seen_count, named.join(", "))
+        };
+
+        Self {
+            keys: members.count,
+            since_epoch: group.since,
+            state: GroupState::Blocked,
+            until: None,
+            why: format!(
+                "held since epoch {}, {}, and a beacon node has seen another signer with {seen}",
+                group.since, group.cause
+            ),
+            cure: UNBLOCK.to_owned(),
+        }
+    }
+}
