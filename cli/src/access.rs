@@ -144,7 +144,7 @@ impl AccessArgs {
         Ok(self.resolve_profile(true)?.enclave)
     }
 
-    /// The standing beacon nodes; none for a development cluster. Those of the environment count
+    /// The beacon nodes for exits; none for a development cluster. Those of the environment count
     /// even beside a named profile, because each is checked against the cluster's chain.
     pub(super) fn beacon_urls(&self) -> CommandResult<Vec<String>> {
         if self.is_dev_directory() {

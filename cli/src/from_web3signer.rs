@@ -366,6 +366,10 @@ impl Node {
             notes.push(note.to_owned());
         }
 
+        let note = "unlike with Web3Signer, a key starts after an import or an outage only once a beacon node has \
+                    seen no other signer: on a public network, set beacon.url, or cluster.doppelganger-protection: false";
+        notes.push(note.to_owned());
+
         notes.push(format!(
             "unlike with Web3Signer, validator clients may sign no exits or deposits ({POLICY}): \
              to exit a validator, use `consigner keys exit`"

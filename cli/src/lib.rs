@@ -61,7 +61,8 @@ pub struct Cli {
 const EXAMPLES: &str = "Examples:
   consigner dev                          a cluster of three nodes on this machine
   consigner dev --tour                   the same with a guided demonstration, then stop
-  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --fee-recipient ADDRESS
+  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --fee-recipient ADDRESS \\
+    --beacon-url URL
   consigner apply --dir cluster          bring the hosts in line with that directory
   consigner run --config consigner.yaml  one node
   consigner config from-web3signer --to DIR -- web3signer .. eth2 ..

@@ -3,7 +3,6 @@
 # Then copy this file into eth-docker's folder, and set these in .env:
 #   CUSTOM_FILES=consigner-web3signer.yml
 #   WEB3SIGNER=true
-#   DOPPELGANGER=true
 # After an import or an outage, a key starts only once the beacon nodes in CL_NODE have watched an epoch without seeing it
 # (docs/concepts/doppelganger.md). For that, Teku needs --beacon-liveness-tracking-enabled, and Grandine --track-liveness.
 # If yours runs without its flag, add it to CL_EXTRAS. To go without the protection, set this in .env:

@@ -300,9 +300,10 @@ groups:
           summary: "{{ $labels.instance }} cannot use {{ $value }} of its beacon nodes"
           description: >-
             For a quarter of an hour, a beacon node in `beacon.url` has been unreachable, not synced, on another network, or unable to say
-            which validators are live. Keys that sign are not affected, but without any usable beacon node, keys stay held after the next
-            outage, import or restore. `consigner cluster status` names the beacon node and its problem. Repair it or the route to it, or
-            correct the URL. See docs/concepts/doppelganger.md#beacon-nodes.
+            which validators are live. Or the node has no beacon node on a public network, and has not opted out. Keys that sign are not
+            affected, but without any usable beacon node, keys stay held after the next outage, import or restore.
+            `consigner cluster status` names the beacon node and its problem. Repair it or the route to it, or correct the URL.
+            See docs/concepts/doppelganger.md#beacon-nodes.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbeaconnodeunusable
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.

@@ -30,6 +30,8 @@ pub struct Cluster {
     pub(crate) capacity: Capacity,
     /// Whether the shares of some key are not with exactly the directory's nodes.
     pub(crate) needs_repair: bool,
+    /// Which members cannot use a beacon node, and what to do.
+    pub(crate) beacon_problems: Vec<String>,
     /// Why a question has failed.
     pub(crate) error: Option<String>,
 }
@@ -111,6 +113,10 @@ impl Cluster {
     async fn read(&mut self, client: &ClusterClient, status: &ClusterStatus) {
         let health = ClusterHealth::of(status);
         self.leader = health.leader;
+        let findings = health.beacon_findings().into_iter();
+        self.beacon_problems = findings
+            .map(|finding| format!("{}: {}. {}", finding.what, finding.why, finding.cure))
+            .collect();
         for member in &health.members {
             let id = member.id;
             let trouble = match (member.readiness, member.report) {

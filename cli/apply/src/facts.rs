@@ -46,6 +46,8 @@ pub(crate) struct Found {
     pub tpm: Tpm,
     /// Whether the program can open a sealed master key.
     pub program_unseals: bool,
+    /// Whether the program is too old for doppelganger protection, and refuses its settings.
+    pub cannot_hold_keys: bool,
     /// By path, the checksum of each file of a node and of former ones, as it is on the disk. Large
     /// files have none.
     pub stored: BTreeMap<String, String>,
@@ -101,6 +103,7 @@ impl Found {
                 "tpm-device" => found.tpm = Tpm::Unusable,
                 "tpm-works" => found.tpm = Tpm::Works,
                 "program-unseals" => found.program_unseals = true,
+                "cannot-hold-keys" => found.cannot_hold_keys = true,
                 "stored" => drop(found.stored.insert(rest.trim_start().into(), first.into())),
                 "sealed" => found.add_sealed(rest, first),
                 "text" => {

@@ -3,6 +3,7 @@
 use crate::checksum;
 use crate::package::Package;
 use crate::revisions::Revisions;
+use crate::settings::protection;
 use consigner_safety::hosts::Formation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -51,9 +52,19 @@ pub struct Goal {
     pub dismissed: BTreeMap<u64, Option<String>>,
     /// Those of them that this run has stopped, or has tried to.
     pub stopped: BTreeSet<u64>,
+    pub protection: Protection,
     /// The master keys of which the directory has a file, the one in use first.
     pub master_keys: Vec<MasterKey>,
     pub targets: BTreeMap<Service, Target>,
+}
+
+/// What the nodes' settings say of doppelganger protection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protection {
+    On,
+    Off,
+    /// The network is public, and they have neither beacon nodes nor the opt-out.
+    Unchosen,
 }
 
 #[derive(Clone)]
@@ -150,6 +161,18 @@ pub enum Repair {
 impl Goal {
     pub(crate) fn host_of(&self, id: u64) -> &str {
         &self.targets[&Service::Node(id)].host
+    }
+
+    /// A node's configuration, without the settings that its host's program would refuse.
+    pub(crate) fn settings_for_program(
+        &self,
+        id: u64,
+        cannot_hold_keys: bool,
+    ) -> Zeroizing<Vec<u8>> {
+        let target = &self.targets[&Service::Node(id)];
+        protection::left_out(&target.text(NODE_SETTINGS))
+            .filter(|_| cannot_hold_keys)
+            .unwrap_or_else(|| target.files[NODE_SETTINGS].content.clone())
     }
 
     /// The timer that is to be installed. The others are only updated where they are found.

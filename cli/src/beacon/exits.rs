@@ -1,11 +1,11 @@
 //! What the chain says about voluntary exits: who can exit, in which domain, and whether it has
 //! taken an exit.
 
-use super::node::{BeaconNode, decimal, oldest_current_slot};
 use crate::output;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
+use consigner_beacon::{BeaconNode, decimal, oldest_current_slot};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::network::Version;
 use consigner_rules::primitives::{Address, decode_fixed};

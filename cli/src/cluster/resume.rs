@@ -1,8 +1,8 @@
-//! `consigner cluster resume`: lets a restored or paused cluster sign again, or corrects a floor.
+//! `consigner cluster resume`: lets a restored or paused cluster sign again, corrects a floor, or
+//! changes the holds.
 
 use crate::access::AccessArgs;
-use crate::beacon::{BeaconArgs, Beacons, FormerSigner, JustifiedArgs};
-use crate::confirm::confirm_risk;
+use crate::beacon::{BeaconArgs, Beacons, JustifiedArgs};
 use crate::exit::{CommandResult, Exit, failed};
 use crate::records::print_escaped;
 use crate::{doubts, output};
@@ -11,8 +11,9 @@ use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::{ClusterStatus, Number, Resumed};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_client::ClusterClient;
-use consigner_client::together::resume::{Order, Outcome, is_awaited, resume};
+use consigner_client::together::resume::{Order, Outcome, change_holds, is_awaited, resume};
 use consigner_client::together::{self, Checked, View};
+use consigner_raft::HoldsStatus;
 use consigner_raft::restore::ResumeAt;
 use consigner_rules::threshold::view::KeyView;
 use consigner_rules::timeline::operator::Justified;
@@ -20,20 +21,13 @@ use serde_json::json;
 
 const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
 
-/// How many keys that sign elsewhere are named.
-const NAMED_MAX: usize = 20;
-
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ResumeArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// First epoch to sign for; `now` is the current epoch plus two
-    #[arg(
-        long,
-        value_name = "EPOCH",
-        required_unless_present_any = ["justified_epoch", "beacon_url"]
-    )]
+    #[arg(long, value_name = "EPOCH")]
     at_epoch: Option<ResumeAt>,
     #[command(flatten)]
     beacon: BeaconArgs,
@@ -42,7 +36,11 @@ pub(super) struct ResumeArgs {
     /// Trust the clock, even if most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
-    /// Do not ask for confirmation
+    /// Start the held keys without a beacon node's evidence; confirms that no other signer has them.
+    /// Blocked keys stay blocked
+    #[arg(long)]
+    no_other_signer: bool,
+    /// Has no effect, because the command asks nothing
     #[arg(long)]
     yes: bool,
 }
@@ -52,6 +50,8 @@ const EXAMPLES: &str = "Examples:
   consigner cluster resume --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --at-epoch now
   consigner cluster resume --dir cluster --justified-epoch 412000
+  consigner cluster resume --dir cluster
+  consigner cluster resume --dir cluster --no-other-signer
 
 After a restore, stop the old cluster permanently and revoke its access to KMS or Vault, or lock
 its key file away: two clusters with the same keys get them slashed. The command is refused while
@@ -61,31 +61,35 @@ Validators whose records lie in the future are listed; they keep those records a
 the others.
 In a running cluster, --at-epoch lowers every floor that ends after that epoch, and the justified
 epoch becomes the source epoch of every floor. Name every beacon node that you use in --beacon-url,
-because an epoch that is too low can allow a surround vote. Records are never lowered.";
+because an epoch that is too low can allow a surround vote. Records are never lowered.
+With doppelganger protection, the keys of a resumed cluster are held until a beacon node has watched
+an epoch. If another signer was seen, stop it, and run this command, with or without flags: the blocked
+keys are then watched anew.
+Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part, as when keys stay blocked.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let client = args.access.admin_client()?;
-    let beacons = args.beacon.connect(&args.access, &client).await?;
-    let was_paused = beacons.are_explicit() && is_awaited(&client).await?.value;
+    let beacons = args.beacon.connect(&client).await?;
+    let was_paused = beacons.are_named() && is_awaited(&client).await?.value;
     let order = order(args, &beacons, was_paused)
         .await
         .context("nothing was changed")?;
 
-    let names_nothing = order.at.is_none() && order.justified.for_all_floors().is_none();
-    if names_nothing && !was_paused && !client.has_threshold_keys() {
-        if !signs(&client).await? {
-            return Err(failed(
-                "nothing was changed: the cluster does not sign, and may pause once it has a quorum. See \
-                 `consigner cluster status`, and then repeat this command",
-            ));
+    if order.at.is_none() && order.justified.for_all_floors().is_none() && !was_paused {
+        // With a beacon node, the holders of threshold keys still catch up with the log.
+        let has_floor_work = beacons.are_named() && client.has_threshold_keys();
+        if !beacons.are_named() || args.no_other_signer || has_blocked_keys(&client).await? {
+            let resumed = change_holds(&client, args.no_other_signer).await?;
+            if !has_floor_work {
+                if !args.access.print_if_json(&resumed) {
+                    print_holds(&resumed.holds);
+                }
+                return Ok(exit_for(&resumed.holds));
+            }
+        } else if !has_floor_work {
+            return report_no_stall(args, &client).await;
         }
-        if !args.access.print_if_json(&json!({"raised": 0})) {
-            output::line(&format!("nothing was changed: {NOT_STALLED}"));
-        }
-        return Ok(Exit::Done);
     }
-
-    check_live_keys(&beacons, &client, was_paused, args.yes).await?;
 
     let Checked {
         value: outcome,
@@ -117,6 +121,11 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
             return Ok(exit);
         }
     };
+    let exit = if exit == Exit::Done {
+        exit_for(&resumed.holds)
+    } else {
+        exit
+    };
     if args.access.print_if_json(&resumed) {
         return Ok(exit);
     }
@@ -127,6 +136,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         raised,
         wait,
         ahead,
+        holds,
     } = resumed;
     // The holders have confirmed the floor. The count and the warnings are one node's word.
     let (count, source) = if client.has_threshold_keys() {
@@ -134,8 +144,13 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     } else {
         (raised.to_string(), "")
     };
+    let caveat = if holds.held() > 0 {
+        " at the earliest"
+    } else {
+        ""
+    };
     output::line(&format!(
-        "the cluster signs from epoch {epoch} on. {count} validators now have a floor at slot \
+        "the cluster signs from epoch {epoch} on{caveat}. {count} validators now have a floor at slot \
          {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
     ));
@@ -146,8 +161,52 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     for validator in ahead {
         print_escaped(&format!("warning: {source}{validator}"));
     }
+    if holds.held() > 0 {
+        print_holds(&holds);
+    }
 
     Ok(exit)
+}
+
+const fn exit_for(holds: &HoldsStatus) -> Exit {
+    if holds.blocked > 0 {
+        Exit::Partly
+    } else {
+        Exit::Done
+    }
+}
+
+fn print_holds(holds: &HoldsStatus) {
+    if holds.held() == 0 {
+        output::line("no key is held");
+    }
+    for group in &holds.groups {
+        print_escaped(&format!(
+            "{} keys are {}. {}",
+            group.keys, group.why, group.cure
+        ));
+    }
+}
+
+async fn report_no_stall(args: &ResumeArgs, client: &ClusterClient) -> CommandResult {
+    if !signs(client).await? {
+        return Err(failed(
+            "nothing was changed: the cluster does not sign, and may pause once it has a quorum. See \
+             `consigner cluster status`, and then repeat this command",
+        ));
+    }
+    if !args.access.print_if_json(&json!({"raised": 0})) {
+        output::line(&format!("nothing was changed: {NOT_STALLED}"));
+    }
+    Ok(Exit::Done)
+}
+
+async fn has_blocked_keys(client: &ClusterClient) -> CommandResult<bool> {
+    let has_any = |status: &ClusterStatus| {
+        let holds = ClusterHealth::of(status).holds;
+        holds.is_some_and(|holds| holds.blocked > 0)
+    };
+    Ok(together::fact(client, has_any).await?.value)
 }
 
 async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<Order, Error> {
@@ -173,7 +232,8 @@ async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<
         },
         allow_future: args.allow_future,
         allow_lower_source: args.justified.allow_lower_source,
-        has_asked_chain: beacons.are_explicit(),
+        no_other_signer: args.no_other_signer,
+        has_asked_chain: beacons.are_named(),
     })
 }
 
@@ -205,67 +265,4 @@ async fn check_holders(client: &ClusterClient) -> Result<(), String> {
     }
     output::stderr_line("all holders have corrected their floors");
     Ok(())
-}
-
-/// A running cluster makes its own keys live, even while a floor refuses their votes. So only for a
-/// paused one does a live key prove another signer.
-async fn check_live_keys(
-    beacons: &Beacons,
-    client: &ClusterClient,
-    was_paused: bool,
-    yes: bool,
-) -> CommandResult<()> {
-    if !beacons.can_check() {
-        beacons.note_unchecked();
-        return Ok(());
-    }
-
-    let held = Vec::from_iter(
-        View::take(client, &[])
-            .await?
-            .select(KeyView::may_sign_here),
-    );
-    let live = beacons.live_keys(&held).await;
-    // A cluster that is only starting may pause before the request reaches it.
-    let signs = signs(client).await?;
-    let is_paused = was_paused || is_awaited(client).await?.value || !signs;
-    let live = match live {
-        Err(error) if !is_paused => {
-            output::stderr_line(&format!(
-                "warning: the command goes on without knowing which keys are live: {error}"
-            ));
-            return Ok(());
-        }
-        live => live.context("nothing was changed")?,
-    };
-    let elsewhere = beacons
-        .signing_elsewhere(live, FormerSigner::default())
-        .await?;
-    if elsewhere.is_empty() {
-        return Ok(());
-    }
-
-    if !is_paused {
-        for key in elsewhere.keys().take(NAMED_MAX) {
-            output::stderr_line(&format!("  {key}"));
-        }
-        let statement = format!(
-            "{} of {} keys were live without a vote from here. The cluster's own aggregates and sync \
-             committee messages do that. But if you have started another signer meanwhile, as during an \
-             outage, stop it before these keys attest here.",
-            elsewhere.len(),
-            held.len()
-        );
-        return confirm_risk(yes, &statement);
-    }
-
-    for (key, reason) in elsewhere.iter().take(NAMED_MAX) {
-        output::stderr_line(&format!("{key}: {reason}"));
-    }
-    Err(failed(format!(
-        "nothing was changed: {} of the cluster's keys were live without a record. If the \
-         cluster that this one replaces ran until lately, wait three epochs. Otherwise they sign \
-         elsewhere: delete those that are to stay there (`consigner keys delete`)",
-        elsewhere.len()
-    )))
 }

@@ -63,7 +63,7 @@ is the disk's write latency; ROUND TRIPS is the latency to each peer; TIMEOUTS i
 timeout for an append or a vote; LEASE is raft.lease. Below the tables are the reasons why a node
 is not ready, and warnings about links and disks.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member
-is not ready, a floor needs `cluster resume`, threshold keys have no holder to spare or the hosts
+is not ready, a floor or a hold needs you, threshold keys have no holder to spare or the hosts
 disagree about them, the endpoints belong to different clusters, or another cluster with the same keys
 runs. With --may-stop: 0 yes, 3 no.";
 
@@ -441,9 +441,12 @@ fn problem_lines(member: &MemberHealth<'_>) -> Vec<String> {
 
 fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
     let mut lines = Vec::from_iter(health.floor_alert.map(|alert| format!("critical: {alert}")));
-    if let Some(Finding {
+    let findings = (health.other_signer_finding().into_iter())
+        .chain(health.hold_findings())
+        .chain(health.beacon_findings());
+    for Finding {
         level, what, why, ..
-    }) = health.other_signer_finding()
+    } in findings
     {
         let level = if level == Level::Critical {
             "critical"

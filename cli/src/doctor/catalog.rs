@@ -170,8 +170,8 @@ checks! {
         "The clocks disagree";
     CLOCK_PROTECTION: "cluster.clock-protection", Cluster, "The ceiling, and the floor after an outage",
         "Clock protection is incomplete, or a floor is stuck";
-    BEACON_NODES: "cluster.beacon-nodes", Cluster, "Commands can ask the beacon nodes",
-        "A beacon node cannot be asked";
+    BEACON_NODES: "cluster.beacon-nodes", Cluster, "Doppelganger protection, and the nodes' beacon nodes",
+        "A beacon node cannot be used, or held keys need the operator";
     ARCHIVE_KEPT: "archive.kept", Cluster, "Records of signatures are kept",
         "Records of signatures get deleted";
     ARCHIVE_EQUAL: "archive.equal", Cluster, "Equal archive on all nodes",

@@ -108,9 +108,6 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
         Some((dir, deployment)) => {
             doctor::examine_dev_cluster(dir, &deployment, &client, &expected, &host).await
         }
-        None => {
-            let beacon_urls = args.access.beacon_urls()?;
-            Ok(doctor::examine_endpoints(&client, &Trust::new(&expected)?, &beacon_urls).await)
-        }
+        None => Ok(doctor::examine_endpoints(&client, &Trust::new(&expected)?).await),
     }
 }

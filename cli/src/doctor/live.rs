@@ -4,7 +4,7 @@
 use super::catalog;
 use super::checks::access;
 use super::checks::cluster::{self, ClockOffset};
-use super::checks::{archive, certificates, keyholder, keys};
+use super::checks::{archive, beacon, certificates, keyholder, keys};
 use super::probe::{self, judge};
 use super::report::{CheckResult, Finding};
 use crate::access::answered_at;
@@ -171,6 +171,7 @@ fn check_members(health: &ClusterHealth<'_>) -> Vec<Finding> {
         cluster::check_versions(health).into_finding(&catalog::VERSIONS, CLUSTER),
         cluster::check_clock_protection(time_statuses)
             .into_finding(&catalog::CLOCK_PROTECTION, CLUSTER),
+        beacon::check(health).into_finding(&catalog::BEACON_NODES, CLUSTER),
         cluster::check_state(health).into_finding(&catalog::STATE, CLUSTER),
     ]
 }

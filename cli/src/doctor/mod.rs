@@ -81,15 +81,9 @@ async fn examine_configuration(
 }
 
 /// Examines a running cluster through its endpoints alone.
-async fn examine_endpoints(
-    client: &ClusterClient,
-    trust: &Trust,
-    beacon_urls: &[String],
-) -> DoctorReport {
+async fn examine_endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
     let mut findings = live::examine(client).await.findings;
     findings.extend(live::check_keyholders(client, trust).await);
-    let beacon_nodes = checks::beacon::check(client, beacon_urls).await;
-    findings.push(beacon_nodes.into_finding(&catalog::BEACON_NODES, live::CLUSTER));
 
     let reason = "the machine and its configuration cannot be checked remotely: run doctor on each node \
          with --config";
@@ -148,10 +142,6 @@ async fn examine_dev_cluster(
 
     findings.extend(local::examine_machine(host).await);
     findings.push(check_lease(&nodes));
-    findings.push(
-        CheckResult::skip("a development cluster has no beacon nodes")
-            .into_finding(&catalog::BEACON_NODES, live::CLUSTER),
-    );
     Ok(DoctorReport::new(dir.display().to_string(), findings))
 }
 

@@ -6,8 +6,9 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{
     NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN,
-    parse_beacon_urls, parse_holder_name,
+    parse_holder_name,
 };
+use super::protection::{self, ProtectionArgs};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::{backups, derive, shared, threshold};
@@ -67,10 +68,8 @@ pub(super) struct CreateArgs {
     )]
     #[arg(value_delimiter = ',', value_parser = Client::parse)]
     clients: Vec<Client>,
-    /// Your beacon nodes, comma-separated. Before a command starts a key, it asks them whether that
-    /// key signs elsewhere. Every administrator can read these URLs
-    #[arg(long, value_name = "URL", value_delimiter = ',')]
-    beacon_url: Vec<String>,
+    #[command(flatten)]
+    protection: ProtectionArgs,
     /// Name of the administrator
     #[arg(long, value_name = "NAME", default_value = "admin", value_parser = parse_holder_name)]
     admin: String,
@@ -193,7 +192,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         has_revocation_lists: false,
         has_threshold_keys: args.threshold,
         client_hosts: BTreeMap::new(),
-        beacon_urls: parse_beacon_urls(&args.beacon_url)?,
+        beacon_urls: Vec::new(),
+        has_opted_out: false,
         restores: None,
         removed: BTreeMap::new(),
         checksums: BTreeMap::new(),
@@ -207,6 +207,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         plan.balancer.port = Some(plan.balancer.port() + 10);
     }
     plan.check().map_err(usage)?;
+    args.protection.apply_to(&mut plan)?;
+    protection::check_is_chosen(&plan, &network)?;
     if !args.no_backups && !args.threshold && backups::obstacle(&plan).is_none() {
         backups::turn_on(&mut plan, &mut batch)?;
     }

@@ -2,7 +2,7 @@
 
 use super::holder::{API_CRL, Holder, PEER_CRL};
 use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, VAULT_CA, VAULT_TOKEN};
-use super::{lockout, master_key, pending, shared, texts};
+use super::{lockout, master_key, pending, protection, shared, texts};
 use crate::exit::{CommandResult, failed, usage};
 use crate::output::shell_path;
 use crate::retired::Retired;
@@ -21,9 +21,6 @@ use consigner_client::ClusterClient;
 use consigner_net::tls::CertificateInfo;
 use consigner_node::batch;
 use consigner_node::certs::Key;
-use consigner_node::config::NetworkConfig;
-use consigner_node::serve::network;
-use consigner_rules::Network;
 use consigner_rules::clock::SlotClock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -75,24 +72,7 @@ impl<'a> Directory<'a> {
     }
 
     pub fn slot_clock(&self) -> Option<SlotClock> {
-        self.network()?.clock()
-    }
-
-    pub fn network(&self) -> Option<Network> {
-        let plan = &self.plan;
-        let name_or_file = match plan.network.as_str() {
-            NETWORK_FILE => self.dir.join(NETWORK_FILE).display().to_string(),
-            name => name.to_owned(),
-        };
-        let config = NetworkConfig {
-            name_or_file,
-            genesis_validators_root: plan
-                .genesis_validators_root
-                .as_ref()
-                .and_then(|it| it.parse().ok()),
-            genesis_time: plan.genesis_time,
-        };
-        Some(network::load(&config).ok()?.0)
+        self.plan.load_network(self.dir).ok()?.clock()
     }
 
     /// Without this, an edit would look as if the hosts had it.
@@ -188,6 +168,7 @@ impl<'a> Directory<'a> {
             nodes: plan.nodes.iter().map(describe_node).collect(),
             dismissed: self.dismissed(),
             stopped: BTreeSet::new(),
+            protection: protection::of(plan, &plan.load_network(dir)?)?,
             master_keys: self.master_keys()?,
             targets: self.targets()?,
         })
@@ -423,7 +404,8 @@ impl<'a> Directory<'a> {
     fn node_files(&self, node: &Node) -> Result<Files> {
         let name = &node.name();
         let folder = self.dir.join(name);
-        let values = settings::values(&batch::read(&folder.join(NODE_SETTINGS))?)?;
+        let config = batch::read(&folder.join(NODE_SETTINGS))?;
+        let values = settings::values(&config)?;
         let is_named = |file: &str, section: &str| {
             values
                 .iter()
@@ -455,6 +437,11 @@ impl<'a> Directory<'a> {
         let mut files = self.read(name, reloaded, FileKind::Reloaded)?;
         files.extend(self.read(name, at_start, FileKind::ReadAtStart)?);
         files.extend(self.read(name, once, FileKind::InstalledOnce)?);
+        if let Some(completed) = protection::with_beacon_urls(&self.plan, &config)?
+            && let Some(file) = files.get_mut(NODE_SETTINGS)
+        {
+            file.content = completed.into_bytes().into();
+        }
         Ok(files)
     }
 

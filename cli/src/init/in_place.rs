@@ -49,6 +49,8 @@ pub(crate) fn place_first_node(dir: &Path, host: Option<&ContainerHost>) -> Comm
     if node.runs_in_folder && node.host == host {
         return Ok(host.name);
     }
+    // The stand-in's own variables decide on doppelganger protection, at every start.
+    plan.has_opted_out &= node.runs_in_folder;
     node.runs_in_folder = true;
     node.host = host.clone();
 

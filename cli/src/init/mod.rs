@@ -21,6 +21,7 @@ mod lockout;
 mod master_key;
 pub(crate) mod pending;
 mod plan;
+mod protection;
 mod released;
 mod renew;
 mod replace_ca;
@@ -61,13 +62,14 @@ pub struct InitArgs {
 
 const EXAMPLES: &str = "Examples:
   consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 \\
-    --fee-recipient ADDRESS
+    --fee-recipient ADDRESS --beacon-url http://10.0.0.8:5052
   consigner init --to cluster --network mainnet --host a.example,b.example,c.example --balancer signer.example \\
     --client lighthouse-1,teku-1 --allow 10.1.0.0/16 --aws-kms alias/consigner --aws-region eu-central-1 \\
-    --fee-recipient ADDRESS,ADDRESS
+    --fee-recipient ADDRESS,ADDRESS --beacon-url http://d.example:5052,http://e.example:5052
   consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4 \\
-    --fee-recipient ADDRESS
-  consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120 --fee-recipient any
+    --fee-recipient ADDRESS --beacon-url http://10.0.0.8:5052
+  consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120 --fee-recipient any \\
+    --no-doppelganger-protection
 
 It contacts no host and overwrites nothing. `consigner apply` then installs the cluster.";
 

@@ -2,9 +2,11 @@
 //! no secret.
 
 use super::host::{Host, NODE_PORTS};
-use crate::beacon::url::check_url;
 use crate::exit::{CommandError, CommandResult, failed, usage};
-use consigner_node::config::{FILE_BYTES_MAX, values};
+use consigner_base::error::one_line;
+use consigner_node::config::{FILE_BYTES_MAX, NetworkConfig, values};
+use consigner_node::serve::network;
+use consigner_rules::Network;
 use consigner_rules::primitives::Address;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,9 +96,12 @@ pub(super) struct Plan {
     /// The machines of the clients whose sidecars `apply` keeps current.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub client_hosts: BTreeMap<String, Host>,
-    /// The beacon nodes that the administrators' commands ask.
+    /// The beacon nodes that watch held keys, and that publish the administrators' exits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub beacon_urls: Vec<String>,
+    /// Whether the nodes go without doppelganger protection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_opted_out: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<FormerCluster>,
     /// The orders of `init update --remove`, by id. Each has its node if the plan still had that.
@@ -184,6 +189,22 @@ impl Plan {
                 file.display()
             ))
         })
+    }
+
+    /// The network, for the plan of this directory.
+    pub fn load_network(&self, dir: &Path) -> CommandResult<Network> {
+        let name_or_file = match self.network.as_str() {
+            NETWORK_FILE => dir.join(NETWORK_FILE).display().to_string(),
+            name => name.to_owned(),
+        };
+        let root = self.genesis_validators_root.as_ref();
+        let config = NetworkConfig {
+            name_or_file,
+            genesis_validators_root: root.and_then(|root| root.parse().ok()),
+            genesis_time: self.genesis_time,
+        };
+        let (network, _) = network::load(&config).map_err(|error| usage(one_line(&error)))?;
+        Ok(network)
     }
 
     /// The content of [`PLAN_FILE`].
@@ -396,22 +417,6 @@ fn read_error(dir: &Path, error: &std::io::Error) -> CommandError {
         "{} cannot be read: {error}. Specify the directory that `consigner init` wrote",
         dir.join(PLAN_FILE).display()
     ))
-}
-
-/// Parses the values of `--beacon-url`. Clap would repeat a wrong one, with any password in it. An
-/// empty value does not mean `none`, because a variable that was not set must not end the check.
-pub(super) fn parse_beacon_urls(values: &[String]) -> CommandResult<Vec<String>> {
-    if values == ["none"] {
-        return Ok(Vec::new());
-    }
-
-    let parse = |value: &String| {
-        let url = value.trim();
-        check_url(url)
-            .map_err(|error| usage(format!("--beacon-url takes URLs, or `none`: {error}")))?;
-        Ok(url.to_owned())
-    };
-    values.iter().map(parse).collect()
 }
 
 /// Parses the name of a client or an administrator, which also names a folder.

@@ -9,6 +9,7 @@ use super::extend::extend_allowlist;
 use super::holder::Holder;
 use super::host::Host;
 use super::plan::{FormerCluster, Node, Plan};
+use super::protection::{self, ProtectionArgs};
 use super::steps::Steps;
 use super::{derive, lockout, master_key, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
@@ -16,7 +17,6 @@ use crate::output;
 use clap::Args;
 use consigner_apply::goal::{BACKUP_PASSPHRASE, NO_MEMBER};
 use consigner_apply::restore::{RECORD_FILE, Record};
-use consigner_apply::settings::{admits, peer_allowlist};
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::Result;
 use consigner_node::batch::{self, Batch};
@@ -46,9 +46,12 @@ pub(super) struct RestoreArgs {
     #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
+    #[command(flatten)]
+    protection: ProtectionArgs,
 }
 
-pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResult {
+pub(super) fn main(args: &RestoreArgs) -> CommandResult {
+    let RestoreArgs { dir, to, hosts, .. } = args;
     let (old, _lock) = Plan::open(dir)?;
     check_empty(to)?;
     if is_inside(to, dir)? {
@@ -62,6 +65,8 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     let mut plan = old.clone();
     plan.cluster_id = random_hex::<16>()?.to_string();
     shared::read_settings(&mut plan, dir)?;
+    args.protection.apply_to(&mut plan)?;
+    protection::check_is_chosen(&plan, &old.load_network(dir)?)?;
     if !hosts.is_empty() {
         change_hosts(&mut plan, hosts)?;
     }
@@ -98,7 +103,6 @@ pub(super) fn main(RestoreArgs { dir, to, hosts }: &RestoreArgs) -> CommandResul
     batch.create(RECORD_FILE, record.to_json()?, PUBLIC);
     batch.write()?;
 
-    warn_if_shut_out(&allowlists(&old, dir), &plan);
     warn_of_edits(&generated, &source);
     let steps = Steps {
         plan: &plan,
@@ -184,22 +188,9 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
         }));
     }
 
-    let mut record = Record::after(dir, cluster, members, left, allowlists(old, dir))?;
-    if dir.join(pending::RESTART).exists() {
-        record.mark_pending();
-    }
+    let mut record = Record::after(dir, cluster, members, left)?;
     record.told.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
-}
-
-/// The nodes' lists, and the plan's, in whose place the shared settings may have put another.
-fn allowlists(plan: &Plan, dir: &Path) -> BTreeSet<Vec<String>> {
-    let files = plan
-        .nodes
-        .iter()
-        .map(|it| dir.join(it.name()).join("consigner.yaml"));
-    let lists = files.filter_map(|file| peer_allowlist(&batch::read(&file).ok()?));
-    lists.chain([plan.allow.clone()]).collect()
 }
 
 /// The machine of an old node by its address, if the new plan gives its name to another one.
@@ -212,19 +203,6 @@ fn left_behind(host: &Host, new: &Plan) -> Option<Host> {
             name: address.to_string(),
             ..host.clone()
         })
-}
-
-/// `consigner restore` judges this better, but a restore by hand has nothing else.
-fn warn_if_shut_out(allowlists: &BTreeSet<Vec<String>>, new: &Plan) {
-    let is_refused = |address| allowlists.iter().any(|it| !admits(it, address));
-    let mut addresses = new.nodes.iter().map(|it| it.host.source_ip());
-    if addresses.all(|it| it.is_some_and(is_refused)) {
-        output::stderr_line(
-            "warning: the old nodes' allowlist admits none of these hosts, so the new cluster cannot \
-             tell an old node to stop. Resume it only once the old hosts that you cannot reach are \
-             erased, or are sure to stay off",
-        );
-    }
 }
 
 /// The host of each node that has a folder, or `None` if it has left the cluster. A node that was

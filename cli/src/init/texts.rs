@@ -77,8 +77,8 @@ node:
   id: {id}  # never used again, not even for a new disk of this machine
   name: {name}  # the common name of the peer certificate
   data-dir: {data_dir}
-cluster: {{id: {cluster_id}{join}}}  # the same id on all nodes
-network: {network}{root}{genesis}
+cluster: {{id: {cluster_id}{join}{opt_out}}}  # the same id on all nodes
+network: {network}{root}{genesis}{beacon}
 api:  # for validator clients and administrators
   listen: {api_listen}
   advertise-url: {url}
@@ -100,6 +100,8 @@ keys:
 ",
         cluster_id = quoted(&plan.cluster_id),
         join = if node.joins { ", join-token-file: join-token" } else { "" },
+        opt_out = if plan.has_opted_out { ", doppelganger-protection: false" } else { "" },
+        beacon = optional_line("beacon", beacon_yaml(plan)),
         network = plan.network,
         root = optional_line("genesis-validators-root", plan.genesis_validators_root.as_ref().map(quoted)),
         genesis = optional_line("genesis-time", plan.genesis_time.map(|time| time.to_string())),
@@ -180,6 +182,12 @@ fn metrics_yaml(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
     }
 
     format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
+}
+
+fn beacon_yaml(plan: &Plan) -> Option<String> {
+    let urls = yaml_list(&plan.beacon_urls);
+    (!plan.beacon_urls.is_empty())
+        .then(|| format!("{{url: {urls}}}  # asked whether a silent key signs elsewhere"))
 }
 
 fn threshold_yaml(plan: &Plan) -> Option<String> {

@@ -4,7 +4,8 @@
 use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::pending::Due;
-use super::plan::{Node, Plan, parse_beacon_urls};
+use super::plan::{Node, Plan};
+use super::protection::{self, ProtectionArgs};
 use super::sidecar::{self, Client};
 use super::steps::Steps;
 use super::texts::HAPROXY_FILE;
@@ -57,9 +58,8 @@ pub(super) struct UpdateArgs {
     /// The machines of clients, as for `init --client`, comma-separated; NAME= forgets one
     #[arg(long = "client", value_name = "NAME=HOST", value_delimiter = ',', value_parser = Client::parse_change)]
     clients: Vec<Client>,
-    /// All your beacon nodes, as for `init --beacon-url`, comma-separated; `none` forgets them
-    #[arg(long, value_name = "URL", value_delimiter = ',')]
-    beacon_url: Vec<String>,
+    #[command(flatten)]
+    protection: ProtectionArgs,
     /// Let `apply` start daily backups on its own machine. To end them, retire their administrator
     #[arg(long)]
     daily_backups: bool,
@@ -88,8 +88,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
     sidecar::set_hosts(&mut plan, &args.clients)?;
-    if !args.beacon_url.is_empty() {
-        plan.beacon_urls = parse_beacon_urls(&args.beacon_url)?;
+    args.protection.apply_to(&mut plan)?;
+    if args.protection.are_given() {
+        protection::check_is_chosen(&plan, &plan.load_network(dir)?)?;
     }
     threshold::check_size(&plan)?;
     shared::warn_of_unknown_preferred_client(&plan)?;
@@ -181,6 +182,8 @@ fn add_backup_admin(plan: &mut Plan, batch: &mut Batch) -> CommandResult<()> {
 /// Whether the settings that `init` itself chooses have changed.
 fn has_new_settings(old: &Plan, plan: &Plan) -> bool {
     plan.master_keys != old.master_keys
+        || plan.beacon_urls != old.beacon_urls
+        || plan.has_opted_out != old.has_opted_out
         || plan.has_revocation_lists != old.has_revocation_lists
         || plan.threshold_admins() != old.threshold_admins()
 }
@@ -195,12 +198,11 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'_>)
         let state = if is_back { "again" } else { "no longer" };
         output::line(&format!("Node {id} is {state} in the folders."));
     }
-    if !args.beacon_url.is_empty() {
-        output::line(&format!(
-            "Commands now ask {} beacon node(s), which `consigner doctor` tries. Replace every copy \
-             of an administrator's profile.yaml.",
-            plan.beacon_urls.len()
-        ));
+    if plan.beacon_urls != old.beacon_urls {
+        output::line(
+            "`keys exit` uses the beacon nodes too, so replace every copy of an administrator's \
+             profile.yaml.",
+        );
     }
     if plan.threshold_admins() != old.threshold_admins() {
         steps.print_threshold_admins();
@@ -238,7 +240,7 @@ fn print_steps_by_hand(args: &UpdateArgs, old: &Plan, due: &Due, steps: &Steps<'
         && args.retire.is_empty()
         && args.revoke.is_empty()
         && args.clients.is_empty()
-        && args.beacon_url.is_empty()
+        && !args.protection.are_given()
         && args.cancel.is_none();
 
     // With no known change, the folders may still be newer than the hosts.

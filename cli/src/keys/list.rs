@@ -5,7 +5,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::InSources;
+use consigner_api::wire::{Held, InSources};
 use consigner_client::keys::IdleFor;
 use consigner_client::together::{KeyList, ListedKey, ListingEndpoint};
 
@@ -58,6 +58,14 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
     Ok(exit)
 }
 
+const fn describe_hold(hold: Held) -> &'static str {
+    match hold {
+        Held::Waiting => "held: waits for a beacon node's watch",
+        Held::Blocked => "blocked: another key of its group was seen",
+        Held::Seen => "blocked: seen with another signer",
+    }
+}
+
 fn print_listing(listing: &KeyList) {
     let endpoint_count = listing.endpoints.len();
     let errors: Vec<&String> = listing
@@ -75,6 +83,8 @@ fn print_listing(listing: &KeyList) {
     let row = |key: &ListedKey| {
         let open_on = if key.sources == Some(InSources::Withheld) {
             "withheld: it has left its sources".to_owned()
+        } else if let Some(hold) = key.hold {
+            describe_hold(hold).to_owned()
         } else if key.open_on.len() == endpoint_count {
             "all".to_owned()
         } else {

@@ -1,7 +1,6 @@
 //! The flags and the exit code of `consigner restore`. The work is in [`consigner_apply::restore`].
 
 mod report;
-mod way_back;
 
 use crate::apply::{LoginArgs, RepairFlags};
 use crate::cluster::backup;
@@ -22,16 +21,9 @@ use report::Terminal;
 use std::ffi::OsString;
 use std::path::{PathBuf, absolute};
 use std::time::Duration;
-use way_back::WayBack;
 
 /// The flags of the repair that `cluster resume` takes too.
-const RESUME_FLAGS: [&str; 5] = [
-    "--justified-epoch",
-    "--allow-lower-source",
-    "--beacon-url",
-    "--allow-live-keys",
-    "--skip-beacon-check",
-];
+const RESUME_FLAGS: [&str; 3] = ["--justified-epoch", "--allow-lower-source", "--beacon-url"];
 
 /// `consigner restore`.
 #[derive(Debug, Args)]
@@ -64,6 +56,9 @@ pub struct RestoreArgs {
     /// Take back a restore that has not been resumed, and start the old nodes again
     #[arg(long)]
     go_back: bool,
+    /// With --go-back: confirms that the keys which you have deleted since sign nowhere else
+    #[arg(long, requires = "go_back")]
+    no_other_signer: bool,
     /// Show the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -124,7 +119,7 @@ const EXAMPLES: &str = "Examples:
   consigner restore --dir restored --go-back
 
 Run `consigner init restore` first. This reaches the machines as `consigner apply` does, shows a plan, and asks. It may be
-killed and repeated. --beacon-url, --allow-live-keys and --skip-beacon-check work as for `consigner cluster resume`.
+killed and repeated. --beacon-url and --justified-epoch work as for `consigner cluster resume`.
 To rehearse with a real backup, use --dry-run and `consigner cluster backup verify`, which change nothing.
 Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part (the rest is listed).";
 
@@ -140,11 +135,7 @@ pub async fn main(args: RestoreArgs) -> CommandResult {
     output::stderr_line("looking at the machines");
     let mut terminal = Terminal {
         job: &job,
-        way_back: WayBack::new(
-            &directory,
-            &args.dir,
-            args.passed_on(|flag| RESUME_FLAGS.contains(&flag)),
-        )?,
+        no_other_signer: args.no_other_signer,
         yes: args.yes,
         is_dry: args.dry_run,
         answer: Ok(()),

@@ -1,6 +1,5 @@
 //! Shows the plan, the progress and the result of `consigner restore`.
 
-use super::way_back::WayBack;
 use crate::apply::{explain_stop, section};
 use crate::cluster::describe_doubts;
 use crate::confirm::require_confirmation;
@@ -14,11 +13,25 @@ use consigner_base::time::now_ms;
 
 pub(super) struct Terminal<'a> {
     pub job: &'a Job,
-    pub way_back: WayBack<'a>,
+    pub no_other_signer: bool,
     pub yes: bool,
     pub is_dry: bool,
     /// The answer to the last question.
     pub answer: CommandResult<()>,
+}
+
+impl Terminal<'_> {
+    /// Going back starts the old cluster's keys, which may have moved on while the restore stood still.
+    fn check_way_back(&self, plan: &Plan<'_>) -> CommandResult<()> {
+        match plan.restarted.intersection(&plan.deleted).next() {
+            Some(key) if !self.no_other_signer => Err(failed(format!(
+                "the old cluster would sign with {key} again, which you have deleted. If its other signer \
+                 has been stopped for two epochs, pass --no-other-signer. Or finish this restore without \
+                 that key"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 impl Operator for Terminal<'_> {
@@ -44,7 +57,7 @@ impl Operator for Terminal<'_> {
         warnings.extend(plan.missing_order.clone().filter(|_| self.is_dry));
         lines.extend(section("Before you go on:", &warnings));
         output::line(&format!("{}\n", join_escaped(&lines)));
-        self.answer = self.way_back.check(plan).await;
+        self.answer = self.check_way_back(plan);
         if self.is_dry || self.answer.is_err() {
             return false;
         }

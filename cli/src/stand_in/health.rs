@@ -14,20 +14,27 @@ const DEADLINE: Duration = Duration::from_secs(1);
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Fails if a floor will not end by itself. The node counts as ready meanwhile.
+/// Fails if a floor or a hold will not end by itself. The node counts as ready meanwhile.
 pub(crate) async fn check_floors(listener: &str) -> CommandResult<()> {
     let metrics = get(listener, "metrics").await.unwrap_or_default();
-    if !metrics
-        .lines()
-        .any(|line| line == "consigner_floor_needs_operator 1")
-    {
-        return Ok(());
-    }
+    let is_set = |gauge: &str| {
+        let mut values = metrics.lines().filter_map(|line| line.split_once(' '));
+        values.any(|(name, value)| name == gauge && value != "0")
+    };
 
-    Err(failed(
-        "not ready: a floor holds back validators until you correct it with `consigner cluster \
-         resume`. `consigner cluster status` says why, and with which flags",
-    ))
+    if is_set("consigner_floor_needs_operator") {
+        return Err(failed(
+            "not ready: a floor holds back validators until you correct it with `consigner cluster \
+             resume`. `consigner cluster status` says why, and with which flags",
+        ));
+    }
+    if is_set("consigner_keys_blocked") || is_set("consigner_keys_held_overdue") {
+        return Err(failed(
+            "not ready: doppelganger protection holds back validators until you act, because another \
+             signer was seen or no beacon node can watch. `consigner cluster status` says what to do",
+        ));
+    }
+    Ok(())
 }
 
 /// The node itself logs a pause only at its start, and only at the level `info`.

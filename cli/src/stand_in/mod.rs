@@ -33,6 +33,9 @@ use volume::Volume;
 /// Runs the stand-in until it is stopped.
 pub(crate) fn main(mode: &Mode, args: &RunArgs) -> CommandResult {
     let options = Options::read(args)?;
+    if !mode.dir.join(mode::CLUSTER).exists() {
+        options.check_protection(args.flags())?;
+    }
     if args.dry_run {
         volume::check(&mode.dir)?;
         output::line("the options and the volume are fit for a stand-in");

@@ -5,12 +5,15 @@ use super::mode::{self, ACCEPT_DELETED, SWITCH};
 use super::volume::Volume;
 use crate::exit::{CommandResult, usage};
 use crate::run::RunArgs;
+use consigner_base::error::one_line;
+use consigner_beacon::check_url;
 use consigner_net::HostAllowlist;
 use consigner_node::config::keys::{KEYS, Key, TABLE};
 use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{
-    self, ConfigError, FlagValue, NetworkConfig, Origin, Settings, StandIn, values,
+    self, Config, ConfigError, FlagValue, NetworkConfig, Origin, Settings, StandIn, values,
 };
+use consigner_node::serve::network;
 use consigner_node::serve::sources::register::REGISTER_FILE;
 use consigner_postgres::database::PasswordSource;
 use std::net::SocketAddr;
@@ -74,6 +77,28 @@ impl Options {
             listen,
             accepts_deleted: mode::is_on(ACCEPT_DELETED)?,
         })
+    }
+
+    /// Refuses a first start without a choice about doppelganger protection. Later starts must go on
+    /// signing, so the node only reports what is missing.
+    pub(super) fn check_protection(&self, flags: &[FlagValue]) -> CommandResult<()> {
+        let (config, _problems) = Config::with_problems(&own_settings(flags));
+        for url in &config.beacon_urls {
+            check_url(url).map_err(|error| usage(format!("CONSIGNER_BEACON_URL: {error}")))?;
+        }
+
+        let (chain, _) = network::load(&self.network).map_err(|error| usage(one_line(&error)))?;
+        let is_chosen =
+            !config.beacon_urls.is_empty() || config.doppelganger_protection == Some(false);
+        if is_chosen || !network::is_public(&chain) {
+            return Ok(());
+        }
+        Err(usage(
+            "a public network needs a beacon node. Set CONSIGNER_BEACON_URL (beacon.url), so that a key \
+             starts only once no other signer was seen with it. Or set \
+             CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION=false (cluster.doppelganger-protection) to go \
+             without",
+        ))
     }
 
     /// As with Web3Signer, the options must ask for it. The volume's settings do not count.
@@ -193,10 +218,16 @@ fn keys_set(settings: &Settings, prefix: &str) -> impl Iterator<Item = &'static 
         .filter(move |key| key.path.starts_with(prefix) && settings.is_set(key.path))
 }
 
-fn network(given: &Settings, flags: &[FlagValue]) -> CommandResult<NetworkConfig> {
+/// What the variables and the flags set.
+fn own_settings(flags: &[FlagValue]) -> Settings {
     let mut own = Settings::default();
     own.take_environment(environment());
     own.take_flags(flags);
+    own
+}
+
+fn network(given: &Settings, flags: &[FlagValue]) -> CommandResult<NetworkConfig> {
+    let own = own_settings(flags);
 
     let mut network = NetworkConfig {
         name_or_file: given.texts("network").concat(),

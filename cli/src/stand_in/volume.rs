@@ -174,6 +174,8 @@ impl Volume {
             format!("--network={}", network.name_or_file),
             // Web3Signer's options name no fee recipient, and its callers may register any.
             "--fee-recipient=any".to_owned(),
+            // Taken back before the node starts. A URL must not get here, because it may hold a token.
+            "--no-doppelganger-protection".to_owned(),
         ];
         init.extend(root.map(|root| format!("--genesis-validators-root={root}")));
         init.extend(time.map(|time| format!("--genesis-time={time}")));

@@ -106,7 +106,9 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
     let log = dir.path().join("second.log");
     let mut run = consigner();
     run.args(["run", "--config"])
-        .arg(dir.path().join("node1/config.yaml"));
+        .arg(dir.path().join("node1/config.yaml"))
+        // The floor must do without a hold.
+        .env("CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION", "false");
     let _node = Process(
         run.stderr(std::fs::File::create(&log).unwrap())
             .spawn()

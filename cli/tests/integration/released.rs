@@ -42,6 +42,9 @@ const RELEASES: [&str; 6] = [
 
 /// The members' addresses are part of the stored data, so they lie outside the ports that other
 /// tests reserve.
+/// Doppelganger protection has replaced the check that these waived. The changelog has the upgrade step.
+const REPLACED_FLAGS: [&str; 2] = ["allow-live-keys", "skip-beacon-check"];
+
 const FIRST_PORT: u16 = 19300;
 
 fn fixture(release: &str, suffix: &str) -> PathBuf {
@@ -319,7 +322,9 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
                 assert_eq!(code, 0, "{command}: {stderr}");
                 defined_flags(&stdout)
             });
-            !flag.is_empty() && !help.contains(&format!("--{flag}"))
+            !flag.is_empty()
+                && !REPLACED_FLAGS.contains(&flag)
+                && !help.contains(&format!("--{flag}"))
         });
 
         assert_eq!(

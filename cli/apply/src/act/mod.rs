@@ -187,6 +187,9 @@ impl Actor<'_> {
         };
 
         let mut files = self.contents(node, self.goal.targets[node].files.keys());
+        let settings = self.goal.settings_for_program(id, found.cannot_hold_keys);
+        files.retain(|(name, _)| *name != NODE_SETTINGS);
+        files.push((NODE_SETTINGS, &settings));
         files.extend(token.as_ref().map(|token| (JOIN_TOKEN, token.as_slice())));
         self.put_sealed(node, "put", files, &sealed).await?;
         if !sealed.is_empty() {

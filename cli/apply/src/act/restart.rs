@@ -3,9 +3,10 @@
 use super::{Actor, NOT_SPARE, seal_spare_copies};
 use crate::cluster::Cluster;
 use crate::facts::State;
-use crate::goal::Service;
+use crate::goal::{NODE_SETTINGS, Service};
 use crate::plan::sealing::Keeping;
 use crate::plan::{Delivery, Waiver};
+use crate::survey::look_at;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use std::time::Duration;
@@ -34,9 +35,23 @@ impl Actor<'_> {
         // After an interrupted run, the process may have other settings than the files.
         let found = self.found(node)?;
         let was_unconfirmed = found.is_unconfirmed;
-        let has_new_settings = was_unconfirmed || !delivery.is_empty();
         let with_keyholder = Self::changes_keyholder(found, delivery);
-        let files = self.contents(node, &delivery.files);
+        let mut files = self.contents(node, &delivery.files);
+
+        // Only the program tells which settings it takes, and a package may have come since the plan.
+        let cannot_hold_keys = if self.orders.package.is_some() {
+            let host = self.goal.host_of(id);
+            let now = look_at(&self.tools.login, self.goal, host, node).await?;
+            now.cannot_hold_keys
+        } else {
+            found.cannot_hold_keys
+        };
+        let settings = self.goal.settings_for_program(id, cannot_hold_keys);
+        if cannot_hold_keys != found.cannot_hold_keys || delivery.has(NODE_SETTINGS) {
+            files.retain(|(name, _)| *name != NODE_SETTINGS);
+            files.push((NODE_SETTINGS, &settings));
+        }
+        let has_new_settings = was_unconfirmed || !delivery.is_empty() || !files.is_empty();
         self.put_sealed(node, "try", files, &delivery.sealed)
             .await?;
         self.give_keyholder_key(node, "try", delivery).await?;

@@ -3,7 +3,7 @@
 use super::Delivery;
 use crate::facts::Found;
 use crate::goal::{FileKind, NODE_SETTINGS, Target};
-use crate::settings::{self, exits};
+use crate::settings::{self, exits, protection};
 
 #[derive(Default)]
 pub(super) struct Differences {
@@ -44,6 +44,17 @@ impl Differences {
     pub fn remove(&mut self, name: &str) {
         self.at_once.files.retain(|file| file != name);
         self.with_restart.files.retain(|file| file != name);
+    }
+
+    /// For a node that keeps a program which refuses the settings of doppelganger protection.
+    pub fn leave_out_protection(&mut self) {
+        let delivery = &mut self.with_restart;
+        delivery
+            .changes
+            .retain(|change| !protection::is_new(&change.setting) || change.to.is_none());
+        if delivery.changes.is_empty() {
+            delivery.files.retain(|file| file != NODE_SETTINGS);
+        }
     }
 
     fn compare_settings(&mut self, wanted: &str, found: &Found) {

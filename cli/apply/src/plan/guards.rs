@@ -2,7 +2,7 @@
 
 use super::{Planner, Verdict, refuse};
 use crate::facts::Found;
-use crate::goal::{MASTER_KEY, Service, Target};
+use crate::goal::{MASTER_KEY, Protection, Service, Target};
 use consigner_base::pem;
 use consigner_net::tls::{CertificateInfo, last_issued};
 use consigner_safety::hosts::Occupant;
@@ -45,7 +45,28 @@ impl Planner<'_> {
             }
             self.check_program(service, target, found)?;
         }
-        Ok(())
+        self.check_protection_is_chosen()
+    }
+
+    /// Otherwise the upgraded cluster would surprise its operator by refusing the next import.
+    fn check_protection_is_chosen(&self) -> Verdict {
+        let mut nodes = self
+            .goal
+            .nodes
+            .iter()
+            .filter_map(|node| self.found(node.id));
+        let upgrades = self.orders.scope.has_restarts()
+            && nodes.any(|found| found.program.is_some() && self.is_upgraded(found));
+        if !upgrades || self.goal.protection != Protection::Unchosen {
+            return Ok(());
+        }
+        refuse(format!(
+            "On a public network, the new version needs beacon nodes, so that a silent key starts only \
+             once no other signer was seen with it. Run `consigner init update --dir {0} --beacon-url \
+             URL,...`, or go without by `consigner init update --dir {0} --no-doppelganger-protection`. \
+             Then repeat this",
+            self.dir
+        ))
     }
 
     /// Whether a sidecar, HAProxy or the timer was given its files by this directory, or by the one

@@ -4,7 +4,7 @@ use super::files::Differences;
 use super::sealing::{Keeping, why_stuck};
 use super::{Action, Planner, Waiver};
 use crate::facts::{Found, State};
-use crate::goal::{Scope, Service};
+use crate::goal::{Protection, Scope, Service};
 use consigner_safety::hosts::Occupant;
 use consigner_safety::quorum::majority;
 
@@ -147,8 +147,16 @@ impl<'a> Planner<'a> {
             self.plan.left.push(self.why_no_leader());
         }
 
+        self.plan.notes.extend_from_slice(&cluster.beacon_problems);
+
         for (id, found) in self.unsettled_nodes() {
             let node = format!("node {id} on {}", self.goal.host_of(id));
+            if found.cannot_hold_keys && self.goal.protection == Protection::On {
+                self.plan.notes.push(format!(
+                    "{node} gets beacon.url, and doppelganger protection begins, only with a newer \
+                     program: add --package FILE"
+                ));
+            }
             if found.state == State::Stopped && !cluster.is_ready(id) {
                 self.plan.left.push(format!(
                     "{node} is stopped. If it is meant to run, run `systemctl enable --now consigner` \
@@ -189,8 +197,19 @@ impl<'a> Planner<'a> {
 
     pub(super) fn differences(&self, id: u64, found: &Found) -> Differences {
         let mut differences = Differences::between(&self.goal.targets[&Service::Node(id)], found);
+        if found.cannot_hold_keys && !self.is_upgraded(found) {
+            differences.leave_out_protection();
+        }
         self.compare_keys(id, found, &mut differences);
         differences
+    }
+
+    /// Whether the node gets a program that may be newer than the one that it runs.
+    pub(super) fn is_upgraded(&self, found: &Found) -> bool {
+        let package = self.orders.package.as_ref();
+        let may_downgrade = package.is_some_and(|package| package.may_downgrade);
+        (self.needs_package(found) && !may_downgrade)
+            || (found.runs_old_program && !found.cannot_hold_keys)
     }
 
     pub(super) fn has_news(&self, id: u64, found: &Found) -> bool {

@@ -82,6 +82,10 @@ impl Delivery {
         self.files.is_empty() && self.keyholder_key.is_none()
     }
 
+    pub fn has(&self, file: &str) -> bool {
+        self.files.iter().any(|name| name == file)
+    }
+
     fn labels(&self) -> Vec<String> {
         let keyholder = self
             .keyholder_key

@@ -9,7 +9,6 @@ use consigner_rules::primitives::ClusterId;
 use consigner_safety::restore::Traces;
 use consigner_storage::backup::{OldMember, UNKNOWN_NODE};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use zeroize::Zeroizing;
 
 /// The content of files, by their paths within some folder.
@@ -23,8 +22,6 @@ pub(super) struct Facts {
     pub on_but_unread: BTreeSet<String>,
     /// The cluster that answers on a host that is said to be switched off.
     pub answering: BTreeMap<String, ClusterId>,
-    /// The addresses from which each new node will call.
-    pub addresses: BTreeMap<u64, Vec<IpAddr>>,
     /// By machine.
     pub sidecars: BTreeMap<String, Sidecar>,
     /// The keys of the new cluster, if it answers.
@@ -49,6 +46,8 @@ pub(super) struct Host {
     pub has_program: bool,
     /// The version of its program, if that is not this one's.
     pub other_version: Option<String>,
+    /// Whether it has a program that is too old for doppelganger protection.
+    pub cannot_hold_keys: bool,
     pub is_running: bool,
     /// A revocation list or a master key of its node that the directory lacks.
     pub newer_file: Option<String>,
@@ -63,8 +62,6 @@ pub(super) struct Folder {
     pub path: String,
     /// The node that its configuration names.
     pub node: Option<NodeName>,
-    /// From where that configuration takes the calls of other nodes.
-    pub allowlist: Option<Vec<String>>,
     pub disk: Option<Disk>,
     /// The cluster for whose sake it was moved away.
     pub successor: Option<ClusterId>,
@@ -150,7 +147,6 @@ impl Folder {
         });
         Self {
             node,
-            allowlist: node.and_then(|_| crate::settings::peer_allowlist(config)),
             disk,
             ..Self::default()
         }

@@ -57,6 +57,7 @@ impl Site for Folders<'_> {
         Ok(Some(Host {
             has_program: true,
             other_version: None,
+            cannot_hold_keys: false,
             is_running: is_running(folder),
             newer_file: None,
             installed,

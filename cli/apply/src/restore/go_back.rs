@@ -8,10 +8,8 @@ use super::step::{Action, Step};
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_raft::restore::deleted_since;
-use consigner_rules::slashing::History;
-use consigner_rules::{PublicKey, State};
+use consigner_rules::State;
 use consigner_safety::restore::{Clearance, NewHost, may_go_back};
-use std::collections::BTreeMap;
 
 pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
     let attempts = job.attempts();
@@ -102,28 +100,16 @@ fn add_keys(job: &Job, facts: &Facts, plan: &mut Plan<'_>) {
         .filter_map(Disk::source)
         .partition(|it| Some(it.identity.cluster_id) == job.lost());
 
-    let mut histories: BTreeMap<PublicKey, History> = BTreeMap::new();
-    for source in old.iter().chain(&new) {
-        for (key, validator) in source
-            .state
-            .validators()
-            .filter(|(key, _)| source.state.holds(key))
-        {
-            histories
-                .entry(*key)
-                .or_default()
-                .merge(&validator.history.as_import(*key));
-        }
-    }
+    let keys = old
+        .iter()
+        .chain(&new)
+        .flat_map(|source| source.state.keys());
+    plan.restarted = keys.map(|key| key.public_key).collect();
     for source in new {
         let deleted = deleted_since(&source.state, &State::default()).into_iter();
         plan.deleted
-            .extend(deleted.filter(|key| histories.contains_key(key)));
+            .extend(deleted.filter(|key| plan.restarted.contains(key)));
     }
-    plan.restarted = histories
-        .iter()
-        .map(|(key, it)| it.as_import(*key))
-        .collect();
 }
 
 /// The folders into which this restore has moved what it found.

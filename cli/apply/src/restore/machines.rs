@@ -150,6 +150,7 @@ impl<'a> Machines<'a> {
             has_program: service.program.is_some(),
             other_version: Some(service.version.clone())
                 .filter(|it| !it.is_empty() && !it.starts_with(env!("CARGO_PKG_VERSION"))),
+            cannot_hold_keys: service.cannot_hold_keys,
             is_running: service.state == State::Running,
             newer_file: newer_file(&job.goal.targets[&node], &service).filter(|_| is_old),
             installed,
@@ -270,6 +271,16 @@ impl Site for Machines<'_> {
                 files.insert(format!("node/{name}"), file.content.clone());
             }
         }
+        let first = self.job.first().id;
+        let found = look_at(
+            self.login(host),
+            &self.job.goal,
+            host,
+            &Service::Node(first),
+        )
+        .await?;
+        let settings = (self.job.goal).settings_for_program(first, found.cannot_hold_keys);
+        files.insert(config.clone(), settings);
         files.insert(
             format!("node/{PREDECESSORS_FILE}"),
             Vec::from(predecessors).into(),

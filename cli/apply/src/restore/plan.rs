@@ -4,15 +4,17 @@ use super::facts::{Disk, Facts, Host};
 use super::job::{Backup, Job};
 use super::record::{Stage, Told};
 use super::step::{Action, RESUME, Step};
-use crate::settings::admission_by_all;
+use crate::goal::Protection;
 use consigner_base::error::{Error, Result};
 use consigner_base::output::shell_path;
 use consigner_base::{bail, host};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{HistoryImport, PublicKey, State};
-use consigner_safety::restore::{Clearance, LostNode, has_majority, may_have_quorum, may_restore};
-use consigner_storage::backup::{OldMember, Superseded, UNKNOWN_NODE};
+use consigner_rules::{PublicKey, State};
+use consigner_safety::restore::{
+    Clearance, has_majority, may_have_quorum, may_restore, may_resume_beside_lost_node,
+};
+use consigner_storage::backup::Superseded;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NEEDS_NO_RESTORE: &str = "Unless its disks went back in time, it needs no restore: replace the \
@@ -33,8 +35,8 @@ pub struct Plan<'a> {
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
-    /// The keys that going back lets sign again, with what the old cluster has signed.
-    pub restarted: Vec<HistoryImport>,
+    /// The keys that going back lets sign again.
+    pub restarted: BTreeSet<PublicKey>,
     pub(super) backup: Option<&'a Backup>,
     pub(super) disks: Vec<&'a Disk>,
 }
@@ -678,53 +680,47 @@ impl<'a> Planner<'a> {
         self.plan.steps.extend(orders.into_iter().map(Step::order));
     }
 
-    fn can_fence(&self, cluster: ClusterId, has_lost_name: bool) -> bool {
-        let Self { job, facts, .. } = *self;
-        let members = facts.sources(job).flat_map(|it| &it.restored.old_members);
-        let members = members.filter(|it| it.cluster == cluster);
-        let hosts = BTreeSet::from_iter(members.map(|it| host::of(&it.peer_addr)));
-
-        // An outdated directory may show a wider list than the nodes have.
-        let folders = facts.reached().flat_map(|(_, host)| host.folders());
-        let folders = folders.filter(|it| it.node.is_some_and(|it| it.cluster == cluster));
-        let installed = folders.flat_map(|it| &it.allowlist);
-        let allowlists = Vec::from_iter(job.record.allowlists(cluster).chain(installed));
-
-        let mut directories = job.record.earlier.iter();
-        let lost = LostNode {
-            has_lost_name,
-            may_lack_settings: directories.any(|it| it.cluster == cluster && it.is_pending),
-        };
-        lost.can_be_fenced(job.goal.nodes.iter().map(|node| {
-            let addresses = facts.addresses.get(&node.id).map_or(&[][..], Vec::as_slice);
-            (
-                admission_by_all(allowlists.iter().copied(), addresses),
-                hosts.contains(host::of(&node.peer_addr)),
-            )
-        }))
+    /// Whether the newest source of an old cluster shows doppelganger protection.
+    fn was_protected(&self, cluster: ClusterId) -> bool {
+        let sources = self.facts.sources(self.job);
+        let newest = sources
+            .filter(|source| source.identity.cluster_id == cluster)
+            .max_by_key(|source| source.position);
+        newest.is_some_and(|source| source.state.is_protected())
     }
 
     fn reason_to_wait(&self) -> Option<String> {
         let job = self.job;
-        let new_hosts = Vec::from_iter(job.goal.nodes.iter().map(|it| host::of(&it.peer_addr)));
-        let (taken_over, mut unstopped): (Vec<_>, Vec<_>) = self
+        let nodes = || job.goal.nodes.iter();
+        let is_protected = job.goal.protection == Protection::On
+            && !nodes().any(|node| {
+                self.host_of(node.id)
+                    .is_some_and(|host| host.cannot_hold_keys)
+            });
+
+        let new_hosts: Vec<_> = nodes().map(|node| host::of(&node.peer_addr)).collect();
+        let mut unstopped = self
             .facts
             .missing_members(job)
             .into_iter()
-            .partition(|it| new_hosts.contains(&host::of(&it.peer_addr)));
-        let has_lost_name = |member: &OldMember| {
-            let mut namesakes = taken_over.iter().filter(|it| it.node != UNKNOWN_NODE);
-            namesakes.any(|it| (it.cluster, it.node) == (member.cluster, member.node))
-        };
-        unstopped.retain(|it| !self.can_fence(it.cluster, has_lost_name(it)));
+            .collect::<Vec<_>>();
+        unstopped.retain(|member| {
+            !new_hosts.contains(&host::of(&member.peer_addr))
+                && !may_resume_beside_lost_node(self.was_protected(member.cluster), is_protected)
+        });
         if unstopped.is_empty() {
             return None;
         }
-        let addresses = Vec::from_iter(unstopped.into_iter().map(|it| it.peer_addr));
+
+        let addresses: Vec<_> = unstopped
+            .into_iter()
+            .map(|member| member.peer_addr)
+            .collect();
         Some(format!(
-            "The old nodes at {} cannot be told to stop if they come back: they may admit none of the new \
-             hosts, or have lost their names to those. Once they are erased, or are sure to stay off, run \
-             `consigner {RESUME} --dir {}`, and then repeat this command (docs/reference/recovery.md#limits)",
+            "The old nodes at {} could not be stopped, and one of the two clusters lacks doppelganger \
+             protection, so both may sign if those nodes come back. Once they are erased, or are sure to \
+             stay off, run `consigner {RESUME} --dir {}`, and then repeat this command \
+             (docs/concepts/threats.md#what-can-still-sign-twice)",
             addresses.join(", "),
             shell_path(&job.goal.dir)
         ))

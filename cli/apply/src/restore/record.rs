@@ -66,12 +66,6 @@ pub(super) struct Earlier {
     pub dir: PathBuf,
     /// The nodes that were seen to leave it.
     pub left: BTreeSet<u64>,
-    /// From where its nodes take the calls of other nodes, according to the directory.
-    #[serde(default)]
-    pub allowlists: BTreeSet<Vec<String>>,
-    /// Whether a change of settings was waiting for `apply`, so that some nodes may have other lists.
-    #[serde(default)]
-    pub is_pending: bool,
     /// As in its own record, if it was restored too.
     pub stage: Stage,
     pub backup: Option<String>,
@@ -136,7 +130,6 @@ impl Record {
         cluster: ClusterId,
         members: Vec<OldMember>,
         left: BTreeSet<u64>,
-        allowlists: BTreeSet<Vec<String>>,
     ) -> Result<Self> {
         let mut record = Self::read(dir)?;
         let is_complete = record.is_complete(dir);
@@ -144,8 +137,6 @@ impl Record {
             cluster,
             dir: dir.canonicalize()?,
             left,
-            allowlists,
-            is_pending: false,
             stage: std::mem::take(&mut record.stage),
             backup: record.backup.take(),
             deleted: BTreeSet::new(),
@@ -198,18 +189,6 @@ impl Record {
         Ok(serde_json::to_string_pretty(self)? + "\n")
     }
 
-    /// Notes that the nodes of the latest directory may lack its settings.
-    pub fn mark_pending(&mut self) {
-        if let Some(latest) = self.earlier.first_mut() {
-            latest.is_pending = true;
-        }
-    }
-
-    pub(super) fn allowlists(&self, cluster: ClusterId) -> impl Iterator<Item = &Vec<String>> {
-        let directories = self.earlier.iter().filter(move |it| it.cluster == cluster);
-        directories.flat_map(|it| &it.allowlists)
-    }
-
     /// The keys that the operator has named since this cluster was lost.
     pub(super) fn deleted_since(&self, source: ClusterId) -> BTreeSet<PublicKey> {
         let later = self.earlier.iter().take_while(|it| it.cluster != source);
@@ -236,7 +215,7 @@ mod tests {
         let dir = dir.path();
         let [lost, restored] = [1, 2].map(|it| ClusterId([it; 16]));
         let key = PublicKey([7; 48]);
-        let next = || Record::after(dir, restored, Vec::new(), [].into(), [].into()).unwrap();
+        let next = || Record::after(dir, restored, Vec::new(), [].into()).unwrap();
 
         let flags = format!("'--policy' '/it'\\''s' '--deleted' '{key},{key}' --ignore-disk a b\n");
         write_file(&dir.join(STARTED), &flags).unwrap();

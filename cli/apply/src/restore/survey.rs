@@ -4,8 +4,6 @@ use super::facts::{Facts, Host, Progress};
 use super::job::Job;
 use super::record::STARTED;
 use super::site::Site;
-use crate::goal::Node;
-use crate::remote::ANSWER_TIMEOUT;
 use crate::tools::Tools;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::host;
@@ -14,9 +12,6 @@ use consigner_client::{ClusterClient, admin};
 use consigner_rules::primitives::ClusterId;
 use consigner_safety::threshold::view::KeyView;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
-use tokio::net::lookup_host;
-use tokio::time::timeout;
 
 pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Result<Facts> {
     let mut facts = Facts {
@@ -24,10 +19,6 @@ pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
         sidecars: site.sidecars().await,
         ..Facts::default()
     };
-
-    for node in &job.goal.nodes {
-        facts.addresses.insert(node.id, addresses_of(node).await);
-    }
 
     let new_hosts = job
         .goal
@@ -109,16 +100,6 @@ pub(super) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
 }
 
 /// There are none for a name that cannot be resolved.
-async fn addresses_of(node: &Node) -> Vec<IpAddr> {
-    if let Some(address) = node.source_ip {
-        return vec![address];
-    }
-    match timeout(ANSWER_TIMEOUT, lookup_host(&node.peer_addr)).await {
-        Ok(Ok(found)) => found.map(|it| it.ip()).collect(),
-        Ok(Err(_)) | Err(_) => Vec::new(),
-    }
-}
-
 async fn cluster_at(client: &ClusterClient) -> Option<ClusterId> {
     admin::endpoints(client).await.pop()?.cluster?.parse().ok()
 }

@@ -6,7 +6,7 @@ use super::record::Stage;
 use super::step::{Action, Step};
 use super::{Job, Record, Told, go_back, plan};
 use crate::formation::Formation;
-use crate::goal::{Goal, Node, Orders, Service, Target};
+use crate::goal::{Goal, Node, Orders, Protection, Service, Target};
 use consigner_base::error::Error;
 use consigner_raft::restore::{Source, SourceKind, delete_keys};
 use consigner_rules::command::ClusterIdentity;
@@ -35,6 +35,7 @@ fn job() -> Job {
     };
     Job {
         goal: Goal {
+            protection: Protection::Off,
             dir: "restored".into(),
             cluster: hex::encode(NEW.0),
             former_clusters: vec![hex::encode(OLD.0)],
@@ -552,7 +553,7 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
 fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_deletions() {
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
-    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into(), [].into()).unwrap();
+    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
     let ancestor = |id| running(host_with(RIVAL, id, |it| it.restored.newest_ms = 1));
 
     let mixed = facts(host(OLD, 1), Some(ancestor(2)));
@@ -641,7 +642,7 @@ fn a_successor_counts_once_it_has_signed_although_its_restore_was_interrupted() 
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
     job.goal.former_clusters.insert(0, hex::encode(RIVAL.0));
-    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into(), [].into()).unwrap();
+    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
     assert!(job.is_current(OLD) && job.is_current(RIVAL));
 
     job.record.earlier[0].stage = Stage::Resumed;
@@ -708,97 +709,53 @@ fn a_host_whose_disk_was_missing_is_not_among_the_sources() {
     assert_eq!(Vec::from_iter(facts.hosts_with_sources()), ["a"]);
 }
 
-/// A job whose new node has this peer address, after directories with these allowlists.
-fn job_after(directories: &[(ClusterId, &str)], peer_addr: &str) -> Job {
-    let dir = tempfile::tempdir().unwrap();
+/// Why a restore waits that cannot reach `b` and `c`, with the new node on `d`.
+fn reason_to_wait(
+    old_is_protected: bool,
+    new: Protection,
+    cannot_hold_keys: bool,
+) -> Option<String> {
     let mut job = job();
-    for (cluster, list) in directories {
-        let lists = [Vec::from_iter(list.split_whitespace().map(str::to_owned))].into();
-        job.record = Record::after(dir.path(), *cluster, Vec::new(), [].into(), lists).unwrap();
-        Record::update(dir.path(), |it| it.clone_from(&job.record)).unwrap();
-    }
-    peer_addr.clone_into(&mut job.goal.nodes[0].peer_addr);
+    job.goal.protection = new;
+    "d:1".clone_into(&mut job.goal.nodes[0].peer_addr);
     job.switched_off.insert("b".to_owned());
-    job
+
+    let mut survivor = host(OLD, 1);
+    survivor.cannot_hold_keys = cannot_hold_keys;
+    let disk = survivor.installed.disk.as_mut().unwrap();
+    let source = disk.content.as_mut().unwrap().as_mut().unwrap();
+    source.state.apply(&CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands: vec![
+            Command::Initialise(source.identity.clone()),
+            Command::RaiseRules { version: 8 },
+            Command::SetProtection(old_is_protected),
+        ],
+    });
+    plan::plan(&job, &facts(survivor, None))
+        .unwrap()
+        .reason_to_wait
 }
 
 #[test]
-fn the_operator_resumes_unless_the_lost_nodes_surely_admit_a_new_host() {
-    // The sources name `a` as a member, and not `d`.
-    for (directories, peer_addr, addresses, waits) in [
-        (&[(OLD, "")][..], "d:1", "10.0.0.4", false),
-        (&[], "a:1", "10.0.0.4", false),
-        (&[], "d:1", "10.0.0.4", true),
-        (&[(OLD, "10.0.0.0/8")], "d:1", "10.0.0.4", false),
-        (&[(OLD, "10.0.0.4/32")], "d:1", "10.0.0.4", false),
-        (&[(OLD, "10.0.0.4")], "a:1", "10.0.0.4", false),
-        (&[(OLD, "10.0.0.4")], "d:1", "10.0.0.4", true),
-        (&[(OLD, "10.0.0.1")], "a:1", "10.0.0.4", true),
-        (&[(OLD, "10.0.0.0/8")], "d:1", "", true),
-        (&[(OLD, "10.0.0.0/8")], "d:1", "10.0.0.4 192.0.2.4", true),
-        (
-            &[(OLD, "10.0.0.1"), (RIVAL, "10.0.0.1 10.0.0.4")],
-            "a:1",
-            "10.0.0.4",
-            true,
-        ),
+fn the_operator_resumes_beside_lost_nodes_unless_both_clusters_hold_their_keys() {
+    assert_eq!(reason_to_wait(true, Protection::On, false), None);
+    for (old_is_protected, new, cannot_hold_keys) in [
+        (false, Protection::On, false),
+        (true, Protection::Off, false),
+        (true, Protection::Unchosen, false),
+        (true, Protection::On, true),
     ] {
-        let job = job_after(directories, peer_addr);
-        let mut facts = facts(host(OLD, 1), None);
-        let addresses = addresses.split_whitespace().map(|it| it.parse().unwrap());
-        facts.addresses.insert(1, addresses.collect());
-
-        let reason = plan::plan(&job, &facts).unwrap().reason_to_wait;
-        assert_eq!(
-            reason.is_some_and(|it| it.contains("b:1, c:1")),
-            waits,
-            "{directories:?} {peer_addr} {:?}",
-            facts.addresses
-        );
+        let reason = reason_to_wait(old_is_protected, new, cannot_hold_keys).unwrap();
+        assert!(reason.contains("b:1, c:1"), "{reason}");
     }
 }
 
 #[test]
-fn the_allowlist_on_a_surviving_host_outweighs_a_wider_one_of_the_directory() {
-    let job = job_after(&[(OLD, "10.0.0.0/8")], "d:1");
-    let mut survivor = host(OLD, 1);
-    survivor.installed.allowlist = Some(vec!["10.0.0.0/30".to_owned()]);
-    let mut facts = facts(survivor, None);
-    facts.addresses.insert(1, vec![[10, 0, 0, 4].into()]);
-    assert!(plan::plan(&job, &facts).unwrap().reason_to_wait.is_some());
-}
-
-#[test]
-fn the_operator_resumes_if_a_lost_node_has_left_its_name_to_another_machine() {
-    let mut job = job_after(&[(OLD, "10.0.0.0/8")], "c:1");
-    let mut facts = facts(host(OLD, 1), None);
-    facts.addresses.insert(1, vec![[10, 0, 0, 4].into()]);
-    assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
-
-    job.record.members.insert(OldMember {
-        cluster: OLD,
-        node: 3,
-        peer_addr: "10.0.0.3:1".to_owned(),
-    });
-    let reason = plan::plan(&job, &facts).unwrap().reason_to_wait.unwrap();
-    assert!(reason.contains("at 10.0.0.3:1 cannot"), "{reason}");
-}
-
-#[test]
-fn no_network_counts_while_a_change_of_settings_is_pending() {
-    let mut job = job_after(&[(OLD, "10.0.0.0/8")], "d:1");
-    job.record.mark_pending();
-    let mut survivor = host(OLD, 1);
-    survivor.installed.allowlist = Some(vec!["10.0.0.0/8".to_owned()]);
-    let mut facts = facts(survivor, None);
-    facts.addresses.insert(1, vec![[10, 0, 0, 4].into()]);
-    assert!(plan::plan(&job, &facts).unwrap().reason_to_wait.is_some());
-}
-
-#[test]
-fn the_allowlist_of_nodes_that_the_restore_stops_does_not_matter() {
-    let mut job = job_after(&[(OLD, "10.0.0.1")], "d:1");
-    job.switched_off.clear();
+fn a_restore_that_stops_every_old_node_needs_no_protection_to_resume() {
+    let mut job = job();
+    "d:1".clone_into(&mut job.goal.nodes[0].peer_addr);
     let mut facts = facts(host(OLD, 1), Some(host(OLD, 2)));
     facts.hosts.insert("c".to_owned(), Ok(host(OLD, 3)));
     assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);

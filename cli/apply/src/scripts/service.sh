@@ -59,6 +59,9 @@ survey() {
 # survey_secrets DATA_DIR
 survey_secrets() {
     if [ -c /dev/tpmrm0 ]; then fact tpm-device; fi
+    if help=$(consigner run --help 2>/dev/null); then
+        case $help in *--beacon-url*) ;; *) fact cannot-hold-keys ;; esac
+    fi
     if consigner config seal-key --help >/dev/null 2>&1; then
         fact program-unseals
         if echo test | timeout 20 consigner config seal-key >/dev/null 2>&1; then fact tpm-works; fi

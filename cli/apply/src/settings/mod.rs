@@ -2,13 +2,14 @@
 
 pub mod exits;
 pub mod overlay;
+pub(crate) mod protection;
 
 use consigner_base::error::Result;
 use consigner_net::IpAllowlist;
 use consigner_node::config;
 use consigner_node::config::exits::SETTING as EXITS;
+use consigner_node::config::keys::TABLE;
 use consigner_node::config::tree::Tree;
-use consigner_safety::restore::Admission;
 use overlay::Overlay;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,48 +40,13 @@ pub fn identity(text: &str) -> Option<(String, u64)> {
     Some((values.remove("cluster.id")?, id))
 }
 
-/// Whether a node with this configuration lets another node call from `address`.
+/// Whether a node with this configuration lets another node call from `address`. An empty list admits all.
 pub(crate) fn admits_peer(text: &str, address: IpAddr) -> bool {
-    peer_allowlist(text).is_some_and(|it| admits(&it, address))
-}
-
-#[must_use]
-pub fn admits(allowlist: &[String], address: IpAddr) -> bool {
-    admission(allowlist, address) != Admission::None
-}
-
-/// An empty list admits all.
-#[must_use]
-pub fn peer_allowlist(text: &str) -> Option<Vec<String>> {
-    let tree = Tree::parse(text).ok()?;
-    Some(config::settings_in(Path::new(""), tree).texts("peer.ip-allowlist"))
-}
-
-/// How each of these lists admits a host with these addresses. An unknown list may have the members.
-pub(crate) fn admission_by_all<'a>(
-    allowlists: impl Iterator<Item = &'a Vec<String>>,
-    addresses: &[IpAddr],
-) -> Admission {
-    let by_one = |list: &Vec<String>| {
-        let each = addresses.iter().map(|it| admission(list, *it));
-        each.min().unwrap_or(Admission::None)
+    let Ok(tree) = Tree::parse(text) else {
+        return false;
     };
-    allowlists.map(by_one).min().unwrap_or(Admission::ByAddress)
-}
-
-fn admission(allowlist: &[String], address: IpAddr) -> Admission {
-    let allows =
-        |entries: &[String]| IpAllowlist::parse(entries).is_ok_and(|it| it.allows(address));
-    let mut networks = allowlist.to_vec();
-    networks.retain(|it| it.parse::<IpAddr>().is_err());
-
-    if allowlist.is_empty() || allows(&networks) {
-        Admission::ByNetwork
-    } else if allows(allowlist) {
-        Admission::ByAddress
-    } else {
-        Admission::None
-    }
+    let entries = config::settings_in(Path::new(""), tree).texts("peer.ip-allowlist");
+    entries.is_empty() || IpAllowlist::parse(&entries).is_ok_and(|list| list.allows(address))
 }
 
 /// A configuration that cannot be parsed counts as empty.
@@ -102,7 +68,10 @@ pub(crate) fn changes(installed: &str, wanted: &str) -> Vec<Change> {
 /// Settings name their secrets by file. But a URL can hold one, and so can a mistaken setting.
 fn redact(name: &str, value: &str) -> String {
     let is_url = value.contains("://") || name.ends_with("url");
+    // Providers of beacon nodes put a token into the path.
+    let has_path = value.replace("://", "").contains('/');
     let may_hold_secret = (is_url && value.contains(['@', '?', '=']))
+        || (name == TABLE.beacon.url.path && has_path)
         || SECRET_WORDS.iter().any(|word| name.ends_with(word));
     if may_hold_secret { HIDDEN } else { value }.to_owned()
 }
@@ -135,7 +104,7 @@ mod tests {
         );
 
         let installed = "log: {level: info}  # mine\r\narchive.postgres.password: sesame\r\n";
-        let wanted = "log.level: \"info\"\nlog.format: json\n\
+        let wanted = "log.level: \"info\"\nlog.format: json\nbeacon.url: [http://a/sesame]\n\
                       archive.postgres.url: postgres://me:sesame@db/x\n";
 
         assert_eq!(
@@ -143,6 +112,7 @@ mod tests {
             [
                 "archive.postgres.password: (hidden) -> (not set)",
                 "archive.postgres.url: (not set) -> (hidden)",
+                "beacon.url: (not set) -> (hidden)",
                 "log.format: (not set) -> json",
             ]
         );

@@ -21,6 +21,7 @@ mod temporary;
 #[cfg(test)]
 mod tests;
 
+pub use cpu::Meter;
 pub use report::Report;
 
 use crate::deployment::Deployment;

@@ -24,12 +24,14 @@ use consigner_net::ReloadableClientTls;
 use consigner_net::tls::ALPN_PEER;
 use consigner_node::config::Config;
 use consigner_node::config::sealer::SealerKind;
+use consigner_node::serve::doppelganger;
 use consigner_node::serve::{network, sealers};
 use consigner_raft::restore::{
     Combined, FloorError, NewNode, ResumeAt, check_clock, check_vacant, resume_floor, write,
 };
-use consigner_raft::{Member, ask_old_members};
-use consigner_rules::command::{ClusterIdentity, Floor};
+use consigner_raft::{Listeners, Member, ask_old_members};
+use consigner_rules::command::{ClusterIdentity, Floor, RULES_WITH_HOLDS};
+use consigner_rules::hold::protection::{Wish, turns_on};
 use consigner_rules::state::RestoreInput;
 use consigner_rules::timeline::Correction;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
@@ -129,13 +131,21 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         ) => None,
     };
 
+    let wish = doppelganger::wish(config, &chain);
     if floor.is_some() {
+        let has_rules = combined.state.rules_version() >= RULES_WITH_HOLDS;
+        let listeners = if has_rules && wish == Wish::On {
+            Listeners::Ignore
+        } else {
+            Listeners::Refuse
+        };
         let tls = ReloadableClientTls::load(config.peer.outgoing.clone(), ALPN_PEER)
             .context("the certificate of this node (peer.tls)")?;
         ask_old_members(
             &combined.restored.old_members,
             config.cluster_id,
             &tls.config(),
+            listeners,
         )
         .await
         .context("--resume-at-epoch")?;
@@ -175,7 +185,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     let retired = Retired::beside(&args.config)?;
     let administrators = policy::replace_and_check(&mut state, args.policy.as_deref(), &retired)?;
     if let Some(resumption) = &floor {
-        apply_floor(&mut state, resumption.floor)?;
+        apply_floor(&mut state, resumption.floor, wish)?;
     }
 
     state.restore_key_sources_on(config.node.id);
@@ -235,19 +245,22 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
 
 /// Sets the floor with the same state machine command as `cluster resume`, so that the same rules
 /// apply.
-fn apply_floor(state: &mut State, floor: Floor) -> CommandResult<()> {
-    let commands = vec![Command::CorrectFloors(Correction {
+fn apply_floor(state: &mut State, floor: Floor, wish: Wish) -> CommandResult<()> {
+    // First, so that the keys are held. Older rules reject it, as a running cluster's would.
+    let mut commands = Vec::new();
+    commands.extend(turns_on(wish, false, false).then_some(Command::SetProtection(true)));
+    commands.push(Command::CorrectFloors(Correction {
         asked_at_ms: now_ms(),
         limit: floor,
         justified: None,
-    })];
+    }));
     let applied = state.apply(&CommandBatch {
         proposed_at_ms: now_ms(),
         checkpoint: None,
         commands,
     });
 
-    if let Some(Outcome::Resumed { .. }) = applied.outcomes.first() {
+    if let Some(Outcome::Resumed { .. }) = applied.outcomes.last() {
         return Ok(());
     }
     Err(failed(format!(

@@ -6,7 +6,7 @@ use consigner_api::wire::{ClusterStatus, Finding, Level};
 use consigner_base::error::one_line;
 use consigner_client::together::{self, ListedHost, View};
 use consigner_client::{CallError, ClusterClient};
-use consigner_raft::NodeStatus;
+use consigner_raft::{HoldsStatus, NodeStatus};
 use consigner_rules::threshold::census::Standing;
 
 /// Whether the nodes report nothing that forbids a restart.
@@ -14,6 +14,7 @@ pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
     let health = ClusterHealth::of(status);
     health.ready_count() == health.members.len()
         && health.floor_alert.is_none()
+        && !health.holds.is_some_and(HoldsStatus::needs_operator)
         && health
             .other_signer_finding()
             .is_none_or(|it| it.level < Level::Critical)

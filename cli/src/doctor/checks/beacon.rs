@@ -1,26 +1,29 @@
-//! Tries the standing beacon nodes, so that a wrong URL shows before a restore needs it.
+//! Reports what the nodes know of their beacon nodes, so that a wrong URL shows before a hold needs it.
 
-use crate::beacon::{HOW_TO_NAME, try_each};
+use super::cluster::objection;
 use crate::doctor::report::CheckResult;
-use consigner_client::ClusterClient;
+use consigner_api::cluster_health::ClusterHealth;
+use consigner_api::wire::Level;
+use consigner_raft::BeaconStatus;
 
-const FIX: &str = "mend the beacon node, or correct the list with `consigner init update --beacon-url` \
-     or in CONSIGNER_BEACON_URL; while none answers, an import or a restore needs --skip-beacon-check";
+const OFF: &str = "doppelganger protection is off, so nothing notices a key that signs elsewhere. To turn it \
+     on, name your beacon nodes with `consigner init update --beacon-url`, or in beacon.url";
 
-pub async fn check(client: &ClusterClient, urls: &[String]) -> CheckResult {
-    if urls.is_empty() {
-        return CheckResult::skip(format!(
-            "without a beacon node, no command notices a key that signs elsewhere: {HOW_TO_NAME}"
-        ));
+pub fn check(health: &ClusterHealth<'_>) -> CheckResult {
+    let mut findings = health.hold_findings();
+    findings.retain(|finding| finding.level == Level::Critical);
+    findings.extend(health.beacon_findings());
+    if findings.is_empty() && !health.holds.is_some_and(|holds| holds.is_on) {
+        return CheckResult::skip(OFF);
     }
 
-    let trials = match try_each(client, urls).await {
-        Ok(trials) => trials,
-        Err(error) => return CheckResult::skip(error.to_string()),
-    };
-    let failures = trials.into_iter().filter_map(Result::err);
+    let beacons = health.reports().flat_map(|node| &node.description.beacon);
+    let watchers = beacons.map(BeaconStatus::has_usable_node);
     CheckResult::worst_of(
-        failures.map(|error| CheckResult::warn(error.to_string(), FIX)),
-        format!("{} beacon node(s) report which keys are live", urls.len()),
+        findings.iter().map(objection),
+        format!(
+            "doppelganger protection is on, and {} node(s) have a usable beacon node",
+            watchers.filter(|can_watch| *can_watch).count()
+        ),
     )
 }

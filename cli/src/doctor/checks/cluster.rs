@@ -44,7 +44,7 @@ pub fn check_other_signers(health: &ClusterHealth<'_>) -> CheckResult {
     }
 }
 
-fn objection(
+pub(super) fn objection(
     Finding {
         level,
         what,

@@ -12,7 +12,7 @@ mod words;
 
 use super::harden_or_warn;
 use super::import::{BATCH, Importer, SendError};
-use crate::beacon::{BeaconArgs, FormerSigner};
+use crate::beacon::BeaconArgs;
 use crate::enclave::Encryption;
 use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
@@ -20,13 +20,11 @@ use crate::progress::Progress;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
-use consigner_client::together::View;
 use consigner_keys::generate::{
     ValidatorKeys, deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
 };
 use consigner_keys::keystore::{Kdf, Password};
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::view::KeyView;
 pub(super) use flags::GenerateArgs;
 use flags::Plan;
 use futures::StreamExt as _;
@@ -74,16 +72,7 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     let (keys, mut report, mnemonic) = generate_and_write(&args, &plan).await?;
     let mut exit = Exit::Done;
     if let Some(importer) = importer {
-        exit = match check_no_other_signer(&args, &importer, &report.data).await {
-            Ok(()) => import(&importer, &keys, &mut report.data, &args.out).await,
-            Err(error) => {
-                output::stderr_line(&format!(
-                    "no key was imported, so go on with `consigner keys import --from {}`: {error}",
-                    output::shell_path(&args.out)
-                ));
-                Exit::Partly
-            }
-        };
+        exit = import(&importer, &keys, &mut report.data, &args.out).await;
         report.encryption = importer.weakest_encryption();
     }
 
@@ -103,7 +92,7 @@ async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
         &client,
         args.enclave.trust(&args.access)?,
         args.justified,
-        BeaconArgs::default().connect(&args.access, &client).await?,
+        BeaconArgs::default().connect(&client).await?,
     );
 
     match importer.check_and_rank_nodes().await {
@@ -111,32 +100,6 @@ async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
             Err(failed(format!("nothing was generated or sent: {error}")))
         }
         Ok(()) | Err(SendError::Call(_) | SendError::Down(_)) => Ok(importer),
-    }
-}
-
-/// The keys of an existing mnemonic may have been derived before.
-async fn check_no_other_signer(
-    args: &GenerateArgs,
-    importer: &Importer,
-    generated: &[GeneratedKey],
-) -> CommandResult<()> {
-    if args.mnemonic_file.is_none() {
-        return Ok(());
-    }
-
-    let beacons = &importer.beacons;
-    let mut keys = Vec::from_iter(generated.iter().map(|it| it.pubkey));
-    if beacons.can_check() {
-        let view = View::take(&args.access.admin_client()?, &keys).await?;
-        let signing_here = view.select(KeyView::is_signed_here);
-        keys.retain(|key| !signing_here.contains(key));
-    }
-
-    let live = beacons.live_keys(&keys).await?;
-    let elsewhere = beacons.signing_elsewhere(live, FormerSigner::default());
-    match elsewhere.await?.pop_first() {
-        Some((key, reason)) => Err(failed(format!("{key}: {reason}"))),
-        None => Ok(()),
     }
 }
 

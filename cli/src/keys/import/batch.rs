@@ -6,13 +6,11 @@
 use super::history::History;
 use super::importer::Importer;
 use super::report::KeyOutcome;
-use crate::beacon::{ANOTHER_SIGNER_RUNS, FormerSigner};
 use consigner_api::wire::KeyStatus;
-use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use tokio::sync::mpsc;
 
@@ -40,8 +38,6 @@ pub(super) struct Sender<'a> {
     pub(super) importer: &'a Importer,
     pub(super) history: Option<&'a History>,
     pub(super) accept: &'a [PublicKey],
-    /// The keys that this cluster itself keeps live.
-    pub(super) signing_here: BTreeSet<PublicKey>,
 }
 
 impl Sender<'_> {
@@ -114,13 +110,6 @@ impl Sender<'_> {
     /// Returns a status for each key of the batch.
     async fn send_batch(&self, batch: &[OpenedKey]) -> Result<Vec<KeyStatus>> {
         let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));
-        // Decryption can take hours, during which a beacon node may see what it had missed.
-        if let Some((key, _)) = self.signing_elsewhere(&keys).await?.pop_first() {
-            bail!(
-                "{key} has become live, so {ANOTHER_SIGNER_RUNS}. Stop that signer now: the keys that \
-                 are already imported sign here"
-            );
-        }
         self.importer.refresh_justified().await?;
         if self.importer.splits_whole_keys {
             self.importer.pass_history_to_holders(&keys).await?;
@@ -133,27 +122,6 @@ impl Sender<'_> {
             .importer
             .send(&secrets, interchange.as_deref(), &accept)
             .await?)
-    }
-
-    /// Those of the keys that beacon nodes have seen with another signer, if any were named.
-    pub(super) async fn signing_elsewhere(
-        &self,
-        keys: &[PublicKey],
-    ) -> Result<BTreeMap<PublicKey, String>> {
-        let beacons = &self.importer.beacons;
-        let mut keys = keys.to_vec();
-        keys.retain(|key| !self.signing_here.contains(key));
-        let live = beacons.live_keys(&keys).await?;
-        if live.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-
-        let histories = self.history.map(|history| history.part_for(&keys).reduce());
-        let former = FormerSigner {
-            histories: histories.unwrap_or_default(),
-            still_runs: false,
-        };
-        beacons.signing_elsewhere(live, former).await
     }
 }
 

@@ -84,7 +84,7 @@ pub(in crate::keys) struct Importer {
     threshold: Option<ClusterClient>,
     trust: Trust,
     given: JustifiedArgs,
-    pub(in crate::keys) beacons: Beacons,
+    beacons: Beacons,
     /// What the chain last reported.
     justified_on_chain: Cell<Option<u64>>,
     /// See [`ImportTerms::repairable`].
@@ -215,13 +215,6 @@ impl Importer {
             doubts_listing: false,
             splits_whole_keys: self.splits_whole_keys,
         }
-    }
-
-    /// Whether stopping the signer that wrote a history makes that history complete. It does not if
-    /// the operator lets in keys that were live beyond it.
-    #[cfg(feature = "postgres")]
-    pub(in crate::keys) const fn may_waive_floor(&self) -> bool {
-        !self.beacons.allow_live_keys
     }
 
     /// The weakest encryption with which any secret was sent; `None` if no secret was sent.

@@ -17,7 +17,6 @@ mod selection;
 mod shares;
 
 use super::{harden_or_warn, rewrap};
-use crate::beacon::ANOTHER_SIGNER_RUNS;
 use crate::confirm::confirm_risk;
 use crate::exit::{CommandResult, failed, usage};
 use crate::history::read_key_list;
@@ -167,7 +166,7 @@ async fn import(
     );
     check_imports_are_accepted(client, opening.named.keys().next()).await?;
     importer.refresh_justified().await.context(NOTHING_SENT)?;
-    if importer.beacons.can_check() || selection.has_repairs() || history.is_some() {
+    if selection.has_repairs() || history.is_some() {
         opening.name_all().await;
     }
 
@@ -175,27 +174,8 @@ async fn import(
         importer: &importer,
         history,
         accept: &additions.accept,
-        signing_here: &view.select(KeyView::is_signed_here) - &view.withheld(),
     };
     let to_send = Vec::from_iter(opening.named.keys().copied());
-    let elsewhere = sender
-        .signing_elsewhere(&to_send)
-        .await
-        .context(NOTHING_SENT)?;
-    if !elsewhere.is_empty() {
-        for (key, reason) in elsewhere {
-            let origin = opening.named.remove(&key).unwrap_or_default();
-            report.add(
-                KeyOutcome::failed(origin, Some(key), reason),
-                args.access.json,
-            );
-        }
-        report.stopped = Some(format!(
-            "{NOTHING_SENT}: {ANOTHER_SIGNER_RUNS}. Stop it first"
-        ));
-        return Ok(report);
-    }
-
     ask_operator(&selection, &to_send, args.yes)?;
     opening.refused = ask_about_deleted_keys(&sender, &to_send, args.yes).await?;
     prepare_holders(&view, &selection)
@@ -237,7 +217,7 @@ async fn finish_split(
 
 async fn connect(args: &CommonArgs, client: &ClusterClient) -> CommandResult<Importer> {
     let trust = args.enclave.trust(&args.access)?;
-    let beacons = args.beacon.connect(&args.access, client).await?;
+    let beacons = args.beacon.connect(client).await?;
     let mut importer = Importer::new(client, trust, args.justified, beacons);
     importer
         .check_and_rank_nodes()

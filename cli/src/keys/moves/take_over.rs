@@ -5,7 +5,7 @@ use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, MoveReport, UNCHANGE
 use super::sides::{Sides, SidesArgs};
 use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
-use crate::beacon::{ANOTHER_SIGNER_RUNS, BeaconArgs, FormerSigner, JustifiedArgs};
+use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::confirm::require_confirmation;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
@@ -23,10 +23,9 @@ use consigner_key_services::fetcher;
 use consigner_keys::DecryptPool;
 use consigner_keys::source::{Loading, LoosePermissions};
 use consigner_node::source::{self, Gathered};
+use consigner_postgres::web3signer::SignerRecords;
 use consigner_postgres::web3signer::moves::Way;
-use consigner_postgres::web3signer::{self, SignerRecords};
 use consigner_rules::PublicKey;
-use consigner_rules::threshold::view::KeyView;
 use std::sync::Arc;
 
 /// A database that is in use has an attestation within this many epochs (about an hour on mainnet);
@@ -91,7 +90,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         client,
         args.enclave.trust(&args.sides.access)?,
         args.justified,
-        args.beacon.connect(&args.sides.access, client).await?,
+        args.beacon.connect(client).await?,
     );
     importer
         .check_and_rank_nodes()
@@ -139,7 +138,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
 
     if !*dry_run && !keys.is_empty() {
         let pause = if client.has_threshold_keys() {
-            "until the next epoch"
+            "until the next epoch, or until doppelganger protection has watched one"
         } else {
             "for about a second"
         };
@@ -222,34 +221,13 @@ async fn run_preflight(
         .collect();
     let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
 
-    let mut new = moving.to_vec();
-    let signing_here = sides.view.select(KeyView::is_signed_here);
-    new.retain(|key| !signing_here.contains(key));
-    let live = importer.beacons.live_keys(&new).await?;
-    if !live.is_empty() {
-        // Web3Signer has kept signing since its records were first read.
-        let validators = web3signer::read(&sides.database).await?.validators;
-        let former = FormerSigner {
-            histories: validators.into_iter().filter_map(|it| it.history).collect(),
-            still_runs: true,
-        };
-        let elsewhere = importer.beacons.signing_elsewhere(live, former).await?;
-        if !elsewhere.is_empty() {
-            result
-                .refused
-                .extend(new.iter().map(|key| (*key, ANOTHER_SIGNER_RUNS.to_owned())));
-            result.refused.extend(elsewhere);
-        }
-    }
-
     importer.refresh_justified().await?;
     for batch in [moving, &result.behind].concat().chunks(BATCH) {
         let history = sides.web3signer_history_of(batch, result.root).to_json();
         let terms = ImportTerms {
-            is_signer_stopped: importer.may_waive_floor()
-                && batch.iter().all(|key| {
-                    sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_held(key)
-                }),
+            is_signer_stopped: batch.iter().all(|key| {
+                sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_held(key)
+            }),
             ..importer.terms(Some(&history), accept)
         };
         result

@@ -97,7 +97,7 @@ impl Transfer<'_> {
         let mut outcomes = Vec::new();
         for (group, is_signer_stopped) in [(fresh, true), (interrupted, false)] {
             let terms = ImportTerms {
-                is_signer_stopped: is_signer_stopped && self.importer.may_waive_floor(),
+                is_signer_stopped,
                 ..self.importer.terms(Some(&history), self.accept)
             };
             if !group.is_empty() {

@@ -4,7 +4,6 @@
 use super::dev;
 use super::web3signer::{DATABASE, SCHEMA};
 use crate::common::{self, START, attestation, consigner, deployment, mainnet, patiently};
-use crate::init::beacon::Beacon;
 use consigner_base::time::now_ms;
 use consigner_client::ClusterClient;
 use consigner_dev::signing::{Chain, Signed};
@@ -449,51 +448,6 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
     flags.extend(["--accept", &first, "--accept", &last]);
     let (code, printed) = site.run("take-over", &flags);
     assert!(code == 0 && printed.contains("2 moved"), "{printed}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Postgres"]
-async fn if_one_key_was_live_beyond_its_history_all_move_only_with_a_flag_and_a_floor() {
-    let (site, _node) = Site::start(production_node);
-    common::output(&["cluster", "status", "--dir", &site.dir, "--wait", "2min"]);
-
-    let epoch = site.chain.network().epoch_at_time(now_ms()).unwrap();
-    let attest = format!("CALL attest({}, {}, {THEIRS})", epoch - 2, epoch - 1);
-    site.postgres.sql(DATABASE, &attest);
-    site.postgres.sql(DATABASE, &create_moves_table());
-    let beacon = Beacon {
-        validators: vec![(site.keys[1], u64::MAX)],
-        ..Beacon::default()
-    };
-    let url = beacon.serve();
-
-    let mut flags = Vec::from_iter(site.source.iter().map(String::as_str));
-    flags.extend(["--yes", "--beacon-url", &url]);
-
-    // Web3Signer's vote of the last epoch explains this one, for as long as it lasts.
-    let (code, printed) = site.run("take-over", &[&flags[..], &["--dry-run"]].concat());
-    let has_epoch_ended = site.chain.network().epoch_at_time(now_ms()) > Some(epoch);
-    assert!(code == 0 || has_epoch_ended, "{printed}");
-
-    for table in ["signed_attestations", "low_watermarks"] {
-        let older = format!(
-            "UPDATE {table} SET source_epoch = source_epoch - 1, target_epoch = target_epoch - 1
-             WHERE validator_id = 2 AND target_epoch = {}",
-            epoch - 1
-        );
-        site.postgres.sql(DATABASE, &older);
-    }
-    let (code, printed) = site.run("take-over", &flags);
-    assert!(
-        code == 1 && printed.contains("signs elsewhere"),
-        "{printed}"
-    );
-
-    flags.push("--allow-live-keys");
-    let (code, printed) = site.run("take-over", &flags);
-    assert_eq!(code, 0, "{printed}");
-    let with_floor = printed.matches("signs from epoch").count();
-    assert_eq!(with_floor, site.keys.len(), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,8 @@ files() { find cluster machines/10.*/etc -type f -exec sha256sum {} + | sort; }
 has_certificate() { cmp "cluster/node$1/tls/node$1-api.pem" "machines/10.0.0.$1/etc/consigner/tls/node$1-api.pem"; }
 set_settings() { echo "$1" >cluster/shared.yaml && consigner init update --dir cluster; }
 
-consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 --fee-recipient any
+consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 \
+    --fee-recipient any --no-doppelganger-protection
 cp -a cluster early
 ends 1 "add --package" apply
 ends 2 "--package script" apply --package script

@@ -5,7 +5,10 @@ apply() { consigner apply --dir=cluster --yes --package consigner_*.deb "$@"; }
 newest() { find /var/lib/consigner-backup -type f | sort | tail -n 1; }
 # A backup is named after its second.
 next_second() { sleep 1; }
-init() { consigner init --network hoodi --fee-recipient 0x71C7656EC7ab88b098defB751B7401B5f6d8976F "$@"; }
+init() {
+    consigner init --network hoodi --no-doppelganger-protection \
+        --fee-recipient 0x71C7656EC7ab88b098defB751B7401B5f6d8976F "$@"
+}
 
 # The default.
 init --to cluster --host 10.0.0.1

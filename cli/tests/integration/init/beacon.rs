@@ -1,15 +1,16 @@
-//! A beacon node that answers what `--beacon-url` asks.
+//! A beacon node that answers what nodes and commands ask.
 
 use crate::common::mainnet;
 use consigner_base::time::now_ms;
 use consigner_rules::network::Fork;
 use consigner_rules::{Network, PublicKey, Signable};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read, Write};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 const POOL: &str = "/eth/v1/beacon/pool/voluntary_exits";
@@ -25,9 +26,14 @@ pub struct Beacon {
     pub slots_ahead: i64,
     pub sync_distance: u64,
     pub stalled_at: Option<u64>,
-    /// The validators, by index, each with the last epoch in which it was live.
-    pub validators: Vec<(PublicKey, u64)>,
-    pub lacks_liveness: bool,
+    /// The validators, by index.
+    pub validators: Vec<PublicKey>,
+    /// The keys that are live in every epoch. Clones share them, as they do the next two fields.
+    pub other_signer: Arc<Mutex<BTreeSet<PublicKey>>>,
+    /// The other votes that it has seen, by key and epoch.
+    pub votes: Arc<Mutex<BTreeSet<(PublicKey, u64)>>>,
+    /// Whether its head is long past.
+    pub has_no_blocks: Arc<AtomicBool>,
     pub lacks_post: bool,
     /// By index, a field in which a validator differs from one that can exit.
     pub oddities: BTreeMap<usize, (&'static str, Value)>,
@@ -47,7 +53,7 @@ impl Beacon {
         let url = format!("http://{}", listener.local_addr().unwrap());
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                self.answer(&stream.unwrap());
+                let _caller_has_left = self.answer(&stream.unwrap());
             }
         });
         url
@@ -58,7 +64,7 @@ impl Beacon {
         let listener = UnixListener::bind(socket).unwrap();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                self.answer(&stream.unwrap());
+                let _caller_has_left = self.answer(&stream.unwrap());
             }
         });
     }
@@ -86,17 +92,18 @@ impl Beacon {
         json!({"index": index.to_string(), "status": "active_ongoing", "balance": "1900050000000", "validator": validator})
     }
 
-    fn answer(&self, mut stream: impl Read + Write) {
+    fn answer(&self, mut stream: impl Read + Write) -> io::Result<()> {
         let mut reader = BufReader::new(&mut stream);
-        let lines = reader.by_ref().lines().map(Result::unwrap);
+        let lines = reader.by_ref().lines().map_while(Result::ok);
         let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
         let length = head
             .iter()
             .find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        reader.read_exact(&mut body).unwrap();
+        reader.read_exact(&mut body)?;
 
-        let path = head[0].split(' ').nth(1).unwrap();
+        let request = head.first().ok_or(io::ErrorKind::UnexpectedEof)?;
+        let path = request.split(' ').nth(1).unwrap();
         let body = String::from_utf8(body).unwrap();
         let (status, body) = match self.data(path, &body) {
             Some(_) if path == POOL && !body.is_empty() => self.take_exit(&body),
@@ -105,7 +112,7 @@ impl Beacon {
         };
         let length = body.len();
         let head = format!("HTTP/1.1 {status} \r\ncontent-length: {length}\r\nconnection: close");
-        write!(stream, "{head}\r\n\r\n{body}").unwrap();
+        write!(stream, "{head}\r\n\r\n{body}")
     }
 
     fn data(&self, path: &str, body: &str) -> Option<Value> {
@@ -116,28 +123,37 @@ impl Beacon {
 
         if let Some(epoch) = path.strip_prefix("/eth/v1/validator/liveness/") {
             let epoch: u64 = epoch.parse().unwrap();
-            let asked = validators().filter(|(index, _)| body.contains(&format!("\"{index}\"")));
-            let answers = asked.map(
-                |(index, (_, last))| json!({"index": index.to_string(), "is_live": epoch <= *last}),
+            let (always, votes) = (
+                self.other_signer.lock().unwrap(),
+                self.votes.lock().unwrap(),
             );
-            return (!self.lacks_liveness).then(|| answers.collect());
+            let is_live = |key: &PublicKey| always.contains(key) || votes.contains(&(*key, epoch));
+            let asked: Vec<String> = serde_json::from_str(body).unwrap();
+            let answers = asked.into_iter().map(|index| {
+                let key = self.validators.get(index.parse::<usize>().unwrap());
+                json!({"index": index, "is_live": key.is_some_and(is_live)})
+            });
+            return Some(answers.collect());
         }
 
         if let Some(query) = path.strip_prefix("/eth/v1/beacon/states/head/validators") {
             // As Lodestar 1.5.1 does, it takes only one key for each `id`.
-            let ids = Vec::from_iter(
-                query
-                    .split(['?', '&'])
-                    .filter_map(|it| it.strip_prefix("id=")),
-            );
-            let asked = validators().filter(|(_, (key, _))| {
-                let key = key.to_string();
-                ids.contains(&key.as_str()) || body.contains(&key)
-            });
-            let answers = asked.map(|(index, (key, _))| self.entry(index, key));
+            let in_query = query
+                .split(['?', '&'])
+                .filter_map(|part| part.strip_prefix("id="));
+            let ids = in_query.chain(body.split('"'));
+            let ids: BTreeSet<PublicKey> = ids.filter_map(|id| id.parse().ok()).collect();
+            let asked = validators().filter(|(_, key)| ids.contains(key));
+            let answers = asked.map(|(index, key)| self.entry(index, key));
             return (!self.lacks_post || body.is_empty()).then(|| answers.collect());
         }
 
+        let has_no_blocks = self.has_no_blocks.load(Ordering::Relaxed);
+        let sync_distance = if has_no_blocks {
+            100
+        } else {
+            self.sync_distance
+        };
         Some(match path {
             "/eth/v1/beacon/genesis" => {
                 let root = network.genesis_validators_root().unwrap().to_string();
@@ -147,8 +163,8 @@ impl Beacon {
                 })
             }
             "/eth/v1/node/syncing" => json!({
-                "head_slot": (slot - self.sync_distance).saturating_add_signed(self.slots_ahead).to_string(),
-                "sync_distance": self.sync_distance.to_string(),
+                "head_slot": (slot - sync_distance).saturating_add_signed(self.slots_ahead).to_string(),
+                "sync_distance": sync_distance.to_string(),
                 "is_syncing": self.is_syncing,
             }),
             "/eth/v1/beacon/states/head/finality_checkpoints" => {

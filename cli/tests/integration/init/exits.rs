@@ -44,7 +44,7 @@ fn one_command_exits_whole_keys() {
 
     let epoch = mainnet().network().epoch_at_time(now_ms()).unwrap();
     let beacon = Beacon {
-        validators: (0..9).map(|index| (key(index), 0)).collect(),
+        validators: (0..9).map(key).collect(),
         oddities: [
             (3, ("slashed", json!(true))),
             (4, ("activation_epoch", json!(u64::MAX.to_string()))),

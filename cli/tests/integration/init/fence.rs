@@ -4,6 +4,7 @@
 use super::site::{assert_says, objections};
 use super::threshold::cluster::{Cluster, IMPORT};
 use consigner_testkit::wait::eventually;
+use std::net::TcpListener;
 
 const RESTORE: &str = "cluster restore --config restored/node4/consigner.yaml --yes --backup backup --passphrase-file pass";
 const RESUME: &str = "cluster resume --dir restored --at-epoch now";
@@ -37,6 +38,15 @@ fn start_restored(cluster: &mut Cluster, node: &str) {
         node,
         &mut site.command(&format!("run --config restored/{node}/consigner.yaml")),
     );
+}
+
+/// Listens on the peer port of the old node at this place, and never waits for a caller.
+fn peer_listener(cluster: &Cluster, place: u16) -> TcpListener {
+    let host = cluster.site.host(place);
+    let port: u16 = host.split_once(':').unwrap().1.parse().unwrap();
+    let listener = TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    listener
 }
 
 fn until_says(cluster: &Cluster, line: &str, words: &str) -> String {
@@ -136,7 +146,7 @@ async fn an_abandoned_restore_stops_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn a_resumed_drill_alarms_both_clusters_and_stops_neither() {
+async fn a_resumed_drill_alarms_both_clusters_and_pauses_itself() {
     let mut cluster = backed_up();
     cluster.site.ends(0, RESTORE);
     // Without its record it looks for nobody, as if it had no route.
@@ -171,15 +181,8 @@ async fn a_resumed_drill_alarms_both_clusters_and_stops_neither() {
         );
     }
 
-    // The floor of a new import lasts for two of the drill's calls.
-    let key = cluster.keys()[0];
-    cluster.site.ends(
-        0,
-        &format!("keys delete --dir cluster {key} --slashing-protection-out out.json"),
-    );
-    cluster
-        .site
-        .ends(0, &format!("{IMPORT} --slashing-protection out.json --yes"));
+    until_says(&cluster, "cluster status --dir restored", "paused itself");
+    assert_says(&cluster.site.ends(1, RESUME), &["has the same keys"]);
     cluster.until_votes(cluster.keys()[0]).await;
     assert!(
         cluster
@@ -187,6 +190,54 @@ async fn a_resumed_drill_alarms_both_clusters_and_stops_neither() {
             .iter()
             .all(|node| !cluster.site.has_ended(node))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_resumed_restore_that_was_given_up_does_not_stop_the_returned_cluster() {
+    let mut cluster = backed_up();
+    cluster.nodes().iter().for_each(|node| cluster.kill(node));
+    cluster
+        .site
+        .ends(0, &format!("{RESTORE} --resume-at-epoch now"));
+    start_restored(&mut cluster, "node4");
+    cluster.site.ends(0, UNTIL_READY);
+    cluster.kill("node4");
+
+    cluster
+        .nodes()
+        .iter()
+        .for_each(|node| cluster.site.start(node));
+    cluster.until_ready();
+    start_restored(&mut cluster, "node4");
+
+    until_says(&cluster, "cluster status --dir restored", "paused itself");
+    cluster.until_votes(cluster.keys()[0]).await;
+    for node in cluster.nodes() {
+        assert!(!cluster.site.has_ended(&node), "{node}");
+    }
+
+    // What listens at an old address afterwards keeps nobody silent.
+    cluster.nodes().iter().for_each(|node| cluster.kill(node));
+    let listener = peer_listener(&cluster, 2);
+    eventually("the resume", || {
+        listener.incoming().map_while(Result::ok).for_each(drop);
+        let status = cluster
+            .site
+            .command("cluster status --dir restored")
+            .output();
+        let is_met =
+            String::from_utf8_lossy(&status.unwrap().stdout).contains("unidentified listener");
+        (is_met
+            && cluster
+                .site
+                .command(RESUME)
+                .output()
+                .unwrap()
+                .status
+                .success())
+        .then_some(())
+    });
 }
 
 #[test]
@@ -221,16 +272,7 @@ fn an_old_node_whose_allowlist_shuts_out_its_successor_raises_the_alarm() {
     cluster.site.ends(0, UNTIL_READY);
 
     // That is what a listener does with a caller that its list lacks.
-    let port: u16 = cluster
-        .site
-        .host(2)
-        .split_once(':')
-        .unwrap()
-        .1
-        .parse()
-        .unwrap();
-    let listener = std::net::TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
-    listener.set_nonblocking(true).unwrap();
+    let listener = peer_listener(&cluster, 2);
     let status = "cluster status --dir restored";
     let said = eventually("the alarm", || {
         listener.incoming().map_while(Result::ok).for_each(drop);
@@ -248,7 +290,7 @@ fn an_old_node_whose_allowlist_shuts_out_its_successor_raises_the_alarm() {
 #[test]
 #[ignore = "slow"]
 fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operator() {
-    let mut cluster = Cluster::init(3, "--allow 127.0.0.1");
+    let mut cluster = Cluster::init(3, "");
     cluster.form();
     cluster.site.ends(0, IMPORT);
     cluster.nodes().iter().for_each(|node| cluster.kill(node));
@@ -256,8 +298,7 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
     site.shell("rm -r cluster/node2 cluster/node3");
     let hosts = format!("{},{}", site.host(4), site.host(5)).replace("127.0.0.1", "127.0.0.2");
     let first = format!("init restore --dir cluster --to abandoned --host {hosts}");
-    assert_says(&site.ends(0, &first), &["admits none of these hosts"]);
-    // That directory's allowlist has the new hosts, but no lost node has got it.
+    site.ends(0, &first);
     site.ends(0, "init restore --dir abandoned --to restored");
 
     let refusal = site.ends(1, "restore --dir restored --yes");
@@ -284,7 +325,7 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
     let site = &cluster.site;
     assert_says(
         &site.ends(1, &restore),
-        &["admit none of the new hosts", "cluster resume"],
+        &["could not be stopped", "cluster resume"],
     );
     site.ends(3, "cluster status --dir restored");
     site.ends(0, RESUME);

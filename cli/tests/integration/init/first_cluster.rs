@@ -39,7 +39,7 @@ fn the_manual_leads_to_a_signature_through_the_sidecar_and_haproxy() {
         kill -0 $sidecar
         ssh root@10.0.0.8 cat /etc/consigner-connect/cert.pem | cmp - cluster/clients/validator/cert.pem
         grep -rl 'PRIVATE KEY' machines/10.0.0.8 >secrets
-        consigner init --to other --network hoodi --host 10.0.0.4 --fee-recipient any
+        consigner init --to other --network hoodi --host 10.0.0.4 --fee-recipient any --no-doppelganger-protection
         scp -r other/clients/validator root@10.0.0.8:
         if ssh root@10.0.0.8 sh validator/install.sh --update; then exit 1; fi
         ssh root@10.0.0.2 cat /etc/consigner/tls/node2-api.pem | cmp - cluster/node2/tls/node2-api.pem

@@ -129,11 +129,10 @@ async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
     let secret = interop_secret(0);
     let key = secret.public_key();
     site.write_keys(&[secret]);
-    site.write("history.json", &history_until(&[key], current_epoch()));
 
     let beacon = |change: fn(&mut Beacon)| {
         let mut beacon = Beacon {
-            validators: vec![(key, 0)],
+            validators: vec![key],
             ..Beacon::default()
         };
         change(&mut beacon);
@@ -163,69 +162,7 @@ async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
         }
     }
 
-    let url = beacon(|it| it.lacks_liveness = true);
-    let line = format!("{IMPORT} --slashing-protection history.json --beacon-url {url}");
-    let said = site.ends(1, &line);
-    assert_says(&said, &["Repeat the command", "--track-liveness"]);
-    assert!(!said.contains("--allow-live-keys"), "{said}");
     assert_eq!(watermarks(&site), [] as [Value; 0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn one_live_key_stops_the_whole_import_unless_the_cluster_has_it() {
-    let mut site = single_node();
-    // The live key comes after the first batch.
-    let secrets = Vec::from_iter((0..102).map(interop_secret));
-    let [stopped, running] = [0, 99].map(|number| secrets[number].public_key());
-    let epoch = current_epoch();
-    site.write_keys(&secrets);
-    site.write(
-        "history.json",
-        &history_until(&[stopped, running], epoch - 1),
-    );
-    let beacon = Beacon {
-        validators: vec![(stopped, epoch - 1), (running, u64::MAX)],
-        lacks_post: true,
-        ..Beacon::default()
-    };
-    let url = beacon.serve();
-
-    let import = format!("{IMPORT} --slashing-protection history.json --beacon-url {url}");
-    let said = site.ends(1, &import);
-    assert_says(
-        &said,
-        &[
-            &running.to_string(),
-            "signs elsewhere",
-            "no deposit for 100 of these 102 keys",
-            "nothing was sent",
-        ],
-    );
-    assert_eq!(watermarks(&site), [] as [Value; 0]);
-
-    site.write("keys.txt", &running.to_string());
-    let said = site.ends(
-        0,
-        &format!("{import} --pubkey-file keys.txt --allow-live-keys"),
-    );
-    assert_says(&said, &["1 imported, 0 duplicate, 0 error, 101 skipped"]);
-
-    // Now the cluster itself can be why the key is live, although it has no record of that.
-    let said = site.ends(
-        0,
-        &format!(
-            "{RESUME} --beacon-url {url} --justified-epoch {} --yes",
-            epoch - 20
-        ),
-    );
-    assert_says(&said, &["1 of 1 keys were live", "own aggregates"]);
-    assert_says(&site.ends(0, &import), &["101 imported, 1 duplicate"]);
-
-    // A restored cluster has signed nothing yet.
-    restore(&mut site).await;
-    let said = site.ends(1, &format!("{RESUME} --beacon-url {url}"));
-    assert_says(&said, &[&running.to_string(), "1 of the cluster's keys"]);
-    site.ends(0, &format!("{RESUME} --beacon-url {url} --allow-live-keys"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,27 +181,12 @@ async fn a_paused_cluster_also_asks_before_it_takes_a_deleted_key_back() {
     assert_says(&site.ends(0, "keys list --dir cluster"), &["0 keys"]);
 }
 
-fn name_beacon_nodes(site: &Site, urls: &str) {
-    site.ends(0, &format!("init update --dir cluster --beacon-url {urls}"));
-}
-
-fn doctor_on_beacon_nodes(site: &Site) -> Value {
-    let output = site.command("doctor --dir cluster --json").output();
-    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
-    let mut findings = report["findings"].as_array().unwrap().iter();
-    findings
-        .find(|it| it["id"] == "cluster.beacon-nodes")
-        .unwrap()["status"]
-        .clone()
-}
-
 #[test]
 #[ignore = "needs bash"]
-fn beacon_nodes_are_stored_only_on_request_and_only_for_administrators() {
+fn beacon_nodes_are_stored_for_the_nodes_and_the_administrators() {
     let site = Site::new();
     site.init_three("--beacon-url http://a:5052,https://b/path");
-    let naming =
-        || site.shell("grep -rl beacon.url cluster --include=*.yaml --include=*.json | sort");
+    let naming = || site.shell("grep -rl a:5052 cluster --include=*.yaml --include=*.json | sort");
 
     for wrong in [
         "",
@@ -282,94 +204,21 @@ fn beacon_nodes_are_stored_only_on_request_and_only_for_administrators() {
         assert!(!said.contains("secret"), "{said}");
     }
     site.ends(0, "init update --dir cluster");
-    assert_eq!(naming(), "cluster/admin/profile.yaml\ncluster/plan.json\n");
+    assert_eq!(
+        naming(),
+        "cluster/admin/profile.yaml\ncluster/node1/consigner.yaml\ncluster/node2/consigner.yaml\n\
+         cluster/node3/consigner.yaml\ncluster/plan.json\n"
+    );
     assert_says(
         &site.read("cluster/admin/profile.yaml"),
         &[r#"beacon-url: ["http://a:5052", "https://b/path"]"#],
     );
 
-    name_beacon_nodes(&site, "none");
+    site.ends(
+        0,
+        "init update --dir cluster --beacon-url none --no-doppelganger-protection",
+    );
     assert_eq!(naming(), "");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn standing_beacon_nodes_can_only_refuse() {
-    let mut site = single_node();
-    let secrets = [0, 1, 2, 3].map(interop_secret);
-    let keys = secrets.each_ref().map(|it| it.public_key());
-    let epoch = current_epoch();
-    let beacon = |live_until, lacks_liveness| {
-        let beacon = Beacon {
-            validators: keys.map(|key| (key, live_until)).into(),
-            stalled_at: Some(epoch - 50),
-            lacks_liveness,
-            ..Beacon::default()
-        };
-        beacon.serve()
-    };
-    let quiet = beacon(0, false);
-    let seeing = beacon(u64::MAX, false);
-    let useless = format!("http://127.0.0.1:{},{}", reserve_port(), beacon(0, true));
-    let with_variable =
-        |urls: &str, code| ended(code, site.command(IMPORT).env("CONSIGNER_BEACON_URL", urls));
-
-    site.write_keys(&secrets[..1]);
-    assert_eq!(doctor_on_beacon_nodes(&site), "SKIP");
-    assert_says(&with_variable(&seeing, 1), &["signs elsewhere"]);
-    assert_eq!(with_variable("", 0).matches("did not check").count(), 1);
-
-    name_beacon_nodes(&site, &useless);
-    assert_eq!(doctor_on_beacon_nodes(&site), "WARN");
-    assert!(!site.ends(0, IMPORT).contains("beacon"), "no key starts");
-    site.write_keys(&secrets[..2]);
-    assert_says(&site.ends(1, IMPORT), &["--skip-beacon-check"]);
-    assert_eq!(watermarks(&site).len(), 1);
-    site.ends(0, &format!("{IMPORT} --skip-beacon-check"));
-
-    site.write_keys(&secrets[..3]);
-    assert_eq!(with_variable(&quiet, 0).matches("unreachable").count(), 1);
-    assert!(source_of(&site, keys[2]) >= epoch - 1);
-
-    site.write_keys(&secrets);
-    name_beacon_nodes(&site, &format!("{quiet},{seeing}"));
-    assert_eq!(doctor_on_beacon_nodes(&site), "PASS");
-    assert_says(&with_variable(&useless, 1), &["--allow-live-keys"]);
-    assert_eq!(watermarks(&site).len(), 3);
-    site.ends(0, &format!("{IMPORT} --allow-live-keys"));
-
-    restore(&mut site).await;
-    let resume = format!("{RESUME} --at-epoch now --yes");
-    assert_says(&site.ends(1, &resume), &["4 of the cluster's keys"]);
-    name_beacon_nodes(&site, &useless);
-    assert_says(&site.ends(1, &resume), &["--skip-beacon-check"]);
-
-    name_beacon_nodes(&site, &quiet);
-    let without_epoch = format!("{RESUME} --justified-epoch {}", epoch - 1);
-    assert_says(&site.ends(1, &without_epoch), &["--at-epoch"]);
-    site.ends(0, &resume);
-    assert!(source_of(&site, keys[0]) >= epoch - 1);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_key_that_is_derived_again_is_not_imported_while_it_is_live() {
-    let site = single_node();
-    site.shell("umask 077; echo a-long-password >password");
-    let generate = "keys generate --count 1 --network mainnet --password-file password --json";
-    let output = site
-        .command(&format!("{generate} --out first --mnemonic-out words"))
-        .output();
-    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
-    let key = report["data"][0]["pubkey"].as_str().unwrap();
-    let beacon = Beacon {
-        validators: vec![(key.parse().unwrap(), u64::MAX)],
-        ..Beacon::default()
-    };
-    name_beacon_nodes(&site, &beacon.serve());
-
-    let again = format!("{generate} --out again --mnemonic-file words --import --dir cluster");
-    assert_says(&site.ends(3, &again), &["signs elsewhere", "keys import"]);
-    assert_eq!(watermarks(&site), [] as [Value; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

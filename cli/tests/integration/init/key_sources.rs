@@ -156,10 +156,10 @@ async fn a_key_stops_on_every_node_once_all_of_its_sources_lack_it() {
 async fn neither_a_restart_nor_a_restore_signs_with_a_key_that_has_left() {
     wait_for_room();
     let mut site = Site::new();
-    site.succeeds(
-        site.operator
-            .init(&[site.host(1)], "--network mainnet --fee-recipient any"),
-    );
+    site.succeeds(site.operator.init(
+        &[site.host(1)],
+        "--network mainnet --fee-recipient any --no-doppelganger-protection",
+    ));
     (0..3).for_each(|number| put(&site, "node1", number));
     start(&mut site, "cluster", "node1");
     site.succeeds(site.operator.form());
@@ -199,10 +199,10 @@ async fn neither_a_restart_nor_a_restore_signs_with_a_key_that_has_left() {
 async fn a_key_that_was_absent_before_the_upgrade_signs_on_and_the_doctor_names_it() {
     wait_for_room();
     let mut site = Site::new();
-    site.succeeds(
-        site.operator
-            .init(&[site.host(1)], "--network mainnet --fee-recipient any"),
-    );
+    site.succeeds(site.operator.init(
+        &[site.host(1)],
+        "--network mainnet --fee-recipient any --no-doppelganger-protection",
+    ));
     (0..2).for_each(|number| put(&site, "node1", number));
     start_with_rules(&mut site, "cluster", "node1", RULES_WITH_KEY_SOURCES - 1);
     site.succeeds(site.operator.form());

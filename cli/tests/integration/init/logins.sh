@@ -49,7 +49,7 @@ mkdir real
 printf '%s\n' '#!/bin/sh' '/usr/bin/ssh -G -F /mnt/config "$@" </dev/null >>/mnt/settings' \
     'exec /usr/bin/ssh -F /mnt/config "$@"' >real/ssh
 chmod +x real/ssh
-consigner init --to cluster --network hoodi --host 10.0.0.1 --fee-recipient any
+consigner init --to cluster --network hoodi --host 10.0.0.1 --fee-recipient any --no-doppelganger-protection
 apply=(env "PATH=/mnt/real:$PATH" consigner apply --dir cluster --yes --package consigner_*.deb)
 
 ends 1 --sudo-password-file "${apply[@]}"
@@ -84,7 +84,8 @@ ends 0 "$PUBKEY" consigner keys list --dir restored
 
 # The same holds without SSH.
 /usr/bin/ssh -F plain 10.0.0.3 'umask 077 && cat >sudo.pass &&
-    /mnt/bin/consigner init --to cluster --network hoodi --host localhost --fee-recipient any --no-backups &&
+    /mnt/bin/consigner init --to cluster --network hoodi --host localhost --fee-recipient any \
+        --no-doppelganger-protection --no-backups &&
     /mnt/bin/consigner apply --dir cluster --yes --package /mnt/consigner_*.deb --sudo-password-file sudo.pass' <sudo.pass
 
 # The commands that init prints forward nothing either. With these three settings, not even scp would work.

@@ -19,7 +19,7 @@ grep -q "1 sealed" said
 ends 0 "the disk of node 3" env -C safe bash -ec plan
 find safe -type f -exec sha256sum {} + | cmp - safe.before
 
-consigner init --to other --network hoodi --host 10.0.0.5 --fee-recipient any
+consigner init --to other --network hoodi --host 10.0.0.5 --fee-recipient any --no-doppelganger-protection
 cp other/sealing.key safe/cluster/node1/
 ends 1 "cannot be decrypted with this master key" "${offline[@]}"
 

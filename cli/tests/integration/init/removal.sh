@@ -11,7 +11,7 @@ secrets() {
 has_secrets() { [ -n "$(secrets "$@")" ]; }
 
 consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4,10.0.0.5 \
-    --client validator=10.0.0.8 --fee-recipient any
+    --client validator=10.0.0.8 --fee-recipient any --no-doppelganger-protection
 apply
 consigner keys import --dir cluster --from validator_keys --password-file password.txt
 

@@ -12,7 +12,7 @@ use consigner_testkit::{need, postgres};
 fn exit_by_the_runbook(machines: &Machines) -> (Beacon, String) {
     let beacon = Beacon {
         network: Network::by_name("hoodi"),
-        validators: vec![(machines.public_key.parse().unwrap(), 0)],
+        validators: vec![machines.public_key.parse().unwrap()],
         ..Beacon::default()
     };
     beacon.clone().serve_at(&machines.site.path("beacon.sock"));
@@ -28,7 +28,7 @@ fn exit_by_the_runbook(machines: &Machines) -> (Beacon, String) {
 
 fn assert_exited(beacon: &Beacon) {
     let network = beacon.network.as_ref().unwrap();
-    assert_valid_exit(network, &beacon.validators[0].0, &beacon.exits()[0]);
+    assert_valid_exit(network, &beacon.validators[0], &beacon.exits()[0]);
 }
 
 /// A Postgres server with TLS on the administrator's machine, and `psql` as its superuser.

@@ -75,9 +75,10 @@ impl Site {
         format!("127.0.0.1:{}", self.base_port + 10 * (place - 1))
     }
 
-    /// `consigner LINE`. A new cluster allows any fee recipient, unless the line names some.
+    /// `consigner LINE`. A new cluster allows any fee recipient and holds no key, unless the line says
+    /// otherwise.
     pub fn command(&self, line: &str) -> Command {
-        self.isolated(self.operator.command(&with_fee_recipient(line)))
+        self.isolated(self.operator.command(&with_choices(line)))
     }
 
     /// Like [`Self::command`], with another program than the one under test.
@@ -282,13 +283,21 @@ impl Drop for Site {
     }
 }
 
-fn with_fee_recipient(line: &str) -> String {
-    match line.strip_prefix("init --") {
-        Some(flags) if flags.contains("network") && !flags.contains("fee-recipient") => {
-            format!("init --fee-recipient any --{flags}")
-        }
-        _ => line.to_owned(),
-    }
+/// Adds to an `init` what a public network demands.
+fn with_choices(line: &str) -> String {
+    let Some(flags) = line
+        .strip_prefix("init --")
+        .filter(|flags| flags.contains("network"))
+    else {
+        return line.to_owned();
+    };
+    let choices = [
+        ("fee-recipient", "--fee-recipient any "),
+        ("beacon-url", "--no-doppelganger-protection "),
+    ];
+    let missing = choices.iter().filter(|(flag, _)| !flags.contains(flag));
+    let missing: String = missing.map(|(_, choice)| *choice).collect();
+    format!("init {missing}--{flags}")
 }
 
 pub async fn until_lists_a_key(client: &ClusterClient) {

@@ -1,5 +1,6 @@
 //! The stand-in for Web3Signer, with the options and the calls of eth-docker and ethereum-package.
 
+use super::beacon::Beacon;
 use super::site::{Site, assert_says, ended};
 use crate::common::START;
 use consigner_base::time::{now_ms, now_secs};
@@ -33,6 +34,8 @@ const WITHOUT_SOURCES: &str = "eth2 --network=config.yaml --key-manager-api-enab
 /// Short epochs, so that floors end soon.
 const NETWORK: &str = "PRESET_BASE: minimal\nGENESIS_FORK_VERSION: 0x10000038\n\
     SLOT_DURATION_MS: 1000\nSLOTS_PER_EPOCH: 2\n";
+
+const PROTECTION: &str = "CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION";
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -92,6 +95,7 @@ impl Launcher {
             ("CONSIGNER_STAND_IN_DIR", "volume"),
             ("CONSIGNER_CONFIG", "absent.yaml"),
             ("CONSIGNER_API_DRAIN_DELAY", "1ms"),
+            (PROTECTION, "false"),
             ("WEB3SIGNER_HTTP_LISTEN_HOST", "127.0.0.1"),
             ("WEB3SIGNER_HTTP_LISTEN_PORT", &port(1)),
             ("WEB3SIGNER_METRICS_HOST", "127.0.0.1"),
@@ -204,6 +208,53 @@ impl Launcher {
             }
         }
     }
+}
+
+#[test]
+fn a_new_stand_in_on_a_public_network_needs_a_beacon_node_or_the_opt_out() {
+    let launcher = Launcher::new();
+    let mut command = launcher.command("eth2 --network=hoodi");
+    command.env_remove(PROTECTION);
+    assert_says(
+        &ended(2, command.env("CONSIGNER_BEACON_URL", "")),
+        &["CONSIGNER_BEACON_URL", PROTECTION],
+    );
+    assert_says(
+        &ended(2, command.env("CONSIGNER_BEACON_URL", "consensus:5052")),
+        &["must begin with http://"],
+    );
+    assert!(!launcher.site.path("volume").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_live_key_from_a_source_is_blocked_and_the_health_check_says_so() {
+    let launcher = Launcher::new();
+    let beacon = Beacon {
+        network: Some(
+            launcher
+                .chain
+                .network()
+                .clone()
+                .with_genesis_validators_root(ROOT),
+        ),
+        validators: vec![key()],
+        ..Beacon::default()
+    };
+    beacon.other_signer.lock().unwrap().insert(key());
+    let mut command = launcher.command(KURTOSIS);
+    command
+        .env_remove(PROTECTION)
+        .env("CONSIGNER_BEACON_URL", beacon.clone().serve());
+    let _process = launcher.start(&mut command);
+
+    launcher.until_health_says(1, "doppelganger protection");
+    let (status, reason) = launcher.vote(launcher.epoch(), 1).await;
+    assert!(status == 412 && reason.contains("is blocked"), "{reason}");
+
+    beacon.other_signer.lock().unwrap().clear();
+    ended(0, &mut launcher.command("cluster resume"));
+    launcher.vote_now().await;
 }
 
 fn stop(mut process: Process) {

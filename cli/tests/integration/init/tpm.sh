@@ -15,7 +15,8 @@ are_sealed() { for n; do if plain_keys "$n"; then exit 1; fi; done; }
 # Host 3 has no TPM at first, and so has the files that 0.5.0 installs.
 add_tpm 1
 add_tpm 2
-consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 --fee-recipient any
+consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3 --client validator=10.0.0.8 \
+    --fee-recipient any --no-doppelganger-protection
 apply
 consigner keys import --dir cluster --from validator_keys --password-file password.txt
 consigner cluster backup --dir cluster --to backup --passphrase-file password.txt

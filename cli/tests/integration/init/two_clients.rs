@@ -135,7 +135,8 @@ fn on_a_public_network_init_needs_fee_recipients_or_the_word_any() {
             "PRESET_BASE: mainnet\nGENESIS_FORK_VERSION: 0x00000000\nSLOT_DURATION_MS: 12000\n",
         );
         // `Site::ends` would add the flag.
-        let said = ended(code, &mut site.operator.init(&["a".to_owned()], flags));
+        let flags = format!("--no-doppelganger-protection {flags}");
+        let said = ended(code, &mut site.operator.init(&["a".to_owned()], &flags));
         assert_eq!(site.path("cluster").exists(), code == 0, "{flags}");
         said
     };

@@ -487,25 +487,6 @@ fn a_restore_remembers_the_address_of_a_host_whose_name_goes_to_a_spare() {
 }
 
 #[test]
-fn a_restore_trusts_no_allowlist_while_a_change_of_settings_is_not_applied() {
-    let site = initialised();
-    let is_pending = |to: &str| {
-        site.ends(0, &format!("init restore --dir cluster --to {to}"));
-        let record = site.read(&format!("{to}/restore.json"));
-        let record: serde_json::Value = serde_json::from_str(&record).unwrap();
-        record["earlier"][0]["is_pending"].as_bool().unwrap()
-    };
-    assert!(!is_pending("first"));
-
-    site.write(
-        "cluster/shared.yaml",
-        "peer: {ip-allowlist: [10.0.0.0/8]}\n",
-    );
-    site.ends(0, UPDATE);
-    assert!(is_pending("second"));
-}
-
-#[test]
 fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() {
     let site = initialised();
     let new_key = format!("{UPDATE} --new-master-key");

@@ -77,7 +77,14 @@ impl Directory {
         let fresh = self.text("fresh");
         let hosts = self.hosts.join(",");
         let init = ["init", "--to", &fresh, "--network=hoodi", "--host", &hosts];
-        succeeds(&[&init, &["--fee-recipient=any"][..], flags].concat());
+        succeeds(
+            &[
+                &init,
+                &["--fee-recipient=any", "--no-doppelganger-protection"][..],
+                flags,
+            ]
+            .concat(),
+        );
 
         let of_nodes = self.nodes().map(|node| format!("{node}/tls"));
         let of_callers = ["admin", "clients/validator"].map(str::to_owned);

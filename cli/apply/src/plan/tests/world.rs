@@ -4,7 +4,7 @@
 use crate::checksum;
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
-use crate::goal::{File, FileKind, Goal, NODE_SETTINGS, Node, Orders, Service, Target};
+use crate::goal::{File, FileKind, Goal, NODE_SETTINGS, Node, Orders, Protection, Service, Target};
 use crate::plan::{Action, Plan, Refusal, Step, plan};
 use crate::revisions::{self, Revisions};
 use consigner_base::error::Error;
@@ -26,6 +26,7 @@ pub struct Directory {
 impl Directory {
     pub fn new(size: u64) -> Self {
         let goal = Goal {
+            protection: Protection::Off,
             dir: "cluster".into(),
             cluster: CLUSTER.to_owned(),
             former_clusters: Vec::new(),

@@ -12,6 +12,7 @@ mod interrupted;
 mod jobs;
 mod judge;
 mod mistakes;
+mod rivals;
 
 use super::front::{Front, Handling};
 use super::threshold::cluster::Cluster;

@@ -23,8 +23,6 @@ pub const IMPORT: &str = "keys import --dir cluster --web3signer-config keys";
 const GENESIS_VALIDATORS_ROOT: Root = Root([0xf1; 32]);
 
 const NETWORK: &str = "CONFIG_NAME: brisk
-SLOT_DURATION_MS: 10
-SLOTS_PER_EPOCH: 2
 GENESIS_FORK_VERSION: 0x000000f1
 ALTAIR_FORK_VERSION: 0x010000f1
 ALTAIR_FORK_EPOCH: 0
@@ -57,6 +55,12 @@ impl Cluster {
 
     /// Only writes the directory, with these further flags.
     pub fn init(hosts: u16, flags: &str) -> Self {
+        Self::init_with_slots(hosts, flags, (10, 2))
+    }
+
+    /// On a chain with slots of so many milliseconds, and so many in an epoch.
+    pub fn init_with_slots(hosts: u16, flags: &str, (slot_ms, slots): (u64, u64)) -> Self {
+        let file = format!("{NETWORK}SLOT_DURATION_MS: {slot_ms}\nSLOTS_PER_EPOCH: {slots}\n");
         let site = Site::new();
         let secrets = [3000, 3001, 3002].map(consigner_keys::development::interop_secret);
         site.write_keys(&secrets);
@@ -65,14 +69,14 @@ impl Cluster {
         let addresses = Vec::from_iter((1..=hosts).map(|place| site.host(place)));
         let network = site
             .operator
-            .write_network(NETWORK, genesis_time, GENESIS_VALIDATORS_ROOT)
+            .write_network(&file, genesis_time, GENESIS_VALIDATORS_ROOT)
             .unwrap();
         site.succeeds(
             site.operator
                 .init(&addresses, &format!("{network} {flags}")),
         );
 
-        let network = Network::from_yaml(NETWORK, "brisk")
+        let network = Network::from_yaml(&file, "brisk")
             .unwrap()
             .with_genesis_validators_root(GENESIS_VALIDATORS_ROOT)
             .with_genesis_time(genesis_time);
@@ -117,6 +121,15 @@ impl Cluster {
         let [_, keyholder] = self.pids(node);
         self.site.kill(node);
         eventually("the keyholder's end", || (!alive(keyholder)).then_some(()));
+    }
+
+    /// Makes a new holder of one of four nodes, as a new disk for its keyholder would.
+    pub async fn renew_holder(&mut self, node: &str) {
+        self.kill(node);
+        let file = format!("cluster/{node}/data/keyholder-watermarks");
+        std::fs::remove_file(self.site.path(&file)).unwrap();
+        self.site.start(node);
+        self.until_status_says("4 of 4 nodes serve").await;
     }
 
     /// Kills all nodes, and starts them with what their folders now have.

@@ -27,7 +27,7 @@ async fn holders_follow_their_own_lists_of_exits() {
     let [first, second, third] = cluster.keys();
     let beacon = Beacon {
         network: Some(cluster.chain.network().clone()),
-        validators: cluster.keys().map(|key| (key, 0)).into(),
+        validators: cluster.keys().into(),
         ..Beacon::default()
     };
     let url = beacon.clone().serve();

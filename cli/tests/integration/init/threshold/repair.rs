@@ -3,7 +3,6 @@
 use super::cluster::{Cluster, IMPORT};
 use super::relay::Relay;
 use crate::common::{START, patiently};
-use crate::init::beacon::Beacon;
 use crate::init::site::assert_says;
 use consigner_api::wire::{HOLDERS_STOPPED, path};
 use consigner_base::error::one_line;
@@ -11,7 +10,6 @@ use consigner_client::keys::{self, IdleFor};
 use consigner_dev::signing::{Duty, Vote, sign};
 use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
-use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
 use serde_json::{Value, json};
 
@@ -32,19 +30,6 @@ fn cluster_with(count: usize) -> Cluster {
     cluster
 }
 
-/// Makes a new holder of a node, as a new disk for its keyholder would.
-async fn renew(cluster: &mut Cluster, node: &str) {
-    cluster.kill(node);
-    std::fs::remove_file(
-        cluster
-            .site
-            .path(&format!("cluster/{node}/data/keyholder-watermarks")),
-    )
-    .unwrap();
-    cluster.site.start(node);
-    cluster.until_status_says("4 of 4 nodes serve").await;
-}
-
 /// For each holder, whether it has a share of the key, and whether it knows of its deletion.
 async fn at_holders(cluster: &Cluster, key: PublicKey) -> Vec<(bool, bool)> {
     let admin = cluster.admin();
@@ -59,63 +44,6 @@ async fn at_holders(cluster: &Cluster, key: PublicKey) -> Vec<(bool, bool)> {
     records
         .map(|it| (it.share.is_some(), it.deleted_at_ms().is_some()))
         .collect()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn with_every_beacon_node_down_only_a_repair_of_silent_keys_needs_a_flag() {
-    let mut cluster = cluster_with(1);
-    let [key, ..] = cluster.keys();
-    let down = format!("http://127.0.0.1:{}", reserve_port());
-    cluster
-        .site
-        .ends(0, &format!("init update --dir cluster --beacon-url {down}"));
-
-    renew(&mut cluster, "node4").await;
-    let said = cluster.site.ends(0, REPAIR);
-    assert!(
-        said.contains("1 imported") && !said.contains("beacon"),
-        "{said}"
-    );
-
-    renew(&mut cluster, "node3").await;
-    renew(&mut cluster, "node4").await;
-    let before = at_holders(&cluster, key).await;
-    let repair = format!("{REPAIR} --old-holders-stopped --yes");
-    assert_says(&cluster.site.ends(1, &repair), &["--skip-beacon-check"]);
-    assert_eq!(at_holders(&cluster, key).await, before);
-
-    cluster
-        .site
-        .ends(0, &format!("{repair} --skip-beacon-check"));
-    assert_eq!(at_holders(&cluster, key).await, [(true, false); 4]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn a_resume_asks_about_a_key_that_only_the_holders_have() {
-    let cluster = cluster_with(1);
-    let [key, ..] = cluster.keys();
-    let route = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
-    let deletion = json!({"pubkeys": [key]});
-    cluster
-        .admin()
-        .post::<Value>(&route, &deletion)
-        .await
-        .unwrap();
-
-    let beacon = Beacon {
-        network: Some(cluster.chain.network().clone()),
-        validators: vec![(key, u64::MAX)],
-        ..Beacon::default()
-    };
-    let resume = format!(
-        "cluster resume --dir cluster --at-epoch now --beacon-url {}",
-        beacon.serve()
-    );
-    let live = "1 of 1 keys were live";
-    assert_says(&cluster.site.ends(2, &resume), &[live, "give --yes"]);
-    assert_says(&cluster.site.ends(0, &format!("{resume} --yes")), &[live]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,7 +63,7 @@ async fn a_repair_adds_no_key_whatever_the_folder_and_the_log_have() {
         &["3 of 4 holders must sign", "node1, node2, node3, node4"],
     );
 
-    renew(&mut cluster, "node4").await;
+    cluster.renew_holder("node4").await;
     let site = &cluster.site;
     assert_says(
         &site.ends(3, &format!("{STATUS} --wait 1s")),
@@ -241,7 +169,7 @@ async fn new_holders_go_by_the_log_only_on_the_operators_word() {
     let mut cluster = cluster_with(2);
     let foreign = cluster.keys()[2];
     for node in cluster.nodes() {
-        renew(&mut cluster, &node).await;
+        cluster.renew_holder(&node).await;
     }
 
     let site = &cluster.site;
@@ -260,7 +188,7 @@ async fn new_holders_go_by_the_log_only_on_the_operators_word() {
         &["1 imported, 1 duplicate, 0 error, 1 skipped"],
     );
 
-    renew(&mut cluster, "node4").await;
+    cluster.renew_holder("node4").await;
     let site = &cluster.site;
     let warning = [
         "repairs 2 keys, and also adds the 1 keys",
@@ -318,8 +246,8 @@ async fn reports_count_only_what_the_holders_sign() {
     cluster.site.ends(0, &resume);
     cluster.until_ready();
 
-    renew(&mut cluster, "node3").await;
-    renew(&mut cluster, "node4").await;
+    cluster.renew_holder("node3").await;
+    cluster.renew_holder("node4").await;
     let unsigned = stalled_vote(&cluster, cluster.epoch());
     until("a vote that only the log has", async || {
         let answer = sign(&cluster.validator(2), &unsigned).await;

@@ -1,0 +1,68 @@
+//! The choice of doppelganger protection, on hosts that run 0.5.0.
+
+use super::world::{Directory, World};
+use super::{installed, orders};
+use crate::goal::{NODE_SETTINGS, Orders, Protection};
+use crate::package::{Build, Package};
+use crate::plan::Action;
+
+fn on_the_last_release(protection: Protection) -> (World, Directory) {
+    let (mut world, mut directory) = installed(3, false);
+    for host in world.hosts.values_mut() {
+        host.found.cannot_hold_keys = true;
+    }
+    directory.goal.protection = protection;
+    (world, directory)
+}
+
+fn upgrade() -> Orders {
+    let package = Some(Package {
+        file: "new.deb".into(),
+        build: Some(Build {
+            version: "0.6.0".to_owned(),
+            files: String::new(),
+        }),
+        may_downgrade: false,
+    });
+    Orders {
+        package,
+        ..orders()
+    }
+}
+
+#[test]
+fn a_public_network_is_upgraded_only_with_beacon_nodes_or_the_opt_out() {
+    let (world, mut directory) = on_the_last_release(Protection::Unchosen);
+    assert!(world.plan(&directory, &orders()).is_ok());
+
+    let refusal = world
+        .plan(&directory, &upgrade())
+        .err()
+        .unwrap()
+        .to_string();
+    for way_out in ["--beacon-url", "--no-doppelganger-protection"] {
+        assert!(refusal.contains(way_out), "{refusal}");
+    }
+
+    directory.goal.protection = Protection::Off;
+    assert!(world.plan(&directory, &upgrade()).is_ok());
+}
+
+#[test]
+fn a_node_gets_its_beacon_nodes_only_with_a_program_that_knows_the_setting() {
+    let (world, mut directory) = on_the_last_release(Protection::On);
+    for target in directory.goal.targets.values_mut() {
+        let settings = &mut target.files.get_mut(NODE_SETTINGS).unwrap().content;
+        settings.extend(b"\nbeacon.url: [\"http://a\"]");
+    }
+    let deliveries = |orders: &Orders| {
+        let steps = world.plan(&directory, orders).unwrap().steps;
+        let delivers = |action: &Action| matches!(action, Action::Restart { delivery, .. } if delivery.has(NODE_SETTINGS));
+        steps.iter().filter(|step| delivers(&step.action)).count()
+    };
+
+    assert_eq!(deliveries(&orders()), 0);
+    assert_eq!(deliveries(&upgrade()), 3);
+    let notes = world.plan(&directory, &orders()).unwrap().notes.concat();
+    assert!(notes.contains("add --package FILE"), "{notes}");
+}

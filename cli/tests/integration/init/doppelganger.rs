@@ -1,0 +1,351 @@
+//! Doppelganger protection on real nodes: what holds a key, what ends the hold, and what the operator is
+//! told.
+
+use super::site::{Site, assert_says};
+use super::threshold::cluster::Frozen;
+use super::watched::{RESUME, STATUS, Watched};
+use crate::common::patiently;
+use consigner_dev::signing::{Duty, Signed};
+use consigner_rules::PublicKey;
+use consigner_testkit::ports::reserve_port;
+use consigner_testkit::wait::until;
+use std::sync::atomic::Ordering;
+
+const OVERRIDE: &str = "cluster resume --dir cluster --no-other-signer";
+const LIST: &str = "keys list --dir cluster";
+
+async fn refusal(watched: &Watched, key: PublicKey) -> String {
+    let answer = watched.vote(key).await;
+    let Signed::Refused(reason) = answer else {
+        panic!("{answer:?}");
+    };
+    reason
+}
+
+/// Imports a key that then signs without a watch.
+async fn start_running(watched: &Watched, key: PublicKey) {
+    watched.import(0, &[key], "");
+    watched.cluster.site.ends(0, OVERRIDE);
+    watched.cluster.until_votes(key).await;
+}
+
+fn leader(watched: &Watched) -> String {
+    format!(
+        "node{}",
+        watched.status("cluster").unwrap().leader().unwrap()
+    )
+}
+
+#[test]
+fn a_public_network_needs_beacon_nodes_or_the_opt_out() {
+    let site = Site::new();
+    let init = |code, flags: &str| {
+        let mut command = site.operator.init(&[site.host(1)], flags);
+        command.args(["--network", "hoodi", "--fee-recipient", "any"]);
+        super::site::ended(code, &mut command)
+    };
+    let both = ["--beacon-url", "--no-doppelganger-protection"];
+    assert_says(&init(2, ""), &both);
+    assert_says(&init(2, "--beacon-url none"), &both);
+
+    init(0, "--no-doppelganger-protection");
+    let config = || site.read("cluster/node1/consigner.yaml");
+    assert_says(&config(), &["doppelganger-protection: false"]);
+
+    site.ends(0, "init update --dir cluster --beacon-url http://a:5052");
+    assert_says(&config(), &[r#"beacon: {url: ["http://a:5052"]}"#]);
+    assert!(!config().contains("doppelganger-protection"));
+    for line in ["update --dir cluster", "restore --dir cluster --to new"] {
+        let refusal = site.ends(2, &format!("init {line} --beacon-url none"));
+        assert_says(&refusal, &both);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_live_key_blocks_its_group_until_the_operator_resumes_and_stops_no_running_key() {
+    let watched = Watched::formed(3, "");
+    let (cluster, site) = (&watched.cluster, &watched.cluster.site);
+    let [running, live, silent] = cluster.keys();
+    start_running(&watched, running).await;
+
+    // The beacon node is wrong about the running key, too.
+    watched
+        .beacon
+        .other_signer
+        .lock()
+        .unwrap()
+        .extend([running, live]);
+    let said = watched.import(0, &[live, silent], "");
+    assert_says(&said, &["is held", "at the earliest", "cluster status"]);
+
+    let client = cluster.validator(2);
+    let ask = async |body| {
+        let duty = Duty {
+            public_key: silent,
+            body,
+        };
+        patiently(&client, &duty).await
+    };
+    let slot = cluster.chain.first_slot(cluster.epoch());
+    for body in [
+        cluster.chain.randao(slot),
+        cluster.chain.sync_message(slot, 1),
+    ] {
+        let answer = ask(body).await;
+        assert!(
+            matches!(&answer, Signed::Refused(reason) if reason.contains("doppelganger")),
+            "{answer:?}"
+        );
+    }
+    let answer = ask(cluster.chain.selection_proof(slot)).await;
+    assert!(matches!(answer, Signed::Signature(_)), "{answer:?}");
+
+    watched
+        .until_holds("the block", |holds| holds.blocked == 2)
+        .await;
+    assert_says(
+        &site.ends(3, STATUS),
+        &["another signer blocks 2 validators", &live.to_string()],
+    );
+    assert_says(
+        &site.ends(0, LIST),
+        &["seen with another signer", "another key of its group"],
+    );
+    let epoch = cluster.epoch();
+    assert_says(&refusal(&watched, live).await, &["seen with it in epoch"]);
+    let explain = format!("history explain --dir cluster --pubkey {live} --epoch {epoch}");
+    let explained = site.command(&explain).output().unwrap();
+    // The refusal may have fallen into the next epoch.
+    if cluster.epoch() == epoch {
+        assert_says(
+            &String::from_utf8_lossy(&explained.stdout),
+            &["doppelganger protection"],
+        );
+    }
+
+    watched.beacon.other_signer.lock().unwrap().remove(&live);
+    assert_says(&site.ends(3, OVERRIDE), &["2 keys", "cluster resume"]);
+    watched
+        .assert_votes_until(running, cluster.epoch() + 4)
+        .await;
+    assert_says(
+        &refusal(&watched, silent).await,
+        &["is blocked", "cluster resume"],
+    );
+
+    assert_says(
+        &site.ends(0, RESUME),
+        &["2 keys are held", "at the earliest"],
+    );
+    cluster.until_votes(live).await;
+    cluster.until_votes(silent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_hold_outlasts_a_failover_and_a_frozen_leader_and_restarts_begin_none() {
+    let mut watched = Watched::formed(3, "");
+    let [key, ..] = watched.cluster.keys();
+    watched.beacon.has_no_blocks.store(true, Ordering::Relaxed);
+    watched.import(0, &[key], "");
+
+    let first = leader(&watched);
+    watched.cluster.kill(&first);
+    watched.cluster.site.start(&first);
+    watched
+        .cluster
+        .until_status_says("3 of 3 nodes serve")
+        .await;
+
+    let [pid, _] = watched.cluster.pids(&leader(&watched));
+    let frozen = Frozen::new(pid);
+    watched.until_epoch(watched.cluster.epoch() + 2).await;
+    drop(frozen);
+    assert_says(&refusal(&watched, key).await, &["is held since epoch"]);
+
+    watched.beacon.has_no_blocks.store(false, Ordering::Relaxed);
+    watched.cluster.until_votes(key).await;
+    for node in watched.cluster.nodes() {
+        watched.cluster.kill(&node);
+        watched.cluster.site.start(&node);
+        watched.cluster.until_ready();
+        assert_eq!(watched.holds("cluster").unwrap().held(), 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_chain_without_blocks_gives_no_evidence_and_the_override_is_audited() {
+    let watched = Watched::formed(3, "");
+    let site = &watched.cluster.site;
+    let [key, ..] = watched.cluster.keys();
+    watched.beacon.has_no_blocks.store(true, Ordering::Relaxed);
+    watched.import(0, &[key], "");
+
+    watched
+        .until_holds("an overdue hold", |holds| holds.overdue == 1)
+        .await;
+    assert_says(
+        &site.ends(3, STATUS),
+        &["Not signing", "for too long", "cannot use the beacon node"],
+    );
+    assert_says(&refusal(&watched, key).await, &["--no-other-signer"]);
+
+    assert_says(&site.ends(0, OVERRIDE), &["no key is held"]);
+    watched.cluster.until_votes(key).await;
+    until("the audit line", async || {
+        let lines = site.shell("grep -rh cluster_resume cluster/node*/data || true");
+        lines.contains("without evidence")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn followers_watch_for_a_leader_without_a_beacon_node_and_a_key_without_a_deposit_passes() {
+    let mut watched = Watched::unprotected(3, "");
+    let [known, unknown, _] = watched.cluster.keys();
+    watched.beacon.validators = vec![known];
+    let url = watched.beacon.clone().serve();
+    watched.update(&format!("--beacon-url http://127.0.0.1:{}", reserve_port()));
+    watched.cluster.form();
+
+    let nodes = watched.cluster.nodes();
+    let follower = nodes
+        .iter()
+        .rfind(|node| **node != leader(&watched))
+        .unwrap();
+    watched.cluster.kill(follower);
+    let site = &mut watched.cluster.site;
+    site.spawn(
+        follower,
+        site.run_command(follower).env("CONSIGNER_BEACON_URL", url),
+    );
+    watched.cluster.until_ready();
+
+    watched.beacon.other_signer.lock().unwrap().insert(known);
+    watched.import(0, &[known, unknown], "");
+    watched
+        .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+    watched.cluster.until_votes(unknown).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_signing_cluster_with_a_dead_url_signs_on_and_takes_no_key_until_one_answers() {
+    let mut watched = Watched::unprotected(3, "");
+    let [running, new, _] = watched.cluster.keys();
+    watched.cluster.form();
+    watched.import(0, &[running], "");
+    let mut roll_out = |flags: &str| {
+        watched.update(flags);
+        for node in watched.cluster.nodes() {
+            watched.cluster.kill(&node);
+            watched.cluster.site.start(&node);
+            watched.cluster.until_ready();
+        }
+    };
+    roll_out(&format!(
+        "--beacon-url http://127.0.0.1:{}/secret-token",
+        reserve_port()
+    ));
+
+    watched.cluster.until_votes(running).await;
+    let said = watched.cluster.site.ends(0, STATUS);
+    assert_says(&said, &["not on yet", "cannot use the beacon node"]);
+    assert!(!said.contains("secret-token"), "{said}");
+    assert_says(
+        &watched.import(3, &[running, new], ""),
+        &[
+            "0 imported, 1 duplicate, 1 error",
+            "beacon.url",
+            "--no-doppelganger-protection",
+        ],
+    );
+
+    // One node with a usable beacon node turns it on, and one that opts out does not turn it off.
+    for (node, variable, value) in [
+        ("node1", "CONSIGNER_BEACON_URL", watched.beacon_url.clone()),
+        (
+            "node2",
+            "CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION",
+            "false".to_owned(),
+        ),
+    ] {
+        watched.cluster.kill(node);
+        let site = &mut watched.cluster.site;
+        site.spawn(node, site.run_command(node).env(variable, value));
+        watched.cluster.until_ready();
+    }
+    watched
+        .until_holds("the protection", |holds| holds.is_on)
+        .await;
+    watched.beacon.has_no_blocks.store(true, Ordering::Relaxed);
+    watched.import(0, &[new], "");
+    watched
+        .assert_votes_until(running, watched.cluster.epoch() + 2)
+        .await;
+    assert_eq!(watched.holds("cluster").unwrap().held(), 1);
+
+    watched.update("--no-doppelganger-protection");
+    watched.cluster.restart();
+    watched.cluster.until_votes(new).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_votes() {
+    const REPAIR: &str = "keys repair --dir cluster --web3signer-config keys --yes";
+    let mut watched = Watched::formed(4, "--threshold");
+    let [key, ..] = watched.cluster.keys();
+    assert_says(&watched.import(0, &[key], ""), &["is held"]);
+    watched.beacon.has_no_blocks.store(true, Ordering::Relaxed);
+    watched
+        .cluster
+        .site
+        .ends(0, &format!("{REPAIR} --fresh-shares"));
+    assert_eq!(watched.holds("cluster").unwrap().held(), 1);
+    watched.beacon.has_no_blocks.store(false, Ordering::Relaxed);
+    watched.cluster.until_votes(key).await;
+
+    // The validator client goes on asking throughout.
+    let client = watched.cluster.validator(1);
+    let votes: Vec<Duty> = (watched.cluster.epoch()..)
+        .take(200)
+        .map(|epoch| watched.cluster.vote(key, epoch, 1))
+        .collect();
+    let (first, clock) = (
+        watched.cluster.epoch(),
+        watched.cluster.chain.network().clock().unwrap(),
+    );
+    let asking = tokio::spawn(async move {
+        let mut slots = tokio::time::interval(std::time::Duration::from_millis(500));
+        loop {
+            slots.tick().await;
+            let passed = clock.epoch_at(consigner_base::time::now_ms()) - first;
+            let duty = &votes[usize::try_from(passed).unwrap()];
+            let _any_answer = consigner_dev::signing::sign(&client, duty).await;
+        }
+    });
+
+    watched.cluster.renew_holder("node4").await;
+    watched.cluster.site.ends(0, REPAIR);
+    assert_eq!(watched.holds("cluster").unwrap().held(), 0);
+    watched.cluster.until_votes(key).await;
+
+    watched.cluster.renew_holder("node3").await;
+    watched.cluster.renew_holder("node4").await;
+    watched.beacon.other_signer.lock().unwrap().insert(key);
+    watched.until_epoch(watched.cluster.epoch() + 3).await;
+    let said = watched
+        .cluster
+        .site
+        .ends(0, &format!("{REPAIR} --old-holders-stopped"));
+    assert_says(&said, &["is held"]);
+    watched
+        .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+    asking.abort();
+}
