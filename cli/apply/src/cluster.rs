@@ -115,7 +115,10 @@ impl Cluster {
         self.leader = health.leader;
         let findings = health.beacon_findings().into_iter();
         self.beacon_problems = findings
-            .map(|finding| format!("{}: {}. {}", finding.what, finding.why, finding.cure))
+            .map(|finding| {
+                let cure = finding.cure.trim_end_matches('.');
+                format!("{}: {}. {cure}", finding.what, finding.why)
+            })
             .collect();
         for member in &health.members {
             let id = member.id;
