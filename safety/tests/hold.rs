@@ -77,7 +77,7 @@ impl Signer {
             quiet_since_ms: None,
             term: 1,
         };
-        let was_silent = self.timeline.is_long_silence(now_ms);
+        let was_silent = self.timeline.is_long_silence(now_ms, Some(note));
         self.timeline
             .advance((now_ms, Edition::Current), Some(note), |_| None);
         if was_silent && self.hold.is_none() {

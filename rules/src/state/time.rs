@@ -105,7 +105,7 @@ impl BatchApplier<'_> {
         };
 
         let mut timeline = std::mem::take(&mut self.state.timeline);
-        let was_silent = timeline.is_long_silence(self.now_ms);
+        let was_silent = timeline.is_long_silence(self.now_ms, note);
         timeline.advance(self.entry_time(), note, |epoch| {
             stalled_at(self.state.highest_vote(epoch))
         });

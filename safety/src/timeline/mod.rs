@@ -178,12 +178,25 @@ impl Timeline {
 
     /// Whether an entry with this time ends a silence in which a watching signer may have started with
     /// the keys. A proof that no record was lost does not disprove that.
-    pub fn is_long_silence(&self, now_ms: u64) -> bool {
-        self.rules
-            .zip(self.newest_ms)
-            .is_some_and(|(rules, newest_ms)| {
-                now_ms.saturating_sub(newest_ms) > GAP_MS.max(rules.clock.epoch_duration_ms())
-            })
+    ///
+    /// Short gaps add up to such a silence, as in a crash loop, if each begins under the floor of the last
+    /// and so keeps the keys from voting for one more epoch.
+    pub fn is_long_silence(&self, now_ms: u64, note: Option<TimeNote>) -> bool {
+        let (Some(TimeRules { clock, .. }), Some(newest_ms)) = (self.rules, self.newest_ms) else {
+            return false;
+        };
+        if now_ms.saturating_sub(newest_ms) > GAP_MS.max(clock.epoch_duration_ms()) {
+            return true;
+        }
+
+        let is_prolonged = |floor: ActiveFloor| {
+            floor.cause == FloorCause::Gap
+                && floor.marks.target >= clock.epoch_at(newest_ms)
+                && Floor::covering(clock, now_ms)
+                    .is_some_and(|next| next.target > floor.marks.target)
+        };
+        self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms))
+            && self.floor.is_some_and(is_prolonged)
     }
 
     /// Signs nothing more until the operator resumes the cluster.
