@@ -276,6 +276,12 @@ fn keyholder_administration() -> Vec<Endpoint> {
         ),
         endpoint(path::HOLDER, Requirement::Order, LONG, post(holder::order)),
         endpoint(
+            path::HOLDER_HOLDS,
+            Requirement::Order,
+            LONG,
+            post(holder::hold),
+        ),
+        endpoint(
             path::HOLDER_KEYS,
             Requirement::Order,
             LONG,

@@ -78,9 +78,11 @@ impl Signer {
         refuses.then_some(NO_PROTECTION_YET)
     }
 
-    /// Holds those of the keys that are silent, before new shares let them sign. The log alone cannot tell,
-    /// because it records a vote even if too few holders sign it.
-    pub(crate) async fn hold_silent_keys(&self, keys: &[PublicKey]) -> Result<(), SignerError> {
+    /// Holds keys that lack shares, before new ones let them sign, unless they have only just lost them.
+    ///
+    /// The log's histories cannot tell that: they include imported votes, and those that too few holders
+    /// have signed.
+    pub async fn hold_keys_without_shares(&self, keys: &[PublicKey]) -> Result<(), SignerError> {
         let clock = self.clock().and_then(Network::clock);
         let Some(clock) = clock.filter(|_| self.cluster.read(State::is_protected)) else {
             return Ok(());
@@ -90,11 +92,10 @@ impl Signer {
         let current = clock.epoch_at(now_ms());
         let silent: Vec<PublicKey> = self.cluster.read(|state| {
             let is_due = |key: &&PublicKey| {
-                let logged = state
-                    .validator(key)
-                    .and_then(|known| known.history.attestation);
-                let voted = logged.map(|mark| self.keys.last_signed(key, mark).max_target);
-                state.holds_shared(key) && is_silent(voted.max(state.floor_target_of(key)), current)
+                let floor = state.validator(key).and_then(|known| state.floor_of(known));
+                state.holds_shared(key)
+                    && state.hold_of(key).is_none()
+                    && is_silent(self.keys.votes.last_signature(key), floor, current)
             };
             keys.iter().filter(is_due).copied().collect()
         });

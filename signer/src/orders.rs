@@ -14,8 +14,7 @@ impl Signer {
         Some(&self.threshold.as_ref()?.admins)
     }
 
-    /// Has this host's holder carry out the order of one of [`Self::holder_admins`]. Needs no quorum,
-    /// unless it begins an import under doppelganger protection.
+    /// Has this host's holder carry out the order of one of [`Self::holder_admins`]. Needs no quorum.
     pub async fn order_holder(&self, order: Order) -> Result<OrderAnswer, SignerError> {
         let keys = order.keys();
         if keys.len() > ORDER_KEYS_MAX || BTreeSet::from_iter(&keys).len() < keys.len() {
@@ -26,10 +25,6 @@ impl Signer {
         // A disk that may have been rolled back must not vouch for what was signed.
         if let Some(reason) = self.cluster.rejoin_waits_for() {
             return Err(SignerError::Unavailable(reason));
-        }
-
-        if matches!(&order, Order::Stop { stop, .. } if stop.next.is_some()) {
-            self.hold_silent_keys(&keys).await?;
         }
 
         match &order {

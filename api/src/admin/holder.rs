@@ -79,6 +79,15 @@ pub(crate) async fn order(
     answer.await.map(Json)
 }
 
+/// The orders that follow are audited, and stop these keys anyway.
+pub(crate) async fn hold(mut admin: Admin, request: Request) -> Result<Json<Value>, ApiError> {
+    admin.take_order_permit()?;
+    let body = read_body(request, BODY, None).await?;
+    let Data { data: keys } = parse(&body, "{\"data\": [\"0x..\"]}")?;
+    admin.app.signer.hold_keys_without_shares(&keys).await?;
+    Ok(Json(json!({})))
+}
+
 pub(crate) async fn list(
     mut admin: Admin,
     request: Request,

@@ -72,6 +72,8 @@ pub const KEYHOLDER: &str = "/admin/v1/keyholder";
 pub const KEYHOLDER_UNLOCK: &str = "/admin/v1/keyholder/unlock";
 /// `POST` `Order`: `OrderAnswer`.
 pub const HOLDER: &str = "/admin/v1/holder";
+/// `POST` `Data<PublicKey>`.
+pub const HOLDER_HOLDS: &str = "/admin/v1/holder/holds";
 pub const HOLDER_KEYS: &str = "/admin/v1/holder/keys";
 pub const HOLDER_OWN_KEY: &str = "/admin/v1/holder/own-key";
 /// `GET`: `CurrentPolicy`.

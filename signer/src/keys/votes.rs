@@ -85,6 +85,11 @@ impl VoteOutcomes {
         keys.map(|key| (key, state.by_key[&key])).collect()
     }
 
+    /// The target of the last vote that is known to have got a signature.
+    pub(crate) fn last_signature(&self, key: &PublicKey) -> Option<Epoch> {
+        self.0.lock().by_key.get(key)?.last_signed
+    }
+
     /// Takes the votes without a signature out of the log's record.
     pub(crate) fn last_signed(&self, key: &PublicKey, logged: AttestationMark) -> AttestationMark {
         let known = self.0.lock().by_key.get(key).copied().unwrap_or_default();

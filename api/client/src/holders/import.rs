@@ -4,7 +4,7 @@
 use super::{Answers, Holders, key_error, parse_history, refusal};
 use crate::keys::{self, ImportTerms};
 use crate::{CallError, RETRY_TIMEOUT, retry};
-use consigner_api::wire::KeyStatus;
+use consigner_api::wire::{Data, KeyStatus, path};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
@@ -15,11 +15,13 @@ use consigner_keys::threshold::split;
 use consigner_rules::clock::{SlotClock, is_dated_ahead};
 use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::Stop;
-use consigner_rules::threshold::census::doubts_listing;
+use consigner_rules::threshold::census::{doubts_listing, spare_holders};
 use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
 use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
+use http::StatusCode;
+use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -57,6 +59,8 @@ struct Plan {
     pause: Option<Duration>,
     stop: Stop,
     ready: BTreeMap<PublicKey, (HistoryImport, Vec<Waivers>)>,
+    /// The ready keys with which too few holders can sign.
+    without_shares: Vec<PublicKey>,
     failures: Failures,
 }
 
@@ -111,6 +115,8 @@ impl Holders<'_> {
             plan = self.plan(&keys, terms, true).await?;
         }
 
+        self.hold(&plan.without_shares).await?;
+
         let Plan {
             stop,
             mut ready,
@@ -162,6 +168,26 @@ impl Holders<'_> {
                 .map(|(key, reason)| (key, key_error(&key, reason))),
         );
         Ok(keys.iter().map(|key| statuses[key].clone()).collect())
+    }
+
+    /// Another signer may have taken over while these keys were silent. Only the command knows which
+    /// they are, because no node sees the other holders' shares.
+    async fn hold(&self, keys: &[PublicKey]) -> Result<(), CallError> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let request = Data {
+            data: keys.to_vec(),
+        };
+        match self.cluster.post(path::HOLDER_HOLDS, &request).await {
+            // A cluster with a node of 0.5.0 has no holds.
+            Ok(IgnoredAny)
+            | Err(CallError::Status {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Lists the keys in the log, and returns one result for each.
@@ -290,6 +316,7 @@ impl Holders<'_> {
         self.check_same_ids(&answers)?;
 
         let mut ready = BTreeMap::new();
+        let mut without_shares = Vec::new();
         let mut pause = None;
         for (index, key) in keys.into_iter().enumerate() {
             let with_share = answers
@@ -303,7 +330,12 @@ impl Holders<'_> {
                 .remove(&key)
                 .unwrap_or_else(|| History::default().as_import(key));
             match self.rehearse(&answers, index, &stop, &history, terms) {
-                Ok(waivers) => drop(ready.insert(key, (history, waivers))),
+                Ok(waivers) => {
+                    ready.insert(key, (history, waivers));
+                    if spare_holders(&answers.reports(index), 0).is_none() {
+                        without_shares.push(key);
+                    }
+                }
                 Err(reason) => drop(failures.insert(key, reason)),
             }
         }
@@ -311,6 +343,7 @@ impl Holders<'_> {
             pause,
             stop,
             ready,
+            without_shares,
             failures,
         })
     }
