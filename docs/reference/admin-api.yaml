@@ -269,6 +269,19 @@ paths:
           content: {application/json: {schema: {type: object, description: "`OrderAnswer` of the same file."}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /admin/v1/holder/holds:
+    post:
+      summary: Have doppelganger protection hold threshold keys that lack shares, before a repair gives them new ones.
+      description: For the same callers as an order. A key that the node knows to have attested in this epoch or the last is left as it is.
+      x-permission: []
+      requestBody:
+        content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: array, items: {type: string}}}}}}
+      responses:
+        "200":
+          description: Done.
+          content: {application/json: {schema: {type: object}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /admin/v1/holder/keys:
     post:
       summary: List the validators for which this host's holder has ever had an order, deleted ones included.
@@ -1721,8 +1734,8 @@ components:
 
     Resume:
       description: >-
-        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. Without `no_other_signer`, blocked keys
-        are watched anew; the body `{}` does only that. A request that would change nothing gets 409.
+        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. Without `at` and `no_other_signer`,
+        blocked keys are watched anew; the body `{}` does only that. A request that would change nothing gets 409.
       type: object
       properties:
         at:

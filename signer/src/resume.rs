@@ -35,7 +35,7 @@ pub struct ResumeRequest {
 /// What becomes of held keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HoldOrder {
-    /// Nothing. No operator is behind this request.
+    /// Nothing.
     Keep,
     /// The other signer is stopped, so blocked keys are watched anew.
     Unblock,

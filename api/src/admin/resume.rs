@@ -30,6 +30,9 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     let signer = &admin.app.signer;
     let holds = if options.no_other_signer {
         HoldOrder::Override
+    } else if resume_at.is_some() {
+        // Whoever ends a pause or corrects a floor has said nothing about another signer.
+        HoldOrder::Keep
     } else {
         HoldOrder::Unblock
     };
@@ -91,6 +94,10 @@ fn describe_intent(max_floor: Option<Floor>, order: HoldOrder, holds: &HoldsStat
     });
     let holds = match order {
         HoldOrder::Override => Some("no other signer: held keys start without evidence".to_owned()),
+        HoldOrder::Unblock if holds.blocked > 0 && !holds.is_on => Some(format!(
+            "{} blocked keys start without evidence",
+            holds.blocked
+        )),
         HoldOrder::Unblock if holds.blocked > 0 => {
             Some(format!("{} blocked keys are watched anew", holds.blocked))
         }

@@ -63,8 +63,8 @@ In a running cluster, --at-epoch lowers every floor that ends after that epoch, 
 epoch becomes the source epoch of every floor. Name every beacon node that you use in --beacon-url,
 because an epoch that is too low can allow a surround vote. Records are never lowered.
 With doppelganger protection, the keys of a resumed cluster are held until a beacon node has watched
-an epoch. If another signer was seen, stop it, and run this command, with or without flags: the blocked
-keys are then watched anew.
+an epoch. If another signer was seen, stop it, and run this command without --at-epoch: the blocked
+keys are then watched anew. Ending a pause unblocks no key.
 Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part, as when keys stay blocked.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {

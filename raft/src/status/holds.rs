@@ -16,7 +16,7 @@ const GROUPS_MAX: usize = 16;
 const SEEN_KEYS_MAX: usize = 3;
 
 const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved to it (`consigner keys list` marks \
-     those that were seen). Then run `consigner cluster resume`, and the keys are watched anew.";
+     those that were seen). Then run `consigner cluster resume`, without --at-epoch";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
      wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \
@@ -94,19 +94,22 @@ struct Members {
 
 impl HoldsStatus {
     /// Reads only the groups, so it is quick with any number of keys. While the cluster waits to be
-    /// resumed, no hold is the reason for its silence.
+    /// resumed, only blocks count: the resume begins the other holds anew.
     #[must_use]
     pub fn of(state: &State, clock: Option<SlotClock>, now_ms: u64) -> Self {
         let mut status = Self {
             is_on: state.is_protected(),
             ..Self::default()
         };
-        let Some(clock) = clock.filter(|_| !state.awaiting_floor()) else {
+        let Some(clock) = clock else {
             return status;
         };
 
         let mut groups: BTreeMap<(Group, bool), Members> = BTreeMap::new();
         for (hold, keys) in state.held_keys() {
+            if state.awaiting_floor() && !hold.is_blocked() {
+                continue;
+            }
             let members = groups.entry((hold.group, hold.is_blocked())).or_default();
             members.count += keys.len() as u64;
             members.floor_target = keys.first().and_then(|key| state.floor_target_of(key));
@@ -121,7 +124,7 @@ impl HoldsStatus {
 
         for ((group, is_blocked), members) in groups {
             let group = if is_blocked {
-                GroupStatus::blocked(group, &members)
+                GroupStatus::blocked(group, &members, status.is_on)
             } else {
                 GroupStatus::waiting(group, members.count, members.floor_target, clock, now_ms)
             };
@@ -186,7 +189,7 @@ impl GroupStatus {
         }
     }
 
-    fn blocked(group: Group, members: &Members) -> Self {
+    fn blocked(group: Group, members: &Members, is_protected: bool) -> Self {
         let named = members.seen.iter();
         let named: Vec<_> = named
             .map(|(key, epoch)| format!("{key} in epoch {epoch}"))
@@ -195,6 +198,12 @@ impl GroupStatus {
             "keys that have been deleted since".to_owned()
         } else {
             format!("{} of them: {}", members.seen_count, named.join(", "))
+        };
+
+        let effect = if is_protected {
+            "the keys are watched anew"
+        } else {
+            "the keys start unwatched, because doppelganger protection is off"
         };
 
         Self {
@@ -206,7 +215,7 @@ impl GroupStatus {
                 "held since epoch {}, {}, and a beacon node has seen another signer with {seen}",
                 group.since, group.cause
             ),
-            cure: UNBLOCK.to_owned(),
+            cure: format!("{UNBLOCK}, and {effect}."),
         }
     }
 }

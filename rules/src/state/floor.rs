@@ -11,6 +11,7 @@ use crate::command::{
 use crate::primitives::PublicKey;
 use crate::slashing::History;
 use crate::timeline::Timeline;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The inputs for building a new cluster from an old one's state.
@@ -56,8 +57,8 @@ impl State {
     /// tokens, join tokens, node records, positions and audit anchors. Also drops the archive cursor, which
     /// belongs to the old cluster id, and the instance id, since the old cluster may still run.
     /// Admissions under the old policy version become stale. Keys not in `input` are dropped, and
-    /// so are floors and holds: the resume brings new ones. The new nodes' settings decide on
-    /// doppelganger protection.
+    /// so are floors and holds: the resume brings new ones. A blocked key stays blocked. The new nodes'
+    /// settings decide on doppelganger protection.
     #[must_use]
     pub fn into_restored(self, input: RestoreInput) -> Self {
         // The records that are kept need the old cluster's rules, and the wait for a floor needs
@@ -69,13 +70,17 @@ impl State {
             policy_version: self.cluster.policy_version.saturating_add(1),
             high_watermark: self.cluster.high_watermark,
         };
-        let without_key = |(public_key, validator)| {
+        let kept: BTreeSet<PublicKey> = input.keys.iter().map(|key| key.public_key).collect();
+        let without_key = |(public_key, validator): (PublicKey, Validator)| {
+            let hold = validator
+                .hold
+                .filter(|hold| hold.is_blocked() && kept.contains(&public_key));
             (
                 public_key,
                 Validator {
                     key: None,
                     floor: None,
-                    hold: None,
+                    hold,
                     ..validator
                 },
             )

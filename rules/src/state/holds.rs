@@ -1,7 +1,7 @@
 //! Which keys doppelganger protection holds. [`crate::hold`] decides when a hold begins and ends.
 //!
-//! Only a key that [may sign](State::signs_with) has a hold. A deleted or withheld one is expected to
-//! run elsewhere, and would block its group.
+//! Only a key that [may sign](State::signs_with) waits for a watch. A deleted or withheld one is expected
+//! to run elsewhere, and would block its group.
 
 use super::apply::BatchApplier;
 use super::{State, records};
@@ -202,7 +202,9 @@ impl BatchApplier<'_> {
             HoldChange::Unblock => {
                 let since = self.hold_epoch(None);
                 self.state
-                    .replace_holds(Hold::is_blocked, |_, _, hold| Some(hold.restarted(since?)));
+                    .replace_holds(Hold::is_blocked, |state, key, hold| {
+                        state.signs_with(key).then_some(hold.restarted(since?))
+                    });
             }
             HoldChange::Override => self
                 .state

@@ -3,6 +3,7 @@
 use super::apply::BatchApplier;
 use super::{State, records};
 use crate::command::Outcome;
+use crate::hold::Hold;
 use crate::key_sources::{Finding, KeySources, Source};
 use crate::primitives::PublicKey;
 use std::collections::BTreeMap;
@@ -38,7 +39,8 @@ impl State {
         }
     }
 
-    /// A key without sources has no record. One that is deleted or withheld loses its hold.
+    /// A key without sources has no record. One that is deleted or withheld loses its hold, but a
+    /// withheld one stays blocked: it returns without the operator.
     pub(super) fn update_key_sources(
         &mut self,
         public_key: &PublicKey,
@@ -57,7 +59,8 @@ impl State {
                 .add(&records::key_sources_record(public_key, &sources));
             self.key_sources.insert(*public_key, sources);
         }
-        if !self.signs_with(public_key) {
+        let is_blocked = self.hold_of(public_key).is_some_and(Hold::is_blocked);
+        if !self.holds(public_key) || (self.withholds(public_key) && !is_blocked) {
             self.set_hold(public_key, None);
         }
     }

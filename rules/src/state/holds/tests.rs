@@ -80,6 +80,20 @@ impl Log {
         self.apply(import_with_floor(sealed, floor));
     }
 
+    fn withhold(&mut self, key: PublicKey) {
+        for finding in [Finding::Offered, Finding::Lacking] {
+            self.apply(Command::NoteKeySource {
+                source: Source {
+                    node: 1,
+                    kind: SourceKind::Keystores,
+                },
+                finding,
+                keys: vec![key],
+            });
+        }
+        assert!(self.state.withholds(&key));
+    }
+
     fn resume(&mut self, epoch: u64) {
         self.apply(Command::CorrectFloors(Correction {
             asked_at_ms: self.now_ms,
@@ -219,6 +233,51 @@ fn only_a_silence_of_over_an_epoch_holds_running_keys_even_if_no_record_was_lost
 }
 
 #[test]
+fn short_outages_hold_the_keys_once_they_have_kept_them_from_voting_for_another_epoch() {
+    let mut log = Log::new();
+    let crash_for = |log: &mut Log, ms: u64| {
+        log.now_ms += ms;
+        log.apply(note_time(None));
+        log.standing(KEY)
+    };
+    assert_eq!(crash_for(&mut log, 300_000), None);
+    log.run_until(101);
+    assert_eq!(crash_for(&mut log, 13_000), None);
+    assert_eq!(crash_for(&mut log, 300_000), None, "still in that epoch");
+    assert_eq!(crash_for(&mut log, 300_000), Some(Standing::Waiting));
+}
+
+#[test]
+fn a_block_outlasts_a_restore_and_the_return_of_a_key_to_its_source() {
+    let mut log = Log::new();
+    log.import(sealed(OTHER, 2));
+    log.change(HoldChange::Block {
+        group: IMPORTED,
+        seen: vec![(OTHER, 102)],
+    });
+    log.withhold(OTHER);
+    log.import(sealed(OTHER, 2));
+    assert!(log.state.signs_with(&OTHER));
+    assert_eq!(log.standing(OTHER), Some(Standing::Seen(102)));
+
+    let restored = |keys| {
+        log.state.clone().into_restored(RestoreInput {
+            identity: identity(7),
+            data_keys: vec![data_key(1)],
+            keys,
+            rules_max: 8,
+        })
+    };
+    assert_eq!(restored(vec![sealed(OTHER, 2)]).blocked_key_count(), 1);
+    assert_eq!(restored(Vec::new()).blocked_key_count(), 0);
+
+    // It has moved, and must not block its group again.
+    log.withhold(OTHER);
+    log.change(HoldChange::Unblock);
+    assert_eq!(log.standing(OTHER), None);
+}
+
+#[test]
 fn a_pause_ends_no_hold_and_its_resume_begins_a_new_one_above_its_floor() {
     let mut log = Log::new();
     log.import(sealed(OTHER, 2));
@@ -277,16 +336,7 @@ fn a_key_that_is_deleted_or_withheld_has_no_hold() {
     let mut log = Log::new();
     log.import(sealed(OTHER, 2));
     log.apply(delete_key(OTHER));
-    for finding in [Finding::Offered, Finding::Lacking] {
-        log.apply(Command::NoteKeySource {
-            source: Source {
-                node: 1,
-                kind: SourceKind::Keystores,
-            },
-            finding,
-            keys: vec![KEY],
-        });
-    }
+    log.withhold(KEY);
     log.now_ms += 2 * EPOCH_MS;
     log.apply(note_time(None));
     assert!(log.state.held_keys().is_empty());
