@@ -11,7 +11,7 @@ use crate::keys::import::BATCH;
 use crate::keys::named::NamedKeys;
 use crate::output;
 use clap::Args;
-use consigner_api::wire::Deletion;
+use consigner_api::wire::{Deletion, Held};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::{CallError, RETRY_TIMEOUT, keys, retry};
@@ -37,6 +37,10 @@ The command may be stopped and repeated at any time.
 Exit codes: 0 every key signs in Web3Signer, 1 none does, 2 usage, 3 some do not (each is
 reported with the reason).";
 
+const BLOCKED: &str = "it is blocked, because another signer was seen with it or with a key of its group, and \
+     Web3Signer would sign beside that one. Stop that signer, run `consigner cluster resume`, and repeat \
+     this command";
+
 /// `consigner keys hand-back`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("web3signer_db", |database| database.required(true)))]
@@ -57,6 +61,9 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     let mut already_moved = Vec::new();
     for key in selected {
         match sides.signers.decide_hand_back(&key) {
+            MoveDecision::Moves if has_third_signer(&sides, &key) => {
+                report.add(MoveOutcome::new(key, LEFT, Some(BLOCKED.to_owned())));
+            }
             MoveDecision::Moves => leaving.push(key),
             MoveDecision::Unchanged => already_moved.push(key),
             MoveDecision::Left(reason) => {
@@ -129,6 +136,12 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
         );
     }
     Ok(report.finish())
+}
+
+/// If Web3Signer has the key enabled, it is the signer that was seen.
+fn has_third_signer(sides: &Sides, key: &PublicKey) -> bool {
+    matches!(sides.hold_of(key), Some(Held::Blocked | Held::Seen))
+        && !sides.signers.is_enabled_in_web3signer(key)
 }
 
 /// Merges into Web3Signer's database the history of keys that left the cluster earlier, in case

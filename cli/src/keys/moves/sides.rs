@@ -7,6 +7,7 @@ use crate::exit::CommandResult;
 use crate::history::DbArgs;
 use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
+use consigner_api::wire::Held;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
@@ -47,6 +48,11 @@ pub(super) struct Sides {
 }
 
 impl Sides {
+    /// What doppelganger protection does with a key that the cluster has.
+    pub(super) fn hold_of(&self, key: &PublicKey) -> Option<Held> {
+        self.view.entry(key)?.hold
+    }
+
     /// Web3Signer's history of these keys, as it was before anything moved.
     pub(super) fn web3signer_history_of(&self, keys: &[PublicKey], root: Root) -> Interchange {
         let selected = self

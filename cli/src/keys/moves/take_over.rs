@@ -16,7 +16,7 @@ use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, decrypt_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
-use consigner_api::wire::KeyStatus;
+use consigner_api::wire::{Held, KeyStatus};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::keys::ImportTerms;
 use consigner_key_services::fetcher;
@@ -181,7 +181,12 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             &mut report,
             &opened,
             public_key_of,
-            async |batch: &[OpenedKey]| transfer.move_batch(batch).await,
+            async |batch: &[OpenedKey]| {
+                let outcomes = transfer.move_batch(batch).await.into_iter();
+                outcomes
+                    .map(|outcome| check_hold(&sides, outcome))
+                    .collect()
+            },
         )
         .await;
         report.encryption = importer.weakest_encryption();
@@ -280,7 +285,30 @@ fn check_can_sign(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
                  run `consigner keys repair`";
             MoveOutcome::new(*key, ERROR, Some(reason.to_owned()))
         }
-        Some(_) | None => outcome,
+        Some(_) | None => check_hold(sides, outcome),
+    }
+}
+
+/// A key that the cluster had before the move keeps its hold.
+fn check_hold(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
+    let hold = outcome.pubkey.and_then(|key| sides.hold_of(&key));
+    let (status, message) = match hold.filter(|_| [MOVED, UNCHANGED].contains(&outcome.status)) {
+        None => return outcome,
+        Some(Held::Waiting) => (
+            outcome.status,
+            "doppelganger protection still holds it; `consigner cluster status` says until when",
+        ),
+        Some(Held::Blocked | Held::Seen) => (
+            ERROR,
+            "it is in the cluster, but blocked, because another signer was seen. If that was Web3Signer, \
+             run `consigner cluster resume` once all keys have moved",
+        ),
+    };
+    MoveOutcome {
+        status,
+        message: Some(message.to_owned()),
+        seconds_without_signer: None,
+        ..outcome
     }
 }
 
