@@ -80,7 +80,7 @@ pub fn beacon_findings<'a>(reports: impl Iterator<Item = &'a NodeStatus>) -> Vec
         warn(
             "doppelganger protection is not on yet".to_owned(),
             "No beacon node has answered. The keys sign on, but nothing looks for a second signer after \
-             an outage, and the cluster takes no new key",
+             an outage. The cluster takes no new key, nor one that returns to its key source",
             NAME_BEACON_NODES,
         );
     } else if !without_urls.is_empty() {

@@ -195,14 +195,25 @@ fn with_advice(mut error: ApiError, key: &PublicKey, app: &App) -> ApiError {
     };
 
     let now_ms = now_ms();
-    if let Violation::BelowFloor(floor) = *violation {
+    let floor_cure = |floor| {
         let end = floor_end(floor, None, clock, now_ms);
-        *advice = end.map(|end| FloorStatus::of(floor, end, 1, now_ms).cure);
+        end.map(|end| FloorStatus::of(floor, end, 1, now_ms).cure)
+    };
+    if let Violation::BelowFloor(floor) = *violation {
+        *advice = floor_cure(floor);
     } else if let Violation::Held(hold) = *violation
         && !hold.is_blocked()
     {
-        let floor_target = app.cluster.read(|state| state.floor_target_of(key));
-        *advice = Some(GroupStatus::waiting(hold.group, 1, floor_target, clock, now_ms).cure);
+        let floor = app
+            .cluster
+            .read(|state| state.floor_of(state.validator(key)?));
+        let floor_target = floor.map(|floor| floor.marks.target);
+        // A clock was ahead, and the floor's correction brings the hold back too.
+        *advice = if hold.group.since > clock.epoch_at(now_ms) {
+            floor.and_then(floor_cure)
+        } else {
+            Some(GroupStatus::waiting(hold.group, 1, floor_target, clock, now_ms).cure)
+        };
     }
     error
 }

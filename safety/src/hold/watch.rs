@@ -51,6 +51,14 @@ impl Streak {
     }
 }
 
+/// The last epoch whose watch comes too late now, because a hold ends only in the next one's first half.
+pub fn last_due_watch(clock: SlotClock, now_ms: u64) -> Epoch {
+    let half_epoch_ms = clock.epoch_duration_ms() / 2;
+    clock
+        .epoch_at(now_ms.saturating_sub(half_epoch_ms))
+        .saturating_sub(1)
+}
+
 /// What all beacon nodes together have said of a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Evidence {

@@ -5,7 +5,7 @@ use consigner_base::time::now_ms;
 use consigner_beacon::{BeaconNode, KEYS_PER_CALL};
 use consigner_raft::BeaconNodeStatus;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::watch::Streak;
+use consigner_rules::hold::watch::{Streak, last_due_watch};
 use consigner_rules::{Epoch, PublicKey, Root};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -13,6 +13,8 @@ use std::time::Duration;
 
 const NO_LIVENESS: &str = "it does not say which validators are live (Teku needs \
      --beacon-liveness-tracking-enabled, Grandine --track-liveness, and Nimbus two epochs after its start)";
+
+const LATE_HEAD: &str = "it was not synced throughout, or its head lagged by half an epoch";
 
 /// For networks with short slots.
 const DEADLINE_MIN: Duration = Duration::from_secs(4);
@@ -35,6 +37,21 @@ struct Health {
     problem: Option<String>,
     /// A trial does not ask about the held keys, so it cannot clear this.
     problem_with_keys: Option<String>,
+    /// The last epoch that it has watched in time to end a hold, or else that of the first look.
+    watched_until: Option<Epoch>,
+    /// The last failure since then.
+    interruption: Option<String>,
+}
+
+impl Health {
+    /// A beacon node that fails once in every epoch, or lags, passes most checks but ends no hold.
+    fn problem_with_watch(&self, clock: SlotClock, now_ms: u64) -> Option<String> {
+        let due = last_due_watch(clock, now_ms);
+        (self.watched_until? < due).then(|| {
+            let cause = self.interruption.as_deref().unwrap_or(LATE_HEAD);
+            format!("it has not watched epoch {due} as a hold needs it: {cause}")
+        })
+    }
 }
 
 /// What one beacon node has answered about the held keys.
@@ -62,6 +79,7 @@ impl Observer {
     pub fn status(&self) -> BeaconNodeStatus {
         let health = self.health.lock();
         let problem = health.problem.clone().or(health.problem_with_keys.clone());
+        let problem = problem.or_else(|| health.problem_with_watch(self.clock, now_ms()));
         BeaconNodeStatus {
             name: (self
                 .node
@@ -89,7 +107,9 @@ impl Observer {
 
     pub fn forget_keys(&self) {
         *self.indices.lock() = HashMap::new();
-        self.health.lock().problem_with_keys = None;
+        let mut health = self.health.lock();
+        health.problem_with_keys = None;
+        health.watched_until = None;
     }
 
     /// Call this in every slot. Without held keys, it asks a usable beacon node once in an epoch.
@@ -130,6 +150,7 @@ impl Observer {
     /// Asks which of the keys were live in the `current` epoch and in the last.
     pub async fn look(&self, keys: &[PublicKey], current: Epoch) -> Look {
         let mut look = Look::default();
+        self.health.lock().watched_until.get_or_insert(current);
         let (Ok(node), Some(head_epoch)) = (&self.node, self.head_epoch()) else {
             return look;
         };
@@ -159,8 +180,13 @@ impl Observer {
             .await
         {
             Ok(()) => {
-                self.health.lock().problem_with_keys = None;
                 look.watched = (covered_before && covers_last()).then_some(last);
+                let mut health = self.health.lock();
+                health.problem_with_keys = None;
+                if look.watched > Some(last_due_watch(self.clock, now_ms())) {
+                    health.watched_until = health.watched_until.max(look.watched);
+                    health.interruption = None;
+                }
             }
             // A beacon node refuses the last epoch as soon as that is no longer the last.
             Err(_) if self.clock.epoch_at(now_ms()) != current => {}
@@ -206,6 +232,7 @@ impl Observer {
         let mut health = self.health.lock();
         health.streak = Streak::default();
         health.tried_in = None;
+        health.interruption = Some(error.to_string());
         let was_fine = health.problem.replace(error.to_string()).is_none();
         if was_fine && health.problem_with_keys.is_none() {
             tracing::warn!(%error, "a beacon node cannot watch held keys");
