@@ -5,9 +5,12 @@ use super::site::{Site, assert_says};
 use super::threshold::cluster::Frozen;
 use super::watched::{RESUME, STATUS, Watched};
 use crate::common::patiently;
+use crate::history::moves::{create_database, create_moves_table};
+use crate::history::web3signer::DATABASE;
 use consigner_dev::signing::{Duty, Signed};
 use consigner_rules::PublicKey;
 use consigner_testkit::ports::reserve_port;
+use consigner_testkit::postgres::{Postgres, ROLE};
 use consigner_testkit::wait::until;
 use std::sync::atomic::Ordering;
 
@@ -126,6 +129,8 @@ async fn a_live_key_blocks_its_group_until_the_operator_resumes_and_stops_no_run
 
     watched.beacon.other_signer.lock().unwrap().remove(&live);
     assert_says(&site.ends(3, OVERRIDE), &["2 keys", "cluster resume"]);
+    let correction = site.ends(1, &format!("{RESUME} --at-epoch now"));
+    assert_says(&correction, &["without --at-epoch"]);
     watched
         .assert_votes_until(running, cluster.epoch() + 4)
         .await;
@@ -197,6 +202,22 @@ async fn a_chain_without_blocks_gives_no_evidence_and_the_override_is_audited() 
     until("the audit line", async || {
         let lines = site.shell("grep -rh cluster_resume cluster/node*/data || true");
         lines.contains("without evidence")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_beacon_node_that_lags_too_far_to_end_a_hold_is_named() {
+    let mut watched = Watched::unprotected(1, "");
+    watched.beacon.sync_distance = 3;
+    watched.update(&format!("--beacon-url {}", watched.beacon.clone().serve()));
+    watched.cluster.form();
+    watched.import(0, &watched.cluster.keys(), "");
+
+    until("the warning", async || {
+        let status = watched.cluster.site.command(STATUS).output().unwrap();
+        String::from_utf8_lossy(&status.stdout).contains("lagged by half an epoch")
     })
     .await;
 }
@@ -339,13 +360,49 @@ async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_
     watched.cluster.renew_holder("node4").await;
     watched.beacon.other_signer.lock().unwrap().insert(key);
     watched.until_epoch(watched.cluster.epoch() + 3).await;
-    let said = watched
-        .cluster
-        .site
-        .ends(0, &format!("{REPAIR} --old-holders-stopped"));
+    // The other signer's history is no sign of life here.
+    watched.write_history(key);
+    let site = &watched.cluster.site;
+    site.ends(0, "history import --dir cluster --from history.json");
+    let said = site.ends(0, &format!("{REPAIR} --old-holders-stopped"));
     assert_says(&said, &["is held"]);
     watched
         .until_holds("the block", |holds| holds.blocked == 1)
         .await;
     asking.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
+async fn a_blocked_key_is_not_handed_to_web3signer_and_a_take_over_names_its_block() {
+    let server = tempfile::tempdir().unwrap();
+    let postgres = Postgres::start(server.path());
+    let watched = Watched::formed(1, "");
+    let (cluster, site) = (&watched.cluster, &watched.cluster.site);
+    let [key, ..] = cluster.keys();
+    let root = cluster.chain.network().genesis_validators_root().unwrap();
+    create_database(&postgres, root, &[key]);
+    postgres.sql(DATABASE, &create_moves_table());
+    let flags = format!(
+        "--dir cluster --yes --web3signer-db {} --db-ca {1}/ca.pem --db-cert {1}/signer.pem \
+         --db-key {1}/signer-key.pem --db-password-file {1}/password",
+        postgres.url(ROLE, DATABASE),
+        postgres.dir.display()
+    );
+
+    watched.beacon.other_signer.lock().unwrap().insert(key);
+    watched.import(0, &[key], "");
+    watched
+        .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+
+    let take_over = format!("keys take-over --web3signer-config keys {flags}");
+    assert_says(
+        &site.ends(1, &take_over),
+        &["but blocked", "cluster resume"],
+    );
+    let hand_back = format!("keys hand-back {key} {flags}");
+    assert_says(&site.ends(1, &hand_back), &["it is blocked"]);
+    let enabled = postgres.sql(DATABASE, "SELECT count(*) FROM validators WHERE enabled");
+    assert_eq!(enabled.trim(), "0");
 }

@@ -2,10 +2,11 @@
 //! that it asks.
 
 use super::beacon::Beacon;
+use super::site::history_until;
 use super::threshold::cluster::{Cluster, IMPORT};
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::ClusterStatus;
-use consigner_dev::signing::{Signed, sign};
+use consigner_dev::signing::{Chain, Signed, sign};
 use consigner_raft::HoldsStatus;
 use consigner_rules::{Epoch, PublicKey};
 use consigner_testkit::wait::{Deadline, until};
@@ -54,6 +55,20 @@ impl Watched {
         let site = &self.cluster.site;
         site.write("keys.txt", &json!(keys).to_string());
         site.ends(code, &format!("{IMPORT} --pubkey-file keys.txt {flags}"))
+    }
+
+    /// Writes `history.json`, in which another signer has voted with the key until now.
+    pub fn write_history(&self, key: PublicKey) {
+        let root = |chain: &Chain| {
+            chain
+                .network()
+                .genesis_validators_root()
+                .unwrap()
+                .to_string()
+        };
+        let history = history_until(&[key], self.cluster.epoch());
+        let history = history.replace(&root(&crate::common::mainnet()), &root(&self.cluster.chain));
+        self.cluster.site.write("history.json", &history);
     }
 
     /// `None` while no node answers.

@@ -2,7 +2,6 @@
 //! still runs, a return beside a replacement, and a restore beside a site that was only out of reach.
 
 use crate::init::beacon::Beacon;
-use crate::init::site::history_until;
 use crate::init::threshold::life::printed_commands;
 use crate::init::watched::{RESUME, Watched};
 use consigner_base::time::now_ms;
@@ -179,19 +178,8 @@ impl Story {
     }
 
     fn import_a_live_key(&mut self) {
-        let cluster = &self.watched.cluster;
-        let [key, ..] = cluster.keys();
-        let history = history_until(&[key], cluster.epoch());
-        let root = |chain: &Chain| {
-            chain
-                .network()
-                .genesis_validators_root()
-                .unwrap()
-                .to_string()
-        };
-        let history = history.replace(&root(&crate::common::mainnet()), &root(&cluster.chain));
-        cluster.site.write("history.json", &history);
-
+        let [key, ..] = self.watched.cluster.keys();
+        self.watched.write_history(key);
         let flags = ["", "--slashing-protection history.json"][self.dice.below(2)];
         self.watched.import(0, &[key], flags);
     }
