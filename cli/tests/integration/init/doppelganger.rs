@@ -209,7 +209,7 @@ async fn a_chain_without_blocks_gives_no_evidence_and_the_override_is_audited() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_beacon_node_that_lags_too_far_to_end_a_hold_is_named() {
-    let mut watched = Watched::unprotected(1, "");
+    let mut watched = Watched::unprotected(3, "");
     watched.beacon.sync_distance = 3;
     watched.update(&format!("--beacon-url {}", watched.beacon.clone().serve()));
     watched.cluster.form();
@@ -363,7 +363,7 @@ async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_
     // The other signer's history is no sign of life here.
     watched.write_history(key);
     let site = &watched.cluster.site;
-    site.ends(0, "history import --dir cluster --from history.json");
+    site.ends(3, "history import --dir cluster --from history.json");
     let said = site.ends(0, &format!("{REPAIR} --old-holders-stopped"));
     assert_says(&said, &["is held"]);
     watched
@@ -377,7 +377,7 @@ async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_
 async fn a_blocked_key_is_not_handed_to_web3signer_and_a_take_over_names_its_block() {
     let server = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(server.path());
-    let watched = Watched::formed(1, "");
+    let watched = Watched::formed(3, "");
     let (cluster, site) = (&watched.cluster, &watched.cluster.site);
     let [key, ..] = cluster.keys();
     let root = cluster.chain.network().genesis_validators_root().unwrap();

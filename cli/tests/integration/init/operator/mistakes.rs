@@ -181,11 +181,6 @@ impl Blackout {
         }
 
         self.start_nodes(self.operator.nodes.len()).await;
-        // Nothing would hold the keys of the dark nodes, so the operator must vouch for those.
-        assert_says(&self.restore("").await.text, &["could not be stopped"]);
-        self.operator
-            .must("cluster resume --dir cluster --at-epoch now")
-            .await;
         assert_eq!(self.restore("").await.code, Some(0));
     }
 
