@@ -179,8 +179,8 @@ impl Timeline {
     /// Whether an entry with this time ends a silence in which a watching signer may have started with
     /// the keys. A proof that no record was lost does not disprove that.
     ///
-    /// Short gaps add up to such a silence, as in a crash loop, if each begins under the floor of the last
-    /// and so keeps the keys from voting for one more epoch.
+    /// Short gaps add up to such a silence, as in a crash loop, if their floors cover successive
+    /// epochs: a key whose duties came late in those has not voted in between.
     pub fn is_long_silence(&self, now_ms: u64, note: Option<TimeNote>) -> bool {
         let (Some(TimeRules { clock, .. }), Some(newest_ms)) = (self.rules, self.newest_ms) else {
             return false;
@@ -191,7 +191,7 @@ impl Timeline {
 
         let is_prolonged = |floor: ActiveFloor| {
             floor.cause == FloorCause::Gap
-                && floor.marks.target >= clock.epoch_at(newest_ms)
+                && floor.marks.target.saturating_add(1) >= clock.epoch_at(newest_ms)
                 && Floor::covering(clock, now_ms)
                     .is_some_and(|next| next.target > floor.marks.target)
         };

@@ -241,10 +241,11 @@ fn short_outages_hold_the_keys_once_they_have_kept_them_from_voting_for_another_
         log.standing(KEY)
     };
     assert_eq!(crash_for(&mut log, 300_000), None);
-    log.run_until(101);
-    assert_eq!(crash_for(&mut log, 13_000), None);
+    log.run_until(102);
+    assert_eq!(crash_for(&mut log, 13_000), None, "after a whole epoch");
     assert_eq!(crash_for(&mut log, 300_000), None, "still in that epoch");
-    assert_eq!(crash_for(&mut log, 300_000), Some(Standing::Waiting));
+    log.run_until(103);
+    assert_eq!(crash_for(&mut log, 13_000), Some(Standing::Waiting));
 }
 
 #[test]
