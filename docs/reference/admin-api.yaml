@@ -1734,7 +1734,7 @@ components:
 
     Resume:
       description: >-
-        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. Without `at` and `no_other_signer`,
+        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. Without an epoch and `no_other_signer`,
         blocked keys are watched anew; the body `{}` does only that. A request that would change nothing gets 409.
       type: object
       properties:

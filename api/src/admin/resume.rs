@@ -30,7 +30,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     let signer = &admin.app.signer;
     let holds = if options.no_other_signer {
         HoldOrder::Override
-    } else if resume_at.is_some() {
+    } else if resume_at.is_some() || options.justified_epoch.is_some() {
         // Whoever ends a pause or corrects a floor has said nothing about another signer.
         HoldOrder::Keep
     } else {

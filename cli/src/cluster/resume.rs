@@ -63,8 +63,8 @@ In a running cluster, --at-epoch lowers every floor that ends after that epoch, 
 epoch becomes the source epoch of every floor. Name every beacon node that you use in --beacon-url,
 because an epoch that is too low can allow a surround vote. Records are never lowered.
 With doppelganger protection, the keys of a resumed cluster are held until a beacon node has watched
-an epoch. If another signer was seen, stop it, and run this command without --at-epoch: the blocked
-keys are then watched anew. Ending a pause unblocks no key.
+an epoch. If another signer was seen, stop it, and run this command without an epoch: the blocked
+keys are then watched anew. Ending a pause or correcting a floor unblocks no key.
 Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part, as when keys stay blocked.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
@@ -75,7 +75,15 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         .await
         .context("nothing was changed")?;
 
-    if order.at.is_none() && order.justified.for_all_floors().is_none() && !was_paused {
+    // On a stalled chain, the bare command also corrects floors. It unblocks only if none needs that,
+    // because the operator may have come for the floors alone.
+    let is_bare = order.at.is_none() && order.justified.given.is_none() && !was_paused;
+    let is_stalled = order.justified.stalled_at.is_some();
+    if is_bare && is_stalled && !args.no_other_signer && has_only_blocks(&client).await? {
+        change_holds(&client, false).await?;
+    }
+
+    if is_bare && !is_stalled {
         // With a beacon node, the holders of threshold keys still catch up with the log.
         let has_floor_work = beacons.are_named() && client.has_threshold_keys();
         if !beacons.are_named() || args.no_other_signer || has_blocked_keys(&client).await? {
@@ -207,6 +215,11 @@ async fn has_blocked_keys(client: &ClusterClient) -> CommandResult<bool> {
         holds.is_some_and(|holds| holds.blocked > 0)
     };
     Ok(together::fact(client, has_any).await?.value)
+}
+
+async fn has_only_blocks(client: &ClusterClient) -> CommandResult<bool> {
+    let has_stuck_floor = |status: &ClusterStatus| ClusterHealth::of(status).floor_alert.is_some();
+    Ok(has_blocked_keys(client).await? && !together::fact(client, has_stuck_floor).await?.value)
 }
 
 async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<Order, Error> {
