@@ -8,6 +8,7 @@ use super::{Cluster, RestoreFloor, State, Validator, supported_rules};
 use crate::command::{
     Change, ClusterIdentity, DataKey, Floor, Outcome, RULES_WITH_TIMELINE, Rejection, SealedKey,
 };
+use crate::hold::Hold;
 use crate::primitives::PublicKey;
 use crate::slashing::History;
 use crate::timeline::Timeline;
@@ -74,7 +75,8 @@ impl State {
         let without_key = |(public_key, validator): (PublicKey, Validator)| {
             let hold = validator
                 .hold
-                .filter(|hold| hold.is_blocked() && kept.contains(&public_key));
+                .filter(|hold| hold.is_blocked() && kept.contains(&public_key))
+                .map(Hold::restored);
             (
                 public_key,
                 Validator {

@@ -139,6 +139,13 @@ impl Hold {
         })
     }
 
+    /// The hold in a restored cluster, whose keys must not start together with a returning predecessor's.
+    #[must_use]
+    pub const fn restored(mut self) -> Self {
+        self.group.cause = HoldCause::Restore;
+        self
+    }
+
     pub const fn waiting(group: Group) -> Self {
         Self {
             group,

@@ -110,6 +110,7 @@ impl Observer {
         let mut health = self.health.lock();
         health.problem_with_keys = None;
         health.watched_until = None;
+        health.interruption = None;
     }
 
     /// Call this in every slot. Without held keys, it asks a usable beacon node once in an epoch.
