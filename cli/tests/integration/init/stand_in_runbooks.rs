@@ -7,6 +7,7 @@ use consigner_testkit::manual::block;
 /// A stand-in with one key on the administrator's machine, and a `docker` that reaches it.
 const STAND_IN: &str = r#"
 variables="CONSIGNER_STAND_IN=true CONSIGNER_STAND_IN_DIR=$PWD/volume CONSIGNER_STAND_IN_HOST=10.0.0.9"
+variables+=" CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION=false"
 inside() { env -C volume $variables "$@"; }
 docker() {
     case $2 in
