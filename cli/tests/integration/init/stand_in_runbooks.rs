@@ -62,7 +62,7 @@ fn the_backup_of_a_stand_in_is_restored_on_a_host() {
         STAND_IN,
         block("stand-in: backup"),
         "remove_container",
-        "consigner init restore --dir cluster --to restored --host 10.0.0.1",
+        "consigner init restore --dir cluster --to restored --host 10.0.0.1 --no-doppelganger-protection",
         "consigner restore --dir restored --backup $BACKUP --passphrase-file cluster/sealing.key \
          --switched-off 10.0.0.9 --package consigner_*.deb",
         "ends 0 $PUBKEY consigner keys list --dir restored",
