@@ -63,8 +63,12 @@ fn the_backup_of_a_stand_in_is_restored_on_a_host() {
         block("stand-in: backup"),
         "remove_container",
         "consigner init restore --dir cluster --to restored --host 10.0.0.1 --no-doppelganger-protection",
-        "consigner restore --dir restored --backup $BACKUP --passphrase-file cluster/sealing.key \
-         --switched-off 10.0.0.9 --package consigner_*.deb",
+        "restore() { consigner restore --yes --dir restored --backup $BACKUP --switched-off 10.0.0.9 \
+         --passphrase-file cluster/sealing.key --package consigner_*.deb; }",
+        // Without the protection, the operator vouches for the lost container.
+        "ends 1 'cluster resume' restore",
+        "consigner cluster resume --dir restored --at-epoch now",
+        "restore",
         "ends 0 $PUBKEY consigner keys list --dir restored",
     ];
     Machines::new().run(&steps.join("\n"));

@@ -635,7 +635,10 @@ fn a_directory_of_the_last_release_takes_every_command() {
     site.ends(0, "init client --dir cluster teku");
     site.ends(0, "init node --dir cluster 10.0.0.4");
     site.ends(0, &format!("{UPDATE} --new-master-key"));
-    site.ends(0, "init restore --dir cluster --to restored");
+    site.ends(
+        0,
+        "init restore --dir cluster --to restored --no-doppelganger-protection",
+    );
 
     assert_says(
         &site.read("restored/node4/consigner.yaml"),

@@ -84,6 +84,7 @@ impl Site {
         let mut command = consigner();
         command
             .args(["run", "--config", &config])
+            .env("CONSIGNER_CLUSTER_DOPPELGANGER_PROTECTION", "false")
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.nodes.push(Process(command.spawn().unwrap()));
