@@ -8,7 +8,8 @@ use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use consigner_base::time::now_ms;
 use consigner_rules::command::{Proposal, RULES_WITH_HOLDS, proposal};
 use consigner_rules::hold::protection::{Wish, refuses_new_keys, turns_off, turns_on};
-use consigner_rules::hold::{Group, HoldChange, is_silent};
+use consigner_rules::hold::{Group, HoldChange};
+use consigner_rules::timeline::is_silent;
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use std::sync::atomic::Ordering;
 

@@ -11,7 +11,6 @@ pub mod watch;
 
 use crate::clock::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
-use crate::slashing::{ActiveFloor, FloorCause};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -183,16 +182,6 @@ impl fmt::Display for Hold {
             ),
         }
     }
-}
-
-/// Whether a key that lacks shares is held when it gets new ones.
-///
-/// `signed` is the target of its last vote that got a signature. A key under the floor of an import or a
-/// resume has just been held, if that was due. The floor of a gap says nothing of the time before it.
-pub fn is_silent(signed: Option<Epoch>, floor: Option<ActiveFloor>, current: Epoch) -> bool {
-    let floor = floor.filter(|floor| floor.cause != FloorCause::Gap);
-    let accounted_until = signed.max(floor.map(|floor| floor.marks.target));
-    accounted_until.is_none_or(|epoch| epoch.saturating_add(1) < current)
 }
 
 /// What a cluster's log has learnt about held keys.

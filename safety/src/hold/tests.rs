@@ -3,7 +3,6 @@
 use super::protection::{Wish, refuses_new_keys, turns_off, turns_on};
 use super::watch::{Conclusion, Evidence, Streak, has_no_deposit};
 use super::*;
-use crate::slashing::Floor;
 
 const SLOT_MS: u64 = 12_000;
 const EPOCH_MS: u64 = 32 * SLOT_MS;
@@ -142,25 +141,6 @@ fn a_hold_is_overdue_after_six_epochs_that_no_floor_explains() {
     assert!(IMPORTED.is_overdue(None, 106));
     assert!(!IMPORTED.is_overdue(Some(200), 204));
     assert!(IMPORTED.is_overdue(Some(200), 205));
-}
-
-#[test]
-fn a_key_that_voted_in_this_epoch_or_the_last_is_running() {
-    let verdicts = [None, Some(98), Some(99), Some(100)].map(|epoch| is_silent(epoch, None, 100));
-    let under = |cause| {
-        let marks = Floor {
-            target: 100,
-            ..Floor::default()
-        };
-        let floor = ActiveFloor {
-            marks,
-            cause,
-            set_at_ms: 0,
-        };
-        is_silent(None, Some(floor), 100)
-    };
-    assert!(under(FloorCause::Gap) && !under(FloorCause::Resume));
-    assert_eq!(verdicts, [true, true, false, false]);
 }
 
 #[test]

@@ -409,3 +409,13 @@ pub fn stalled_at(votes: impl IntoIterator<Item = (Epoch, Epoch)>) -> Option<Epo
             });
     (target.saturating_sub(source) > 2).then_some(source)
 }
+
+/// Whether a key that lacks shares is held when it gets new ones.
+///
+/// `signed` is the target of its last vote that got a signature. A key under the floor of an import or a
+/// resume has just been held, if that was due. The floor of a gap says nothing of the time before it.
+pub fn is_silent(signed: Option<Epoch>, floor: Option<ActiveFloor>, current: Epoch) -> bool {
+    let floor = floor.filter(|floor| floor.cause != FloorCause::Gap);
+    let accounted_until = signed.max(floor.map(|floor| floor.marks.target));
+    accounted_until.is_none_or(|epoch| epoch.saturating_add(1) < current)
+}

@@ -430,3 +430,22 @@ fn a_second_import_replaces_the_source_and_lowers_neither_slot_nor_target() {
     assert_eq!(new.replacing(Some(floor(288, 8, 9))), new);
     assert_eq!(new.replacing(Some(floor(640, 19, 20))), floor(640, 5, 20));
 }
+
+#[test]
+fn a_key_that_voted_in_this_epoch_or_the_last_is_running() {
+    let verdicts = [None, Some(98), Some(99), Some(100)].map(|epoch| is_silent(epoch, None, 100));
+    let under = |cause| {
+        let marks = Floor {
+            target: 100,
+            ..Floor::default()
+        };
+        let floor = ActiveFloor {
+            marks,
+            cause,
+            set_at_ms: 0,
+        };
+        is_silent(None, Some(floor), 100)
+    };
+    assert!(under(FloorCause::Gap) && !under(FloorCause::Resume));
+    assert_eq!(verdicts, [true, true, false, false]);
+}
