@@ -123,10 +123,8 @@ impl Beacon {
 
         if let Some(epoch) = path.strip_prefix("/eth/v1/validator/liveness/") {
             let epoch: u64 = epoch.parse().unwrap();
-            let (always, votes) = (
-                self.other_signer.lock().unwrap(),
-                self.votes.lock().unwrap(),
-            );
+            let always = self.other_signer.lock().unwrap();
+            let votes = self.votes.lock().unwrap();
             let is_live = |key: &PublicKey| always.contains(key) || votes.contains(&(*key, epoch));
             let asked: Vec<String> = serde_json::from_str(body).unwrap();
             let answers = asked.into_iter().map(|index| {

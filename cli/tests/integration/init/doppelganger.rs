@@ -68,7 +68,8 @@ fn a_public_network_needs_beacon_nodes_or_the_opt_out() {
 #[ignore = "slow"]
 async fn a_live_key_blocks_its_group_until_the_operator_resumes_and_stops_no_running_key() {
     let watched = Watched::formed(3, "");
-    let (cluster, site) = (&watched.cluster, &watched.cluster.site);
+    let cluster = &watched.cluster;
+    let site = &cluster.site;
     let [running, live, silent] = cluster.keys();
     start_running(&watched, running).await;
 
@@ -337,10 +338,8 @@ async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_
         .take(200)
         .map(|epoch| watched.cluster.vote(key, epoch, 1))
         .collect();
-    let (first, clock) = (
-        watched.cluster.epoch(),
-        watched.cluster.chain.network().clock().unwrap(),
-    );
+    let first = watched.cluster.epoch();
+    let clock = watched.cluster.chain.network().clock().unwrap();
     let asking = tokio::spawn(async move {
         let mut slots = tokio::time::interval(std::time::Duration::from_millis(500));
         loop {
@@ -378,7 +377,8 @@ async fn a_blocked_key_is_not_handed_to_web3signer_and_a_take_over_names_its_blo
     let server = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(server.path());
     let watched = Watched::formed(3, "");
-    let (cluster, site) = (&watched.cluster, &watched.cluster.site);
+    let cluster = &watched.cluster;
+    let site = &cluster.site;
     let [key, ..] = cluster.keys();
     let root = cluster.chain.network().genesis_validators_root().unwrap();
     create_database(&postgres, root, &[key]);

@@ -58,9 +58,8 @@ fn until_says(cluster: &Cluster, line: &str, words: &str) -> String {
     })
 }
 
-#[test]
-#[ignore = "slow"]
-fn old_nodes_stop_for_good_though_they_are_revoked_and_the_first_new_node_has_left() {
+/// The old nodes are off, and node 4 has been restored and resumed.
+fn restored_after_a_power_cut() -> Cluster {
     let mut cluster = backed_up();
     cluster.nodes().iter().for_each(|node| cluster.kill(node));
     cluster
@@ -68,6 +67,13 @@ fn old_nodes_stop_for_good_though_they_are_revoked_and_the_first_new_node_has_le
         .ends(0, &format!("{RESTORE} --resume-at-epoch now"));
     start_restored(&mut cluster, "node4");
     cluster.site.ends(0, UNTIL_READY);
+    cluster
+}
+
+#[test]
+#[ignore = "slow"]
+fn old_nodes_stop_for_good_though_they_are_revoked_and_the_first_new_node_has_left() {
+    let mut cluster = restored_after_a_power_cut();
     cluster.site.ends(
         0,
         "cluster join-token --dir restored --id 5 --to restored/node5/join-token",
@@ -195,13 +201,7 @@ async fn a_resumed_drill_alarms_both_clusters_and_pauses_itself() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_resumed_restore_that_was_given_up_does_not_stop_the_returned_cluster() {
-    let mut cluster = backed_up();
-    cluster.nodes().iter().for_each(|node| cluster.kill(node));
-    cluster
-        .site
-        .ends(0, &format!("{RESTORE} --resume-at-epoch now"));
-    start_restored(&mut cluster, "node4");
-    cluster.site.ends(0, UNTIL_READY);
+    let mut cluster = restored_after_a_power_cut();
     cluster.kill("node4");
 
     cluster
@@ -263,13 +263,7 @@ fn a_host_under_a_new_name_is_not_taken_for_an_old_node() {
 #[test]
 #[ignore = "slow"]
 fn an_old_node_whose_allowlist_shuts_out_its_successor_raises_the_alarm() {
-    let mut cluster = backed_up();
-    cluster.nodes().iter().for_each(|node| cluster.kill(node));
-    cluster
-        .site
-        .ends(0, &format!("{RESTORE} --resume-at-epoch now"));
-    start_restored(&mut cluster, "node4");
-    cluster.site.ends(0, UNTIL_READY);
+    let cluster = restored_after_a_power_cut();
 
     // That is what a listener does with a caller that its list lacks.
     let listener = peer_listener(&cluster, 2);

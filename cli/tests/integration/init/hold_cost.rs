@@ -28,7 +28,8 @@ async fn running_keys_vote_beside_a_hundred_thousand_held_ones() {
     let (running, held) = keys.split_at(RUNNING);
     let mut watched = watched(keys.clone());
     watched.cluster.form();
-    let (cluster, site) = (&watched.cluster, &watched.cluster.site);
+    let cluster = &watched.cluster;
+    let site = &cluster.site;
     let end_holds = || site.ends(0, &format!("{RESUME} --no-other-signer"));
 
     site.write_keys(&secrets[..RUNNING]);

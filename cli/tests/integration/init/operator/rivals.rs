@@ -171,7 +171,8 @@ impl Story {
     }
 
     fn start_client(&mut self, signer: Signer, client: Option<ClusterClient>, keys: &[PublicKey]) {
-        let (beacon, votes) = (self.watched.beacon.clone(), self.votes.clone());
+        let beacon = self.watched.beacon.clone();
+        let votes = self.votes.clone();
         let voting = keep_voting((signer, client), keys.to_vec(), beacon, votes);
         self.clients
             .insert(signer, ValidatorClient(tokio::spawn(voting)));
@@ -313,7 +314,7 @@ impl Story {
         cluster.nodes().iter().for_each(|node| cluster.kill(node));
     }
 
-    /// In any part of an epoch.
+    /// The delay waits for nothing: it is the seeded moment of the return, in any part of an epoch.
     async fn return_power(&mut self) {
         tokio::time::sleep(Duration::from_millis(self.dice.below(4_000) as u64)).await;
         let cluster = &mut self.watched.cluster;
