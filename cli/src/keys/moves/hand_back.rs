@@ -182,7 +182,7 @@ async fn move_batch(
     } = sides;
     let held: Vec<PublicKey> = keys
         .iter()
-        .filter(|key| signers.is_held(key))
+        .filter(|key| signers.is_in_cluster(key))
         .copied()
         .collect();
 

@@ -112,7 +112,7 @@ pub(super) async fn check(
         // Refuse only keys that currently sign on exactly one side. For a key that signs on neither
         // side or on both, completing the move is the better outcome.
         let signs_on_one_side =
-            sides.signers.is_held(key) != sides.signers.is_enabled_in_web3signer(key);
+            sides.signers.is_in_cluster(key) != sides.signers.is_enabled_in_web3signer(key);
         if signs_on_one_side
             && origin.future_watermark_reason(key, clock_marks).is_none()
             && let Some(reason) = destination.future_watermark_reason(key, clock_marks)
@@ -154,8 +154,9 @@ pub(super) async fn check(
     }
 
     let mut interrupted = moving.to_vec();
-    interrupted
-        .retain(|key| !sides.signers.is_held(key) && !sides.signers.is_enabled_in_web3signer(key));
+    interrupted.retain(|key| {
+        !sides.signers.is_in_cluster(key) && !sides.signers.is_enabled_in_web3signer(key)
+    });
     if !interrupted.is_empty() {
         report.warn(format!(
             "{} sign on neither side, after an interrupted move. Do not continue if you have \
@@ -208,7 +209,7 @@ fn warn_of_other_signers(
 
     let on_both_sides = sides
         .signers
-        .held_and_known()
+        .known_to_both()
         .filter(|key| sides.signers.can_sign_on_both_sides(key));
     let (in_this_move, others): (Vec<_>, Vec<_>) =
         on_both_sides.partition(|key| moving.contains(key));

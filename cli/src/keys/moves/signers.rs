@@ -64,11 +64,11 @@ impl Signers {
             return MoveDecision::Left(reason);
         }
 
-        let is_held = self.cluster_keys.contains(key);
+        let is_in_cluster = self.cluster_keys.contains(key);
         match self.web3signer_enabled.get(key) {
             Some(true) => MoveDecision::Moves,
             Some(false) if self.has_unfinished_move(key) => MoveDecision::Moves,
-            Some(false) if is_held => MoveDecision::Unchanged,
+            Some(false) if is_in_cluster => MoveDecision::Unchanged,
             Some(false) => MoveDecision::Left(
                 "it is disabled in Web3Signer's database, and Consigner did not disable it \
                  within the last hour, so it may be signing elsewhere. If you are sure that no \
@@ -76,7 +76,7 @@ impl Signers {
                  --web3signer-db`, then `consigner keys import`"
                     .to_owned(),
             ),
-            None if is_held => MoveDecision::Unchanged,
+            None if is_in_cluster => MoveDecision::Unchanged,
             None => MoveDecision::Left(
                 "this key is not in Web3Signer's database; if no other signer has this key, use \
                  `consigner keys import`"
@@ -104,7 +104,7 @@ impl Signers {
             ));
         }
 
-        if self.is_held(key) || self.has_unfinished_move(key) {
+        if self.is_in_cluster(key) || self.has_unfinished_move(key) {
             return MoveDecision::Moves;
         }
         if self.web3signer_enabled.get(key) == Some(&true) {
@@ -119,8 +119,7 @@ impl Signers {
         )
     }
 
-    /// Whether the cluster holds the key.
-    pub(super) fn is_held(&self, key: &PublicKey) -> bool {
+    pub(super) fn is_in_cluster(&self, key: &PublicKey) -> bool {
         self.cluster_keys.contains(key)
     }
 
@@ -131,11 +130,11 @@ impl Signers {
 
     /// Whether both sides may sign with the key now.
     pub(super) fn can_sign_on_both_sides(&self, key: &PublicKey) -> bool {
-        self.is_held(key) && self.is_enabled_in_web3signer(key)
+        self.is_in_cluster(key) && self.is_enabled_in_web3signer(key)
     }
 
     /// The cluster's keys that Web3Signer's database knows too.
-    pub(super) fn held_and_known(&self) -> impl Iterator<Item = PublicKey> {
+    pub(super) fn known_to_both(&self) -> impl Iterator<Item = PublicKey> {
         self.cluster_keys
             .iter()
             .copied()
@@ -159,7 +158,7 @@ impl Signers {
     /// If the key is in the middle of a move between Web3Signer and another cluster, returns the
     /// message that explains why it is skipped.
     fn other_cluster_reason(&self, key: &PublicKey) -> Option<String> {
-        if self.is_held(key) {
+        if self.is_in_cluster(key) {
             return None;
         }
 

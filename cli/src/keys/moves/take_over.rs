@@ -221,7 +221,7 @@ async fn run_preflight(
     // were not found.
     let already_moved: Vec<PublicKey> = sides
         .signers
-        .held_and_known()
+        .known_to_both()
         .filter(|key| !moving.contains(key))
         .collect();
     let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
@@ -231,7 +231,7 @@ async fn run_preflight(
         let history = sides.web3signer_history_of(batch, result.root).to_json();
         let terms = ImportTerms {
             is_signer_stopped: batch.iter().all(|key| {
-                sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_held(key)
+                sides.signers.is_enabled_in_web3signer(key) || sides.signers.is_in_cluster(key)
             }),
             ..importer.terms(Some(&history), accept)
         };
@@ -313,7 +313,7 @@ fn check_hold(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
 }
 
 fn refusal_outcome(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
-    if signers.is_held(&key) || signers.is_enabled_in_web3signer(&key) {
+    if signers.is_in_cluster(&key) || signers.is_enabled_in_web3signer(&key) {
         MoveOutcome::new(
             key,
             LEFT,

@@ -213,18 +213,18 @@ impl Transfer<'_> {
             .map_err(|_| "the cluster gave no answer".to_owned())?
             .map_err(|error| one_line(&error))?;
 
-        let is_held = |status: &str| matches!(status, "imported" | "duplicate");
-        let held = to_import
+        let has_arrived = |status: &str| matches!(status, "imported" | "duplicate");
+        let arrived = to_import
             .iter()
             .zip(&answers)
-            .filter(|(_, answer)| is_held(&answer.status));
-        let held: Vec<PublicKey> = held.map(|(opened, _)| opened.public_key).collect();
+            .filter(|(_, answer)| has_arrived(&answer.status));
+        let arrived: Vec<PublicKey> = arrived.map(|(opened, _)| opened.public_key).collect();
         output::stderr_line(&format!(
             "{} validators: imported into the cluster",
-            held.len()
+            arrived.len()
         ));
 
-        let finished = moves::finish(self.database, &held, import_may_arrive)
+        let finished = moves::finish(self.database, &arrived, import_may_arrive)
             .await
             .map_err(|error| one_line(&error))?;
 
@@ -237,7 +237,7 @@ impl Transfer<'_> {
                     Some(ENABLED_ON_BOTH_SIDES.to_owned()),
                 ));
             }
-            if !is_held(&answer.status) {
+            if !has_arrived(&answer.status) {
                 let reason = answer.message.unwrap_or(answer.status);
                 return AttemptResult::Retry(MoveOutcome::new(
                     key,
