@@ -80,9 +80,12 @@ impl Signer {
             return Ok(());
         }
 
+        let obstacle = self.objection_to_new_keys(state);
+        let obstacle = obstacle.map(|objection| format!(". It cannot return yet: {objection}"));
         Err(Denied(format!(
             "{key} is no longer in the key sources, so it signs nothing: put it back, import it with \
-             `consigner keys import`, or remove it with `consigner keys delete`"
+             `consigner keys import`, or remove it with `consigner keys delete`{}",
+            obstacle.unwrap_or_default()
         )))
     }
 
