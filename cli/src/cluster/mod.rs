@@ -14,7 +14,7 @@ mod restore;
 mod resume;
 mod status;
 
-pub(crate) use restore::describe_doubts;
+pub(crate) use restore::{describe_blocks, describe_doubts};
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

@@ -1,7 +1,7 @@
 //! Shows the plan, the progress and the result of `consigner restore`.
 
 use crate::apply::{explain_stop, section};
-use crate::cluster::describe_doubts;
+use crate::cluster::{describe_blocks, describe_doubts};
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, failed};
 use crate::init::Directory;
@@ -54,6 +54,7 @@ impl Operator for Terminal<'_> {
                 .as_ref()
                 .and_then(|it| describe_doubts(it, now_ms())),
         );
+        warnings.extend(plan.content.as_ref().and_then(describe_blocks));
         warnings.extend(plan.missing_order.clone().filter(|_| self.is_dry));
         lines.extend(section("Before you go on:", &warnings));
         output::line(&format!("{}\n", join_escaped(&lines)));

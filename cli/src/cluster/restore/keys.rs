@@ -25,6 +25,18 @@ pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
     combined.missing.retain(|key| !deleted.contains(key));
 }
 
+/// A block outlasts a restore, so these keys need the operator afterwards.
+pub(crate) fn describe_blocks(combined: &Combined) -> Option<String> {
+    let count = combined.state.blocked_key_count();
+    (count > 0).then(|| {
+        format!(
+            "{count} keys were blocked, because another signer was seen, and they stay blocked in the new \
+             cluster. Once that signer is stopped, `consigner cluster resume` without --at-epoch has them \
+             watched anew. Exclude keys that have moved to it with --deleted"
+        )
+    })
+}
+
 /// What the operator must confirm before keys are restored. Returns `None` if there are no keys,
 /// or if the sources include every deletion.
 pub(crate) fn describe_doubts(combined: &Combined, now_ms: u64) -> Option<String> {

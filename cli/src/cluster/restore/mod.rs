@@ -37,7 +37,7 @@ use consigner_rules::timeline::Correction;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
 use consigner_storage::backup::Restored;
 pub(super) use flags::RestoreArgs;
-pub(crate) use keys::describe_doubts;
+pub(crate) use keys::{describe_blocks, describe_doubts};
 use report::RestoreReport;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -151,6 +151,9 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         .context("--resume-at-epoch")?;
     }
 
+    if let Some(blocks) = describe_blocks(&combined) {
+        output::stderr_line(&format!("warning: {blocks}"));
+    }
     if let Some(doubts) = describe_doubts(&combined, now_ms()) {
         require_confirmation(args.yes, &format!("{doubts}. Restore these?"))?;
     }
