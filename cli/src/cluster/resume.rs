@@ -21,6 +21,8 @@ use serde_json::json;
 
 const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
 
+const UNBLOCK_LATER: &str = "on a stalled chain, this command unblocks keys only once `consigner cluster status` shows no floor";
+
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ResumeArgs {
@@ -75,18 +77,12 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         .await
         .context("nothing was changed")?;
 
-    // On a stalled chain, the bare command also corrects floors. It unblocks only if none needs that,
-    // because the operator may have come for the floors alone.
-    let is_bare = order.at.is_none() && order.justified.given.is_none() && !was_paused;
-    let is_stalled = order.justified.stalled_at.is_some();
-    if is_bare && is_stalled && !args.no_other_signer && has_only_blocks(&client).await? {
-        change_holds(&client, false).await?;
-    }
-
-    if is_bare && !is_stalled {
+    let names_no_epoch = order.at.is_none() && order.justified.given.is_none() && !was_paused;
+    if names_no_epoch {
         // With a beacon node, the holders of threshold keys still catch up with the log.
-        let has_floor_work = beacons.are_named() && client.has_threshold_keys();
-        if !beacons.are_named() || args.no_other_signer || has_blocked_keys(&client).await? {
+        let has_floor_work = order.justified.stalled_at.is_some()
+            || (order.has_asked_chain && client.has_threshold_keys());
+        if is_about_holds(&client, &order).await? {
             let resumed = change_holds(&client, args.no_other_signer).await?;
             if !has_floor_work {
                 if !args.access.print_if_json(&resumed) {
@@ -172,6 +168,9 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     if holds.held() > 0 {
         print_holds(&holds);
     }
+    if holds.blocked > 0 && order.justified.stalled_at.is_some() {
+        output::line(UNBLOCK_LATER);
+    }
 
     Ok(exit)
 }
@@ -209,17 +208,23 @@ async fn report_no_stall(args: &ResumeArgs, client: &ClusterClient) -> CommandRe
     Ok(Exit::Done)
 }
 
-async fn has_blocked_keys(client: &ClusterClient) -> CommandResult<bool> {
-    let has_any = |status: &ClusterStatus| {
-        let holds = ClusterHealth::of(status).holds;
-        holds.is_some_and(|holds| holds.blocked > 0)
-    };
-    Ok(together::fact(client, has_any).await?.value)
-}
+/// Whether an order without an epoch is meant for the held keys.
+///
+/// On a stalled chain, the same command corrects floors. While one is in force, the operator may have
+/// come for that alone, and has then said nothing about another signer.
+async fn is_about_holds(client: &ClusterClient, order: &Order) -> CommandResult<bool> {
+    let is_stalled = order.justified.stalled_at.is_some();
+    if !order.has_asked_chain || order.no_other_signer {
+        // The correction carries the override, so that a refused one changes nothing.
+        return Ok(!is_stalled);
+    }
 
-async fn has_only_blocks(client: &ClusterClient) -> CommandResult<bool> {
-    let has_stuck_floor = |status: &ClusterStatus| ClusterHealth::of(status).floor_alert.is_some();
-    Ok(has_blocked_keys(client).await? && !together::fact(client, has_stuck_floor).await?.value)
+    let has_only_blocks = |status: &ClusterStatus| {
+        let health = ClusterHealth::of(status);
+        let has_blocks = health.holds.is_some_and(|holds| holds.blocked > 0);
+        has_blocks && !(is_stalled && health.floor.is_some())
+    };
+    Ok(together::fact(client, has_only_blocks).await?.value)
 }
 
 async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<Order, Error> {

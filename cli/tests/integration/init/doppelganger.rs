@@ -1,15 +1,18 @@
 //! Doppelganger protection on real nodes: what holds a key, what ends the hold, and what the operator is
 //! told.
 
+use super::beacon::Beacon;
 use super::site::{Site, assert_says};
 use super::threshold::cluster::Frozen;
+use super::threshold::life::printed_commands;
 use super::watched::{RESUME, STATUS, Watched};
 use crate::common::patiently;
 use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
-use consigner_dev::signing::{Duty, Signed};
+use consigner_api::cluster_health::ClusterHealth;
+use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_rules::PublicKey;
-use consigner_testkit::ports::reserve_port;
+use consigner_testkit::ports::{reserve_nodes, reserve_port};
 use consigner_testkit::postgres::{Postgres, ROLE};
 use consigner_testkit::wait::until;
 use std::sync::atomic::Ordering;
@@ -146,6 +149,68 @@ async fn a_live_key_blocks_its_group_until_the_operator_resumes_and_stops_no_run
     );
     cluster.until_votes(live).await;
     cluster.until_votes(silent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_block_outlasts_a_restore_and_the_correction_of_a_floor() {
+    let watched = Watched::formed(3, "");
+    let cluster = &watched.cluster;
+    let site = &cluster.site;
+    let [key, ..] = cluster.keys();
+    watched.beacon.other_signer.lock().unwrap().insert(key);
+    let justified = cluster.epoch() - 5;
+    watched.import(0, &[key], "");
+    watched
+        .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+    watched.beacon.other_signer.lock().unwrap().clear();
+
+    site.write("PASSPHRASE", "a passphrase for the test");
+    site.ends(
+        0,
+        "cluster backup --dir cluster --to BACKUP --passphrase-file PASSPHRASE",
+    );
+    let hosts = [(); 3].map(|()| format!("127.0.0.1:{}", reserve_nodes(1)));
+    let hosts = hosts.join(",");
+    let steps = site.ends(
+        0,
+        &format!("init restore --dir cluster --to restored --host {hosts}"),
+    );
+    let restore = printed_commands(&steps)
+        .into_iter()
+        .find(|line| line.contains("cluster restore"));
+    let restore = restore.unwrap().replace("--resume-at-epoch now", "");
+    assert_says(&site.ends(0, &restore), &["1 keys were blocked"]);
+
+    let stalled = Beacon {
+        stalled_at: Some(justified),
+        ..watched.beacon.clone()
+    };
+    let resume = format!("{RESUME} --beacon-url {}", stalled.serve());
+    let target = cluster.epoch();
+    let vote = Duty {
+        public_key: key,
+        body: cluster.chain.attestation(&Vote {
+            slot: cluster.chain.first_slot(target),
+            source: justified,
+            target,
+            head: 1,
+        }),
+    };
+    let answer = patiently(&cluster.validator(1), &vote).await;
+    assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
+    assert_says(
+        &site.ends(3, &resume),
+        &[&format!("source epoch {justified}"), "shows no floor"],
+    );
+    until("the floor's end", async || {
+        let status = watched.status("cluster");
+        status.is_some_and(|status| ClusterHealth::of(&status).floor.is_none())
+    })
+    .await;
+    assert_says(&site.ends(0, &resume), &["at the earliest"]);
+    assert_eq!(watched.holds("cluster").unwrap().blocked, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

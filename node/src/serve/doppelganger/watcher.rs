@@ -205,8 +205,7 @@ impl<'a> Watcher<'a> {
             Conclusion::Wait => {}
             Conclusion::Block => {
                 self.signer.block_hold(group, seen).await?;
-                let (held, seen) = (known.len(), seen.len());
-                tracing::error!(held, seen, since, %cause, "another signer has held keys, so they are blocked; see `consigner cluster status`");
+                tracing::error!(held = known.len(), seen = seen.len(), since, %cause, "another signer has held keys, so they are blocked; see `consigner cluster status`");
             }
             Conclusion::End(watched) => {
                 self.signer.end_hold(group, watched).await?;
