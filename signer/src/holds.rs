@@ -1,6 +1,6 @@
 //! Turns doppelganger protection on and off, and commits what beacon nodes have shown of held keys.
 //!
-//! The caller is trusted to report their answers. It can end a hold, but cannot stop a running key.
+//! The caller is trusted to report their answers, and whether the cluster can sign.
 
 use crate::error::SignerError;
 use crate::signer::Signer;
@@ -104,6 +104,11 @@ impl Signer {
             return Ok(());
         }
         self.change_holds(HoldChange::Begin(silent)).await
+    }
+
+    /// Holds all keys, because none has been able to sign for over an epoch.
+    pub async fn hold_after_outage(&self) -> Result<(), SignerError> {
+        self.change_holds(HoldChange::Outage).await
     }
 
     /// Starts the keys of a group that nobody has seen in or after the `watched` epoch.

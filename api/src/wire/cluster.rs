@@ -51,10 +51,7 @@ pub struct ClusterStatus {
 
 impl ClusterStatus {
     /// Builds the status from the responses that `node` collected, by member id.
-    pub(crate) fn new(
-        node: u64,
-        responses: BTreeMap<u64, Result<NodeStatus, Unavailable>>,
-    ) -> Self {
+    pub fn new(node: u64, responses: BTreeMap<u64, Result<NodeStatus, Unavailable>>) -> Self {
         let member = |(id, response)| match response {
             Ok(status) => MemberStatus {
                 id,

@@ -151,9 +151,9 @@ impl BatchApplier<'_> {
         self.hold(&keys, HoldCause::Outage, None);
     }
 
-    pub(super) fn hold_after_resume(&mut self, cause: HoldCause, floor: Floor) {
+    pub(super) fn hold_all(&mut self, cause: HoldCause, floor: Option<Floor>) {
         let keys: Vec<_> = self.state.validators.keys().copied().collect();
-        self.hold(&keys, cause, Some(floor));
+        self.hold(&keys, cause, floor);
     }
 
     /// A clock that was ahead leaves holds that would not begin for a long time.
@@ -186,6 +186,7 @@ impl BatchApplier<'_> {
     pub(super) fn change_holds(&mut self, change: &HoldChange) -> Outcome {
         match change {
             HoldChange::Begin(keys) => self.hold(keys, HoldCause::Import, None),
+            HoldChange::Outage => self.hold_all(HoldCause::Outage, None),
             HoldChange::Watched { group, epoch } => self.end_watched_hold(*group, *epoch),
             HoldChange::NoDeposit(keys) => {
                 for key in keys {
@@ -222,11 +223,15 @@ impl BatchApplier<'_> {
         }
 
         let now_ms = self.now_ms;
+        let signed_source = self.state.highest_signed_source(rules.clock, now_ms);
         self.state.replace_holds(
             |hold| hold == Hold::waiting(group),
             |state, key, hold| {
-                let floor_target = state.floor_target_of(key);
-                (!group.may_start(watched, floor_target, rules.clock, now_ms)).then_some(hold)
+                let floor = state.validator(key).and_then(|known| state.floor_of(known));
+                let floor_target = floor.map(|floor| floor.marks.target);
+                let starts = group.may_start(watched, floor_target, rules.clock, now_ms)
+                    && !state.timeline.is_stuck(floor, watched, signed_source);
+                (!starts).then_some(hold)
             },
         );
     }

@@ -215,9 +215,9 @@ impl BatchApplier<'_> {
 
         state.set_has_met_predecessor(false);
         if is_restored {
-            self.hold_after_resume(HoldCause::Restore, limit);
+            self.hold_all(HoldCause::Restore, Some(limit));
         } else if was_waiting {
-            self.hold_after_resume(HoldCause::Outage, limit);
+            self.hold_all(HoldCause::Outage, Some(limit));
         } else {
             self.restart_holds_from_the_future();
         }

@@ -1065,6 +1065,7 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
         ),
         (HoldChange::Unblock, text("Unblock")),
         (HoldChange::Override, text("Override")),
+        (HoldChange::Outage, text("Outage")),
     ] {
         assert_bytes(
             &Command::ChangeHolds(change),

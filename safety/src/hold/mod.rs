@@ -4,6 +4,7 @@
 //! Only an import, a resume or a long silence starts a hold. What a beacon node says can end a hold or
 //! block it, but never stops a running key: signers that stop on a stalled chain keep it stalled.
 
+pub mod outage;
 pub mod protection;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,7 @@ pub enum HoldCause {
     /// Also the repair of a key that was silent.
     Import,
     Restore,
-    /// A long silence of the log, or a pause.
+    /// A long silence of the log or of all keys, or a pause.
     Outage,
 }
 
@@ -202,4 +203,6 @@ pub enum HoldChange {
     Unblock,
     /// The operator vouches for every key that is not blocked.
     Override,
+    /// Holds all keys anew, because none has been able to sign for [over an epoch](outage).
+    Outage,
 }

@@ -389,6 +389,21 @@ impl Timeline {
         self.blocked_vote
     }
 
+    /// Whether this floor has refused the votes of `epoch` or a later one for their source, and the cluster
+    /// has signed no source that passes it. A key under it could not show itself, so its hold goes on.
+    pub fn is_stuck(
+        &self,
+        floor: Option<ActiveFloor>,
+        epoch: Epoch,
+        signed_source: Option<Epoch>,
+    ) -> bool {
+        floor
+            .zip(self.blocked_vote)
+            .is_some_and(|(floor, (source, target))| {
+                target >= epoch && Some(source).max(signed_source) < Some(floor.marks.source)
+            })
+    }
+
     /// Where this log may have forked.
     pub const fn lineage(&self) -> &Lineage {
         &self.lineage

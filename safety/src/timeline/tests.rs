@@ -449,3 +449,20 @@ fn a_key_that_voted_in_this_epoch_or_the_last_is_running() {
     assert!(under(FloorCause::Gap) && !under(FloorCause::Resume));
     assert_eq!(verdicts, [true, true, false, false]);
 }
+
+#[test]
+fn a_floor_is_stuck_while_it_refuses_current_votes_and_none_has_passed_it() {
+    let mut timeline = after_gap(GAP_MS + 1, false);
+    let floor = timeline.floor();
+    let Floor { source, target, .. } = floor.unwrap().marks;
+    let epoch = target + 1;
+    assert!(!timeline.is_stuck(floor, epoch, None));
+
+    let now_ms = rules().clock.epoch_start_ms(epoch);
+    judge(&mut timeline, now_ms, vote(source - 1, epoch));
+    assert!(timeline.is_stuck(floor, epoch, None));
+    assert!(timeline.is_stuck(floor, epoch - 1, Some(source - 1)));
+    assert!(!timeline.is_stuck(floor, epoch, Some(source)));
+    assert!(!timeline.is_stuck(floor, epoch + 1, None));
+    assert!(!timeline.is_stuck(None, epoch, None));
+}

@@ -233,6 +233,50 @@ fn only_a_silence_of_over_an_epoch_holds_running_keys_even_if_no_record_was_lost
 }
 
 #[test]
+fn an_outage_of_the_keys_holds_them_anew_for_as_long_as_it_is_reported() {
+    let mut log = Log::new();
+    let returning = |since| Group {
+        since,
+        cause: HoldCause::Outage,
+    };
+    for epoch in [101, 102] {
+        log.run_until(epoch);
+        log.change(HoldChange::Outage);
+    }
+
+    log.run_until(103);
+    log.watched(returning(101), 102);
+    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(returning(102))));
+    log.run_until(105);
+    log.watched(returning(102), 104);
+    assert_eq!(log.vote(KEY), Ruling::Safe);
+}
+
+#[test]
+fn a_hold_outlasts_a_floor_that_refuses_the_votes_of_a_stalled_chain_but_not_of_one_stale_client() {
+    for is_stalled in [true, false] {
+        let mut log = Log::new();
+        log.import(sealed(OTHER, 2));
+        log.run_until(101);
+        if !is_stalled {
+            assert_eq!(log.vote(KEY), Ruling::Safe);
+        }
+        let stale = AgreedDuty::Attestation {
+            source_epoch: 90,
+            target_epoch: 101,
+        };
+        log.sign(OTHER, stale);
+
+        log.run_until(102);
+        log.watched(IMPORTED, 101);
+        assert_eq!(log.standing(OTHER).is_some(), is_stalled);
+        log.run_until(104);
+        log.watched(IMPORTED, 103);
+        assert_eq!(log.standing(OTHER), None);
+    }
+}
+
+#[test]
 fn short_outages_hold_the_keys_once_they_have_kept_them_from_voting_for_another_epoch() {
     let mut log = Log::new();
     let crash_for = |log: &mut Log, ms: u64| {
