@@ -40,10 +40,11 @@ pub fn hold_findings(holds: &HoldsStatus) -> Vec<Finding> {
     holds.groups.iter().map(finding).collect()
 }
 
-/// What would keep a hold from beginning, or from ending.
+/// What would keep a hold from beginning or from ending, and forks on which a beacon node disagrees.
 pub fn beacon_findings<'a>(reports: impl Iterator<Item = &'a NodeStatus>) -> Vec<Finding> {
     let mut without_urls = Vec::new();
     let mut problems: BTreeMap<&str, (&str, Vec<&str>)> = BTreeMap::new();
+    let mut schedules: BTreeMap<&str, &str> = BTreeMap::new();
     let mut is_awaited = false;
     for node in reports {
         let beacon = node.description.beacon.as_ref();
@@ -58,6 +59,9 @@ pub fn beacon_findings<'a>(reports: impl Iterator<Item = &'a NodeStatus>) -> Vec
             without_urls.push(node.member.name.as_str());
         }
         for beacon_node in &beacon.nodes {
+            if let Some(difference) = &beacon_node.other_schedule {
+                schedules.insert(&beacon_node.name, difference);
+            }
             if let Some(problem) = &beacon_node.problem {
                 let (_, members) = problems
                     .entry(&beacon_node.name)
@@ -99,6 +103,14 @@ pub fn beacon_findings<'a>(reports: impl Iterator<Item = &'a NodeStatus>) -> Vec
             problem,
             "Running keys need no beacon node, but held keys start only with one. Mend it or the route \
              to it, or correct beacon.url (`consigner init update --beacon-url URL`).",
+        );
+    }
+    for (name, difference) in schedules {
+        warn(
+            format!("the beacon node at {name} has another schedule of forks"),
+            &format!("Its duties may be refused from that fork on: {difference}"),
+            "Upgrade whichever is outdated, or give the nodes a network file with the fork \
+             (docs/runbooks/fork.md).",
         );
     }
     findings

@@ -8,6 +8,7 @@ mod config;
 mod fork;
 mod numbers;
 mod preset;
+mod schedule;
 mod spec;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ pub use config::NetworkError;
 pub use consigner_safety::clock::SlotClock;
 pub use fork::{Fork, ForkEntry, Version};
 pub use preset::Preset;
+pub use schedule::OtherSchedule;
 pub use spec::{NetworkSpec, OtherNetwork};
 
 /// The epoch of a known but unscheduled fork (consensus specification: `FAR_FUTURE_EPOCH`).

@@ -3,10 +3,11 @@
 use crate::url::check_url;
 use bytes::Bytes;
 use consigner_base::bail;
-use consigner_base::error::{Error, Result, one_line};
+use consigner_base::error::{Context as _, Error, Result, one_line};
 use consigner_net::tls::anonymous_client;
 use consigner_net::{HttpsClient, Response};
 use consigner_rules::clock::{CLOCKS_APART_MAX_MS, SlotClock};
+use consigner_rules::network::Version;
 use consigner_rules::{Epoch, Network, PublicKey, Root, Slot};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -46,6 +47,13 @@ pub struct Genesis {
     #[serde(deserialize_with = "decimal")]
     pub genesis_time: u64,
     pub genesis_validators_root: Root,
+}
+
+#[derive(Deserialize)]
+struct ScheduledFork {
+    current_version: String,
+    #[serde(deserialize_with = "decimal")]
+    epoch: Epoch,
 }
 
 #[derive(Deserialize)]
@@ -188,6 +196,16 @@ impl BeaconNode {
             );
         }
         Ok(genesis)
+    }
+
+    /// The version and the first epoch of each fork that the node knows.
+    pub async fn fork_schedule(&self) -> Result<Vec<(Version, Epoch)>> {
+        let forks: Vec<ScheduledFork> = self.call("/eth/v1/config/fork_schedule", None).await?;
+        let entry = |fork: ScheduledFork| {
+            let version = fork.current_version.parse().context("a fork's version")?;
+            Ok((version, fork.epoch))
+        };
+        forks.into_iter().map(entry).collect()
     }
 
     /// Fails unless the node calls itself synced.

@@ -73,6 +73,9 @@ pub struct BeaconNodeStatus {
     pub is_usable: bool,
     /// Why it is not. Without a problem, it has not been tried yet.
     pub problem: Option<String>,
+    /// How its forks differ from the node's.
+    #[serde(default)]
+    pub other_schedule: Option<String>,
 }
 
 impl BeaconStatus {

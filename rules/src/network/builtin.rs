@@ -97,8 +97,8 @@ static BUILTIN: &[Builtin] = &[
             (0x5000_0910, 0),
             (0x6000_0910, 2_048),
             (0x7000_0910, 50_688),
-            // Lighthouse's built-in configuration; eth-clients/hoodi#33 withdrew the date.
-            (0x8000_0910, NEVER),
+            // ethereum/pm#2305.
+            (0x8000_0910, 143_616),
         ],
         slot_duration_ms: 12_000,
         genesis_validators_root: Some(

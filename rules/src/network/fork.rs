@@ -3,6 +3,7 @@
 use super::FAR_FUTURE_EPOCH;
 use crate::primitives::Epoch;
 use std::fmt;
+use std::str::FromStr;
 
 /// A fork version (consensus specification: `Version`).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -11,6 +12,14 @@ pub struct Version(pub [u8; 4]);
 impl fmt::Display for Version {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "0x{}", hex::encode(self.0))
+    }
+}
+
+impl FromStr for Version {
+    type Err = hex::FromHexError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        hex::FromHex::from_hex(text.trim_start_matches("0x")).map(Self)
     }
 }
 

@@ -43,7 +43,7 @@ const LIVE: &[(&str, Fork, u32, Epoch, Option<u32>)] = &[
         411_392,
         Some(0x0700_0000),
     ),
-    ("hoodi", Fork::Fulu, 0x7000_0910, 50_688, Some(0x8000_0910)),
+    ("hoodi", Fork::Gloas, 0x8000_0910, 143_616, None),
     ("sepolia", Fork::Gloas, 0x9000_0076, 353_024, None),
     (
         "plataberget",
@@ -516,5 +516,46 @@ fn two_slot_lengths_must_agree_to_the_second() {
     assert!(
         error.contains("SECONDS_PER_SLOT is 6, but SLOT_DURATION_MS is 12000"),
         "{error}"
+    );
+}
+
+#[test]
+fn a_schedule_differs_only_in_a_dated_fork() {
+    let hoodi = Network::by_name("hoodi").unwrap();
+    let compare = |later: &[(u32, Epoch)]| {
+        let forks = [
+            (0x5000_0910, 0),
+            (0x6000_0910, 2_048),
+            (0x7000_0910, 50_688),
+        ];
+        let forks = forks.iter().chain(later);
+        let forks = forks.map(|(version, epoch)| (Version(version.to_be_bytes()), *epoch));
+        let result = hoodi.compare_schedule(&forks.collect::<Vec<_>>());
+        result
+            .err()
+            .map(|other| other.to_string())
+            .unwrap_or_default()
+    };
+
+    let gloas = (0x8000_0910, 143_616);
+    assert_eq!(
+        compare(&[
+            (0x7000_0910, 52_480),
+            gloas,
+            (0x9000_0910, FAR_FUTURE_EPOCH)
+        ]),
+        ""
+    );
+    assert!(compare(&[gloas, (0x9000_0910, 200_000)]).contains("0x90000910 at epoch 200000"));
+    assert!(compare(&[(0x8000_0910, 150_000)]).contains("this node at epoch 143616"));
+    assert!(compare(&[]).contains("no date for GLOAS"));
+
+    let mainnet = Network::by_name("mainnet").unwrap();
+    assert_eq!(
+        mainnet.compare_schedule(&[(Version([7, 0, 0, 0]), 500_000)]),
+        Err(OtherSchedule::Undated {
+            fork: Fork::Gloas,
+            epoch: 500_000
+        })
     );
 }

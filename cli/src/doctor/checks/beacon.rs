@@ -1,4 +1,4 @@
-//! Reports what the nodes know of their beacon nodes, so that a wrong URL shows before a hold needs it.
+//! Reports what the nodes know of their beacon nodes, so that a wrong URL or an unknown fork shows in time.
 
 use super::cluster::objection;
 use crate::doctor::report::CheckResult;

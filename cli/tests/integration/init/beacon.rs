@@ -26,6 +26,8 @@ pub struct Beacon {
     pub slots_ahead: i64,
     pub sync_distance: u64,
     pub stalled_at: Option<u64>,
+    /// The version and the epoch of a fork that its network lacks.
+    pub further_fork: Option<(&'static str, u64)>,
     /// The validators, by index.
     pub validators: Vec<PublicKey>,
     /// The keys that are live in every epoch. Clones share them, as they do the next two fields.
@@ -168,6 +170,19 @@ impl Beacon {
             "/eth/v1/beacon/states/head/finality_checkpoints" => {
                 let epoch = self.stalled_at.unwrap_or(network.epoch_at_slot(slot) - 1);
                 json!({"current_justified": {"epoch": epoch.to_string()}})
+            }
+            "/eth/v1/config/fork_schedule" => {
+                let fork = |version: String, epoch: u64| json!({"current_version": version, "epoch": epoch.to_string()});
+                let known = Fork::ALL.iter().filter_map(|known| {
+                    Some(fork(
+                        network.fork_version(*known)?.to_string(),
+                        network.fork_epoch(*known),
+                    ))
+                });
+                let further = self
+                    .further_fork
+                    .map(|(version, epoch)| fork(version.to_owned(), epoch));
+                known.chain(further).collect()
             }
             "/eth/v1/config/spec" => json!({
                 "SLOTS_PER_EPOCH": network.slots_per_epoch().to_string(),

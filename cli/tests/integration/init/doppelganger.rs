@@ -290,6 +290,58 @@ async fn a_beacon_node_that_lags_too_far_to_end_a_hold_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn the_status_and_the_doctor_name_a_fork_that_only_a_beacon_node_knows() {
+    let mut watched = Watched::unprotected(3, "");
+    let ahead = Beacon {
+        further_fork: Some(("0x0a0000f1", 9_000_000)),
+        ..watched.beacon.clone()
+    };
+    let url = ahead.serve();
+    watched.update(&format!("--beacon-url {},{url}", watched.beacon_url));
+    watched.cluster.form();
+
+    watched
+        .cluster
+        .until_status_says("0x0a0000f1 at epoch 9000000")
+        .await;
+    for line in [STATUS, "doctor --dir cluster"] {
+        let output = watched.cluster.site.command(line).output().unwrap();
+        let said = String::from_utf8(output.stdout).unwrap();
+        let words = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_says(&words, &[&format!("{url} has another schedule")]);
+        assert!(
+            !words.contains(&format!("{} has another", watched.beacon_url)),
+            "{said}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn keys_that_have_long_lacked_holders_are_held_when_one_returns() {
+    let mut watched = Watched::formed(4, "--threshold");
+    let [key, ..] = watched.cluster.keys();
+    start_running(&watched, key).await;
+    watched.cluster.renew_holder("node3").await;
+    watched
+        .assert_votes_until(key, watched.cluster.epoch() + 4)
+        .await;
+
+    watched.cluster.kill("node4");
+    watched
+        .until_holds("the hold", |holds| holds.held() == 1)
+        .await;
+    // Nobody is seen for longer than a hold lasts, and the key cannot show itself either.
+    watched.until_epoch(watched.cluster.epoch() + 4).await;
+    watched.beacon.other_signer.lock().unwrap().insert(key);
+    watched.cluster.site.start("node4");
+    watched
+        .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn followers_watch_for_a_leader_without_a_beacon_node_and_a_key_without_a_deposit_passes() {
     let mut watched = Watched::unprotected(3, "");
     let [known, unknown, _] = watched.cluster.keys();

@@ -4,6 +4,7 @@
 //! [`consigner_rules::hold`].
 
 mod observer;
+mod outage;
 mod watcher;
 
 use super::network;
@@ -48,7 +49,7 @@ impl Beacons {
         let identity = chain.genesis_validators_root().zip(chain.clock());
         let observers = match identity.filter(|_| wish == Wish::On) {
             Some((root, clock)) => (config.beacon_urls.iter())
-                .map(|url| Observer::new(url, root, clock))
+                .map(|url| Observer::new(url, chain, root, clock))
                 .collect(),
             None => Vec::new(),
         };
@@ -70,7 +71,12 @@ impl Beacons {
                 Watcher::new(&self.observers, &signer, clock).run().await;
             }
         };
-        tokio::join!(watching, follow_settings(&signer, &audit));
+        let outages = async {
+            if let Some(clock) = clock {
+                outage::hold_during_outages(&signer, clock).await;
+            }
+        };
+        tokio::join!(watching, outages, follow_settings(&signer, &audit));
     }
 }
 

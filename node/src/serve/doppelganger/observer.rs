@@ -6,7 +6,7 @@ use consigner_beacon::{BeaconNode, KEYS_PER_CALL};
 use consigner_raft::BeaconNodeStatus;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::watch::{Streak, last_due_watch};
-use consigner_rules::{Epoch, PublicKey, Root};
+use consigner_rules::{Epoch, Network, PublicKey, Root};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -22,6 +22,7 @@ const DEADLINE_MIN: Duration = Duration::from_secs(4);
 pub(super) struct Observer {
     /// A wrong URL must not keep a node from starting, because running keys need no beacon node.
     node: Result<BeaconNode>,
+    chain: Network,
     root: Root,
     clock: SlotClock,
     health: Mutex<Health>,
@@ -41,6 +42,8 @@ struct Health {
     watched_until: Option<Epoch>,
     /// The last failure since then.
     interruption: Option<String>,
+    /// How its forks differed from this node's, when it last named them.
+    other_schedule: Option<String>,
 }
 
 impl Health {
@@ -66,9 +69,10 @@ pub(super) struct Look {
 }
 
 impl Observer {
-    pub fn new(url: &str, root: Root, clock: SlotClock) -> Self {
+    pub fn new(url: &str, chain: &Network, root: Root, clock: SlotClock) -> Self {
         Self {
             node: BeaconNode::new(url),
+            chain: chain.clone(),
             root,
             clock,
             health: Mutex::default(),
@@ -88,6 +92,7 @@ impl Observer {
             .to_owned(),
             is_usable: health.tried_in.is_some() && problem.is_none(),
             problem,
+            other_schedule: health.other_schedule.clone(),
         }
     }
 
@@ -135,7 +140,14 @@ impl Observer {
             Ok(head)
         };
 
-        match self.within(self.clock.slot_duration_ms(), checking).await {
+        let limit = Duration::from_millis(self.clock.slot_duration_ms());
+        let comparing = async {
+            if needs_trial {
+                self.compare_schedules(limit).await;
+            }
+        };
+        let (checked, ()) = tokio::join!(self.within(limit.max(DEADLINE_MIN), checking), comparing);
+        match checked {
             Ok(head) => {
                 let mut health = self.health.lock();
                 health.streak.extend(head, self.clock, now_ms());
@@ -145,6 +157,15 @@ impl Observer {
                 }
             }
             Err(error) => self.fail(&error),
+        }
+    }
+
+    /// A beacon node that does not name its forks can still watch keys, so that is no failure.
+    async fn compare_schedules(&self, limit: Duration) {
+        let Ok(node) = &self.node else { return };
+        if let Ok(schedule) = self.within(limit, node.fork_schedule()).await {
+            let difference = self.chain.compare_schedule(&schedule).err();
+            self.health.lock().other_schedule = difference.map(|other| other.to_string());
         }
     }
 
@@ -175,11 +196,13 @@ impl Observer {
             Ok(())
         };
 
-        // The other beacon nodes' answers wait for this one, and count only for half an epoch.
-        match self
-            .within(self.clock.epoch_duration_ms() / 4, asking)
-            .await
-        {
+        // The other beacon nodes' answers wait for this one, and count only for half an epoch. So one that
+        // has failed before gets no allowance for short slots.
+        let mut limit = Duration::from_millis(self.clock.epoch_duration_ms() / 4);
+        if self.health.lock().problem_with_keys.is_none() {
+            limit = limit.max(DEADLINE_MIN);
+        }
+        match self.within(limit, asking).await {
             Ok(()) => {
                 look.watched = (covered_before && covers_last()).then_some(last);
                 let mut health = self.health.lock();
@@ -219,8 +242,11 @@ impl Observer {
         Ok(known.collect())
     }
 
-    async fn within<T>(&self, limit_ms: u64, calls: impl Future<Output = Result<T>>) -> Result<T> {
-        let limit = Duration::from_millis(limit_ms).max(DEADLINE_MIN);
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        calls: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         tokio::time::timeout(limit, calls).await.map_err(|_| {
             let name = self.status().name;
             Error::new(format!(
