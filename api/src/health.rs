@@ -6,11 +6,12 @@
 use crate::admission::instance::check_cluster_query;
 use crate::app::{App, ListenerState, NodeReadiness};
 use crate::error::ApiError;
-use crate::json::{Json, TEXT};
+use crate::json::Json;
 use crate::metrics::{READY, SIGNERS_LOADED};
 use crate::reload::BulkLoad;
 use axum::extract::{RawQuery, State};
 use axum::response::IntoResponse;
+use consigner_net::wire::TEXT;
 use consigner_raft::Leadership;
 use http::header::{CONTENT_TYPE, HeaderName};
 use metrics::gauge;

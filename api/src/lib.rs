@@ -9,7 +9,6 @@
 //! Requests must carry the [`consigner_net::Peer`] in their extensions. No error text holds a
 //! secret.
 
-mod accept;
 mod admin;
 mod admission;
 mod app;

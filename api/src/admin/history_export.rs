@@ -9,10 +9,10 @@ use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
-use crate::json::JSON;
 use crate::offload::run_blocking;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
+use consigner_net::wire::JSON;
 use http::header::CONTENT_TYPE;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {

@@ -6,12 +6,12 @@
 
 use super::body::BodyLimits;
 use crate::error::ApiError;
-use crate::json::JSON;
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use consigner_keys::keystore::{MemoryLimit, SPARE_BYTES};
+use consigner_net::wire::JSON;
 use consigner_net::{BodyReader, BufferedBody};
 use http::header::CONTENT_TYPE;
 use serde::Serialize;

@@ -1,12 +1,12 @@
 //! `GET /api/v1/eth2/publicKeys` and `GET /api/v1/eth2/highWatermark`.
 
-use crate::accept;
 use crate::admission::Client;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_blocking;
 use axum::response::Response;
+use consigner_net::accept;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
 use http::HeaderMap;

@@ -6,18 +6,17 @@
 
 use super::attempt::record_not_admitted;
 use super::{identifier, steps};
-use crate::accept::{self, Format};
 use crate::admission::Client;
 use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::follow;
-use crate::json::{JSON, TEXT};
 use crate::original_target::OriginalTarget;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
-use consigner_rules::{Network, SignRequest, Signature};
+use consigner_net::accept;
+use consigner_rules::{Network, SignRequest};
 use http::header::CONTENT_TYPE;
 use std::sync::Arc;
 
@@ -44,17 +43,6 @@ pub(crate) async fn post(
     let signature = steps::sign_one(&client, Some(key), request, parse, routing).await;
     let signature = signature.map_err(|error| error.with_redirect_target(target))?;
 
-    Ok(signature_response(&signature, format))
-}
-
-fn signature_response(signature: &Signature, format: Format) -> Response {
-    match format {
-        Format::Json => (
-            [(CONTENT_TYPE, JSON)],
-            format!("{{\"signature\":\"{signature}\"}}"),
-        )
-            .into_response(),
-        // No trailing newline: Prysm accepts only strict hexadecimal.
-        Format::Text => ([(CONTENT_TYPE, TEXT)], signature.to_string()).into_response(),
-    }
+    let headers = [(CONTENT_TYPE, format.content_type())];
+    Ok((headers, format.body(signature)).into_response())
 }

@@ -10,10 +10,11 @@
 //! | [`oauth`] | verification of access tokens (JWT) |
 //! | [`BodyReader`] | request bodies within limits on size, time and memory |
 //! | [`host`] | the Host header allowlist |
-//! | [`prometheus`], [`wire`] | what nodes and the sidecar both serve: metrics, error bodies |
+//! | [`prometheus`], [`wire`], [`accept`] | what nodes and the sidecar both serve: metrics, error bodies, signatures |
 //!
 //! What a request means and who may make it is decided in `rules` and `api`.
 
+pub mod accept;
 mod body;
 mod budget;
 pub mod channel;

@@ -7,6 +7,12 @@ use hyper::body::Bytes;
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// The content type of every JSON body.
+pub const JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
+
+/// The content type of every plain text.
+pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+
 /// Names the cluster instance. Sent in every response once the instance exists, and in requests
 /// that are meant only for that instance.
 pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");

@@ -3,14 +3,11 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use consigner_base::dial::tcp_within;
-use consigner_base::time::Ticker;
-use h2::{Ping, PingPong};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
+use super::pulse::Pulse;
 use super::{ChannelError, Tunnel};
 use crate::dial;
 use crate::peer::PeerCertificate;
@@ -34,12 +32,6 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Replaces both timeouts in [`connect_with_long_timeouts`].
 const LONG_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A connection is pinged after a whole interval without incoming bytes. So a dead one is noticed
-/// within two intervals and the timeout, in use or not.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// See [`PING_INTERVAL`]; long enough for a machine that is busy, not dead.
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers of 1 MiB (log entries, parts of snapshots) must not wait for window updates.
 const STREAM_WINDOW: u32 = 2 << 20;
@@ -72,6 +64,7 @@ pub(super) struct Connected {
     pub(super) sender: Sender,
     /// Cancelled when the connection has ended.
     pub(super) ended: CancellationToken,
+    pub(super) pulse: Arc<Pulse>,
     /// `None` if its names are malformed or ambiguous.
     pub(super) server: Option<Arc<PeerCertificate>>,
     /// How long connecting took, which is a few round trips.
@@ -182,10 +175,12 @@ async fn connect_over(
             .and_then(|leaf| PeerCertificate::parse(leaf).ok())
             .map(Arc::new);
 
-        let (sender, ended) = start_http2(stream, &addr, proof).await?;
+        let pulse = Arc::new(Pulse::default());
+        let (sender, ended) = start_http2(stream, &addr, proof, pulse.clone()).await?;
         Ok(Connected {
             sender,
             ended,
+            pulse,
             server,
             connect_time: started.elapsed(),
             is_detour,
@@ -202,13 +197,13 @@ async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     io: I,
     addr: &Arc<str>,
     proof: Option<ServerProof>,
+    pulse: Arc<Pulse>,
 ) -> io::Result<(Sender, CancellationToken)> {
     let (first_read_sender, first_read_result) = oneshot::channel();
-    let has_read = Arc::new(AtomicBool::new(false));
     let io = WatchedReads {
         io,
         result_sender: Some(first_read_sender),
-        has_read: Arc::clone(&has_read),
+        pulse: pulse.clone(),
     };
 
     let (sender, mut connection) = h2::client::Builder::new()
@@ -229,7 +224,7 @@ async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         tokio::select! {
             biased;
             result = connection => result.map_err(io::Error::other),
-            () = until_ping_fails(pings, &has_read) => Err(timeout_error("a ping")),
+            () = pulse.until_dead(pings) => Err(timeout_error("a ping")),
         }
     };
 
@@ -246,22 +241,6 @@ async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()))?;
     Ok((sender, ended))
-}
-
-async fn until_ping_fails(mut pings: PingPong, has_read: &AtomicBool) {
-    let mut ticker = Ticker::new(PING_INTERVAL);
-    ticker.tick().await;
-    loop {
-        ticker.tick().await;
-        if has_read.swap(false, Ordering::Relaxed) {
-            continue;
-        }
-
-        let pong = timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await;
-        if !matches!(pong, Ok(Ok(_))) {
-            return;
-        }
-    }
 }
 
 fn timeout_error(step: &str) -> io::Error {
@@ -284,10 +263,10 @@ fn connect_error(target: &Target, error: io::Error) -> ChannelError {
 }
 
 /// Reports the result of the first read, with the full error (which h2 would flatten into text),
-/// and sets `has_read` at every read.
+/// and tells the pulse of every read.
 struct WatchedReads<I> {
     io: I,
-    has_read: Arc<AtomicBool>,
+    pulse: Arc<Pulse>,
     result_sender: Option<oneshot::Sender<io::Result<()>>>,
 }
 
@@ -299,7 +278,9 @@ impl<I: AsyncRead + Unpin> AsyncRead for WatchedReads<I> {
     ) -> Poll<io::Result<()>> {
         let filled_before = buf.filled().len();
         let result = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
-        self.has_read.store(true, Ordering::Relaxed);
+        if buf.filled().len() > filled_before {
+            self.pulse.record_read();
+        }
         let Some(result_sender) = self.result_sender.take() else {
             return Poll::Ready(result);
         };

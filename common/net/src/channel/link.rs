@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ChannelError;
 use super::connect::{Connected, Sender, Target, connect, connect_with_long_timeouts};
+use super::pulse::Pulse;
 use crate::peer::PeerCertificate;
 
 /// A dead node costs ten attempts per second, and a restarted node is found within 100 ms.
@@ -36,6 +37,7 @@ const CONNECT_ROUND_TRIPS: u32 = 3;
 pub(super) struct Connection {
     pub(super) sender: Sender,
     ended: CancellationToken,
+    pulse: Arc<Pulse>,
     /// The server's certificate on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
     latency: Mutex<Latency>,
@@ -57,6 +59,12 @@ struct Latency {
 impl Connection {
     fn is_open(&self) -> bool {
         !self.ended.is_cancelled()
+    }
+
+    /// Returns `false` if the connection ends before the server sends anything.
+    pub(super) async fn ping(&self) -> bool {
+        let answer = self.ended.run_until_cancelled(self.pulse.ping());
+        answer.await.is_some()
     }
 
     pub(super) fn record_request_sent(&self, now: Instant) {
@@ -303,6 +311,7 @@ impl Link {
             Ok(Connected {
                 sender,
                 ended,
+                pulse,
                 server,
                 connect_time,
                 is_detour,
@@ -317,6 +326,7 @@ impl Link {
                 let conn = Arc::new(Connection {
                     sender,
                     ended,
+                    pulse,
                     server,
                     latency,
                     retry_direct_at,

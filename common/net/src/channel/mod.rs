@@ -10,6 +10,7 @@
 mod connect;
 mod error;
 mod link;
+mod pulse;
 mod stream;
 
 pub use connect::Detour;
@@ -149,6 +150,18 @@ impl PeerChannel {
     /// Returns when the present connection ends; at once if there is none.
     pub async fn closed(&self) {
         self.link.closed().await;
+    }
+
+    /// Returns `true` at the server's next sign of life, and `false` if the connection fails or `deadline`
+    /// passes first. It asks the server's HTTP/2 layer, so it needs no stream and waits for no request.
+    pub async fn ping(&self, deadline: Duration) -> bool {
+        let expires_at = Instant::now() + deadline;
+        let was_connected = self.is_connected();
+        let Ok(conn) = self.link.get_or_connect(expires_at, deadline).await else {
+            return false;
+        };
+        // A handshake is a sign of life too.
+        !was_connected || timeout_at(expires_at, conn.ping()).await == Ok(true)
     }
 
     /// Whether the last connection was given up because no answers came, rather than closed by the

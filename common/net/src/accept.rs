@@ -5,16 +5,35 @@
 //! Grandine sends `*/*` and parses JSON. Weights do not matter, except that `q=0` means "not
 //! acceptable" (RFC 9110, 12.4.2).
 
+use crate::wire::{JSON, TEXT};
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue};
+use std::fmt::Display;
 
 /// How a signature is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     /// `{"signature":"0x.."}`
     Json,
     /// `0x..`, without a newline.
     Text,
+}
+
+impl Format {
+    pub const fn content_type(self) -> HeaderValue {
+        match self {
+            Self::Json => JSON,
+            Self::Text => TEXT,
+        }
+    }
+
+    pub fn body(self, signature: impl Display) -> String {
+        match self {
+            Self::Json => format!("{{\"signature\":\"{signature}\"}}"),
+            // No trailing newline: Prysm accepts only strict hexadecimal.
+            Self::Text => signature.to_string(),
+        }
+    }
 }
 
 /// The media ranges that cover `application/json`, the least specific first.
@@ -25,7 +44,7 @@ enum Range {
     Json,
 }
 
-pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
+pub fn signature_format(headers: &HeaderMap) -> Format {
     match json_preference(headers) {
         Some((Range::Any | Range::Json, true)) => Format::Json,
         Some(_) | None => Format::Text,
@@ -34,7 +53,7 @@ pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
 
 /// Whether the client accepts JSON from an endpoint that offers nothing else. If it names no type,
 /// it does.
-pub(crate) fn accepts_json(headers: &HeaderMap) -> bool {
+pub fn accepts_json(headers: &HeaderMap) -> bool {
     let mut values = headers.get_all(ACCEPT).iter();
     values.all(HeaderValue::is_empty)
         || json_preference(headers).is_some_and(|(_, is_accepted)| is_accepted)
