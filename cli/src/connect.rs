@@ -46,10 +46,11 @@ pub struct ConnectArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
     /// Time limit of a block or vote from its arrival, and of other requests from their first try;
-    /// keep it below the client's timeout (Nimbus: 3 s)
+    /// keep it below the client's timeout (Nimbus: 3 s). A payload has at least 6 s
     #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = parse_duration)]
     deadline: Duration,
-    /// How long to wait for one node before also asking another
+    /// How long to wait for a node that answers pings, before another is tried too; a ping may take a
+    /// quarter of it
     #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = parse_duration)]
     try_timeout: Duration,
     /// Follow redirects to nodes that are not among the endpoints, if the CA issued their

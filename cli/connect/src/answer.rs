@@ -5,8 +5,16 @@ use consigner_net::Response;
 use consigner_net::wire::OWN_SETTING_HEADER;
 use http::header::LOCATION;
 use http::{StatusCode, Uri};
+use std::time::Duration;
 
-const BATCH_PATH: &str = "/api/v1/eth2/sign";
+/// Why a request has no response of any node.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Unanswered {
+    #[error("too many concurrent requests; try again")]
+    Overloaded,
+    #[error("no node answered within {deadline:?}: {reasons}; try again")]
+    Late { deadline: Duration, reasons: String },
+}
 
 /// The result of one attempt.
 pub(super) enum AttemptResult {
@@ -27,12 +35,6 @@ pub(super) enum AttemptResult {
 /// whatever the node says: its keyholder may know of a signature that the log has lost.
 pub(super) fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
-    // A 404 on the batch route is the exception: it only means that the node runs an earlier
-    // release without that route. Newer nodes report an unknown key inside the batch.
-    if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
-        return AttemptResult::Unavailable(response);
-    }
-
     let is_own = response.headers.contains_key(OWN_SETTING_HEADER);
     if is_own && status.is_client_error() && status != StatusCode::PRECONDITION_FAILED {
         return AttemptResult::Refused(response);

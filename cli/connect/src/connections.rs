@@ -1,4 +1,4 @@
-//! The HTTP/2 connections to the nodes: one to each for each [`Lane`].
+//! The HTTP/2 connections to the nodes: one to each for each [`Lane`], and spare ones on demand.
 
 use super::nodes::Server;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use consigner_net::tls::{ALPN_API, ClientConfig, LoadedClient, TlsHandle};
 use consigner_net::{ChannelError, ClientTls, PeerChannel, Response};
 use http::{HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -18,9 +18,26 @@ pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Beyond this many servers, those without a connection are forgotten.
 const SERVERS_MAX: usize = 64;
 
-/// How many replaced connections stay open until their node closes them. A balancer gives a new connection
-/// to the node with the fewest, which would otherwise be the same each time.
-const FORMER_MAX: usize = 8;
+/// The present connection and the spare ones. They stay open until their node closes them: a balancer gives
+/// a new connection to the node with the fewest, which would otherwise be the same each time.
+pub(crate) const CONNECTIONS_PER_LANE: usize = 5;
+
+/// A node, and one of a lane's connections to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Route {
+    pub(crate) node: usize,
+    pub(crate) connection: usize,
+}
+
+impl Route {
+    /// Another connection to the same node.
+    pub(crate) const fn later_by(self, steps: usize) -> Self {
+        Self {
+            connection: (self.connection + steps) % CONNECTIONS_PER_LANE,
+            ..self
+        }
+    }
+}
 
 /// What shares a connection. A block must not wait for the bytes of a burst, or for its lost packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,22 +45,29 @@ pub(crate) enum Lane {
     /// Proposals, health checks and probes.
     Express,
     Votes,
+    /// What comes in thousands, and large bodies.
     Bulk,
 }
 
 /// The connections to all servers.
 pub(super) struct Connections {
     tls: watch::Receiver<Arc<ClientConfig>>,
-    by_server: Mutex<HashMap<Server, [Option<Slot>; 3]>>,
+    by_server: Mutex<HashMap<Server, [Slot; 3]>>,
 }
 
+/// The connections of one lane to one server.
+#[derive(Default)]
 struct Slot {
-    /// Rises whenever the channel changes for a request.
-    number: u64,
-    tls: Arc<ClientConfig>,
-    channel: Arc<PeerChannel>,
-    /// The newest first.
-    former: VecDeque<Arc<PeerChannel>>,
+    present: usize,
+    /// Each with the certificate that it shows.
+    channels: [Option<(Arc<ClientConfig>, Arc<PeerChannel>)>; CONNECTIONS_PER_LANE],
+}
+
+impl Slot {
+    fn is_connected(&self) -> bool {
+        let mut channels = self.channels.iter().flatten();
+        channels.any(|(_, channel)| channel.is_connected())
+    }
 }
 
 impl Connections {
@@ -59,68 +83,52 @@ impl Connections {
         Ok((Self { tls, by_server }, handle))
     }
 
-    /// The number of the present connection.
-    pub(super) fn number(&self, server: &Server, lane: Lane) -> u64 {
+    /// The number of the connection that requests take first.
+    pub(super) fn present(&self, server: &Server, lane: Lane) -> usize {
         let by_server = self.by_server.lock();
-        let slot = by_server
-            .get(server)
-            .and_then(|it| it[lane as usize].as_ref());
-        slot.map_or(0, |it| it.number)
+        let slots = by_server.get(server);
+        slots.map_or(0, |slots| slots[lane as usize].present)
     }
 
-    /// The connection with this number, or a later one. A new one replaces the present one for all
-    /// further requests, so a burst makes one handshake.
+    pub(super) fn set_present(&self, server: &Server, lane: Lane, number: usize) {
+        if let Some(slots) = self.by_server.lock().get_mut(server) {
+            slots[lane as usize].present = number;
+        }
+    }
+
+    pub(super) fn get_present(
+        &self,
+        server: &Server,
+        lane: Lane,
+    ) -> Result<Arc<PeerChannel>, ChannelError> {
+        self.get(server, lane, self.present(server, lane))
+    }
+
     pub(super) fn get(
         &self,
         server: &Server,
         lane: Lane,
-        number: u64,
+        number: usize,
     ) -> Result<Arc<PeerChannel>, ChannelError> {
         let tls = self.tls.borrow().clone();
         let mut by_server = self.by_server.lock();
-        let present = by_server
-            .get(server)
-            .and_then(|it| it[lane as usize].as_ref());
-        if let Some(slot) = present.filter(|it| it.number >= number && Arc::ptr_eq(&it.tls, &tls)) {
-            return Ok(slot.channel.clone());
+        if let Some(slots) = by_server.get(server)
+            && let Some((shown, channel)) = &slots[lane as usize].channels[number]
+            && Arc::ptr_eq(shown, &tls)
+        {
+            return Ok(channel.clone());
         }
 
-        let number = present.map_or(number, |it| it.number.max(number));
         if by_server.len() > SERVERS_MAX {
-            by_server.retain(|_, slots| slots.iter().flatten().any(|it| it.channel.is_connected()));
+            by_server.retain(|_, slots| slots.iter().any(Slot::is_connected));
         }
-
         let address = server.to_string();
         let host = consigner_base::host::of(&address).to_owned();
         let channel = Arc::new(PeerChannel::new(address, host, tls.clone())?);
 
         let slot = &mut by_server.entry(server.clone()).or_default()[lane as usize];
-        let mut former = VecDeque::new();
-        if let Some(replaced) = slot.take().filter(|it| Arc::ptr_eq(&it.tls, &tls)) {
-            former = replaced.former;
-            former.truncate(FORMER_MAX - 1);
-            former.push_front(replaced.channel);
-        }
-        *slot = Some(Slot {
-            number,
-            tls,
-            channel: channel.clone(),
-            former,
-        });
+        slot.channels[number] = Some((tls, channel.clone()));
         Ok(channel)
-    }
-
-    /// Goes back to a replaced connection that has answered after all. The newer one may lead to a frozen node.
-    pub(super) fn return_to(&self, server: &Server, lane: Lane, channel: &Arc<PeerChannel>) {
-        let mut by_server = self.by_server.lock();
-        if let Some(slot) = by_server
-            .get_mut(server)
-            .and_then(|it| it[lane as usize].as_mut())
-            && let Some(former) = slot.former.iter_mut().find(|it| Arc::ptr_eq(it, channel))
-        {
-            std::mem::swap(former, &mut slot.channel);
-            slot.number += 1;
-        }
     }
 }
 
@@ -141,29 +149,4 @@ pub(super) async fn send(
         headers: head.headers,
         body,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tests::pki::Pki;
-
-    #[tokio::test]
-    async fn a_burst_replaces_a_connection_once_and_returns_to_one_that_answers() {
-        let pki = Pki::new();
-        let (connections, _handle) = Connections::new(pki.client_files("dev-client")).unwrap();
-        let server = Server::of(&"https://node1:9000".parse().unwrap()).unwrap();
-        let get = |number| connections.get(&server, Lane::Votes, number).unwrap();
-
-        let [first, second, shared] = [0, 1, 1].map(get);
-        assert!(!Arc::ptr_eq(&first, &second) && Arc::ptr_eq(&second, &shared));
-        assert!(Arc::ptr_eq(&get(0), &second));
-
-        for _answer in 0..3 {
-            connections.return_to(&server, Lane::Votes, &first);
-        }
-        assert_eq!(connections.number(&server, Lane::Votes), 2);
-        assert!(Arc::ptr_eq(&get(2), &first));
-        assert_eq!(connections.number(&server, Lane::Express), 0);
-    }
 }

@@ -1,17 +1,16 @@
 //! Sends a client's request to the nodes and returns the first good response.
 //!
-//! [`Ranking`] orders the nodes, and [`Plan`] decides when to ask the next one. This file asks, and tells
-//! both what came of it. Attempts that lose are dropped.
+//! [`Ranking`] orders the nodes, and [`search`] decides when to ask the next one. This file does the asking.
 
 use super::answer::{AttemptResult, classify};
-use super::connections::{self, Connections, Lane};
+use super::connections::{self, Connections, Lane, Route};
 use super::nodes::{Nodes, Server};
 use super::options::ConnectOptions;
 use super::pin::SeenInstance;
-use super::plan::{Attempt, NextStep, Plan, Route};
-use super::queue::Place;
-use super::ranking::{Ranking, Work};
-use super::retry_budget::RetryBudget;
+use super::queue::Class;
+use super::ranking::Ranking;
+use super::scouts::Scouts;
+use super::search::{Found, Reply, Terms, Transport, search};
 use super::surface::AllowedRequest;
 use super::telemetry;
 use bytes::Bytes;
@@ -19,14 +18,20 @@ use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::Response;
 use consigner_net::tls::TlsHandle;
 use consigner_net::wire::NOT_AS_ADMIN_HEADER;
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
+
+/// A larger body is an *upload*. It would hold up whatever follows it on its connection.
+const UPLOAD_FROM_BYTES: usize = 64 << 10;
+
+/// An upload may take this long for each byte, as at 8 Mbit/s, before its node seems to hang.
+const UPLOAD_TIME_PER_BYTE: Duration = Duration::from_micros(1);
 
 /// The dispatcher of the present endpoints. A request keeps the one with which it began.
 pub(super) type CurrentDispatcher = watch::Receiver<Arc<Dispatcher>>;
@@ -36,6 +41,9 @@ pub(super) struct Dispatcher {
     pub(super) nodes: Nodes,
     ranking: Mutex<Ranking>,
     connections: Arc<Connections>,
+    scouts: [Scouts; Class::ALL.len()],
+    /// How many requests of the bulk lane each node has.
+    bulk_loads: Vec<AtomicUsize>,
     try_timeout: Duration,
     follow_any: bool,
     may_be_admin: bool,
@@ -55,15 +63,11 @@ impl Dispatcher {
         options: &ConnectOptions,
     ) -> Result<(Arc<Self>, TlsHandle), Error> {
         let (connections, handle) = Connections::new(options.tls.clone())?;
-        let ranking = Ranking::new(
-            nodes.len(),
-            options.try_timeout,
-            options.tie_margin,
-            Instant::now(),
-        );
         let dispatcher = Self {
+            ranking: Mutex::new(Ranking::new(nodes.len(), options.tie_margin)),
+            scouts: Class::ALL.map(|_| Scouts::new(options.try_timeout)),
+            bulk_loads: no_loads(&nodes),
             nodes,
-            ranking: Mutex::new(ranking),
             connections: Arc::new(connections),
             try_timeout: options.try_timeout,
             follow_any: options.follow_any,
@@ -75,19 +79,29 @@ impl Dispatcher {
     /// A dispatcher for other nodes of the same cluster, which shares this one's connections.
     pub(super) fn with_nodes(&self, nodes: Nodes) -> Arc<Self> {
         nodes.pin().inherit(self.nodes.pin());
-        let ranking = self.ranking.lock().for_nodes(nodes.len(), Instant::now());
         Arc::new(Self {
+            ranking: Mutex::new(self.ranking.lock().for_nodes(nodes.len())),
+            scouts: Class::ALL.map(|_| Scouts::new(self.try_timeout)),
+            bulk_loads: no_loads(&nodes),
             nodes,
-            ranking: Mutex::new(ranking),
             connections: self.connections.clone(),
             ..*self
         })
     }
 
     /// The order in which to ask the nodes.
-    pub(super) fn order(&self, work: Work) -> Vec<usize> {
+    pub(super) fn order(&self, class: Class) -> Vec<usize> {
         let is_usable = |node| self.nodes.is_usable(node);
-        self.ranking.lock().order(work, is_usable, Instant::now())
+        let ranking = self.ranking.lock();
+        if class.is_urgent() {
+            return ranking.order(is_usable, Instant::now());
+        }
+        let load = |node: usize| self.bulk_loads[node].load(Ordering::Relaxed);
+        ranking.spread_order(is_usable, load, Instant::now())
+    }
+
+    pub(super) fn has_distant_node(&self) -> bool {
+        self.ranking.lock().has_distant_node()
     }
 
     pub(super) fn record_role(&self, node: usize, is_ready: bool, is_leader: bool) {
@@ -95,8 +109,8 @@ impl Dispatcher {
     }
 
     pub(super) fn is_connected(&self, node: usize, lane: Lane) -> bool {
-        let channel = self.connections.get(self.nodes.server(node), lane, 0);
-        channel.is_ok_and(|it| it.is_connected())
+        let channel = self.connections.get_present(self.nodes.server(node), lane);
+        channel.is_ok_and(|channel| channel.is_connected())
     }
 
     /// Returns the response to a `GET` on this lane, and how long it took.
@@ -113,7 +127,7 @@ impl Dispatcher {
         lookup.with_context(|| format!("{server}: cannot connect"))?;
 
         let began = Instant::now();
-        let channel = self.connections.get(server, lane, 0);
+        let channel = self.connections.get_present(server, lane);
         let response = connections::send(channel, Method::GET, path, &[], Bytes::new(), deadline);
         Ok((response.await?, began.elapsed()))
     }
@@ -143,8 +157,7 @@ impl Dispatcher {
     pub(super) async fn ask(
         &self,
         request: &Request,
-        work: Work,
-        place: Option<&Place<'_>>,
+        class: Class,
         deadline: Instant,
     ) -> Result<Response, String> {
         if !self.nodes.pin().wait_until_all_probed(deadline).await {
@@ -153,120 +166,23 @@ impl Dispatcher {
             );
         }
 
-        let lane = place.map_or(Lane::Express, |place| place.class.lane());
-        let mut dispatch = Dispatch {
+        let dispatch = Dispatch {
             dispatcher: self,
             request,
-            work,
-            lane,
-            extra_servers: Vec::new(),
-            last_error_response: None,
-            reasons: BTreeMap::new(),
-        };
-        let retry = request.allowed.retry;
-        let mut plan = Plan::new(
-            dispatch.routes(),
-            retry,
-            self.try_timeout,
-            Instant::now(),
+            class,
             deadline,
-        );
-
-        let budget = place.map(|place| place.retries);
-        let mut retries = budget.map(RetryBudget::for_request);
-        let mut first_node = 0;
-        let mut attempts = FuturesUnordered::new();
-        loop {
-            let step = plan.next(Instant::now());
-            let until = match step {
-                NextStep::Try { .. } => deadline,
-                NextStep::Wait(until) => until,
-                NextStep::GiveUp => return dispatch.give_up(&plan),
-            };
-            let may_try = async {
-                if let (NextStep::Try { is_retry: true }, Some(retries)) = (step, &mut retries) {
-                    retries.pay().await;
-                }
-            };
-
-            let (attempt, result) = tokio::select! {
-                biased;
-                Some(ended) = attempts.next() => ended,
-                () = sleep_until(until) => continue,
-                () = may_try, if matches!(step, NextStep::Try { .. }) => {
-                    let attempt = plan.begin(dispatch.routes(), Instant::now());
-                    if !attempt.is_retry {
-                        first_node = attempt.route.node;
-                    }
-                    let server = dispatch.server(attempt.route.node).clone();
-                    attempts.push(self.attempt(attempt, server, lane, request));
-                    continue;
-                }
-            };
-
-            if let Some(answer) = dispatch.record_attempt(&mut plan, attempt, result) {
-                let node = attempt.route.node;
-                let late = Some(attempt.began.elapsed()).filter(|took| *took >= self.try_timeout);
-                match budget {
-                    Some(budget) if attempt.is_retry => {
-                        budget.record_successful_retry(node, first_node, late.is_some())
-                    }
-                    Some(budget) => budget.record_answer(node, late),
-                    None => {}
-                }
-                return Ok(answer);
-            }
-        }
-    }
-
-    async fn attempt(
-        &self,
-        attempt: Attempt,
-        server: Server,
-        lane: Lane,
-        request: &Request,
-    ) -> (Attempt, AttemptResult) {
-        let Route { node, connection } = attempt.route;
-        if self.nodes.pin().is_foreign(node) {
-            return (attempt, AttemptResult::Foreign);
-        }
-
-        let mut attempt_counter = AttemptCounter("dropped");
-        if attempt.is_hedge {
-            telemetry::count_hedge("begun");
-        }
-
-        let remaining = attempt.deadline.saturating_duration_since(Instant::now());
-        let mut headers = request.headers.clone();
-        headers.extend(self.nodes.pin().header());
-        if !self.may_be_admin {
-            headers.push((NOT_AS_ADMIN_HEADER, HeaderValue::from_static("1")));
-        }
-
-        let AllowedRequest { method, path, .. } = &request.allowed;
-        let channel = self.connections.get(&server, lane, connection);
-        let used = channel.as_ref().ok().cloned();
-        let body = request.body.clone();
-        let result =
-            match connections::send(channel, method.clone(), path, &headers, body, remaining).await
-            {
-                Ok(response) => self.check_cluster_and_classify(node, response, path),
-                Err(error) => AttemptResult::Failed(one_line(&error)),
-            };
-
-        if let (AttemptResult::Answered(_), Some(channel)) = (&result, used) {
-            self.connections.return_to(&server, lane, &channel);
-        }
-
-        attempt_counter.0 = match &result {
-            AttemptResult::Answered(_) => "answered",
-            AttemptResult::Redirected(_) => "redirected",
-            AttemptResult::Refused(_) => "refused",
-            AttemptResult::Unavailable(_) => "unavailable",
-            AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
+            notes: Mutex::default(),
         };
-
-        (attempt, result)
+        let terms = Terms {
+            retry: request.allowed.retry,
+            silence: self.try_timeout / 4,
+            patience: dispatch.patience(),
+            deadline,
+        };
+        match search(&dispatch, &self.scouts[class as usize], terms).await {
+            Some(found) => Ok(dispatch.learn_from(found)),
+            None => dispatch.give_up(),
+        }
     }
 
     /// Records which cluster the node belongs to, and classifies its response. A signature from
@@ -288,12 +204,34 @@ impl Dispatcher {
     }
 }
 
-/// Counts an attempt when it ends or is dropped.
-struct AttemptCounter(&'static str);
+fn no_loads(nodes: &Nodes) -> Vec<AtomicUsize> {
+    (0..nodes.len()).map(|_| AtomicUsize::new(0)).collect()
+}
 
-impl Drop for AttemptCounter {
+/// An attempt that is under way. It is counted when it ends or is dropped.
+struct UnderWay<'a> {
+    outcome: &'static str,
+    load: Option<&'a AtomicUsize>,
+}
+
+impl<'a> UnderWay<'a> {
+    fn begin(load: Option<&'a AtomicUsize>) -> Self {
+        if let Some(load) = load {
+            load.fetch_add(1, Ordering::Relaxed);
+        }
+        Self {
+            outcome: "dropped",
+            load,
+        }
+    }
+}
+
+impl Drop for UnderWay<'_> {
     fn drop(&mut self) {
-        telemetry::count_attempt(self.0);
+        telemetry::count_attempt(self.outcome);
+        if let Some(load) = self.load {
+            load.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -301,174 +239,223 @@ impl Drop for AttemptCounter {
 struct Dispatch<'r> {
     dispatcher: &'r Dispatcher,
     request: &'r Request,
-    work: Work,
-    lane: Lane,
+    class: Class,
+    deadline: Instant,
+    notes: Mutex<Notes>,
+}
+
+#[derive(Default)]
+struct Notes {
     /// Redirect targets that are not configured endpoints. Their indices continue after those of
     /// the configured nodes.
     extra_servers: Vec<Server>,
     /// The last refusal or 5xx, which is passed on if nothing better comes.
     last_error_response: Option<Response>,
-    /// The last failure of each node, by index.
-    reasons: BTreeMap<usize, String>,
+    /// Why each node that was asked has failed, by index. `None` while it has the request.
+    reasons: BTreeMap<usize, Option<String>>,
 }
 
-impl Dispatch<'_> {
+impl Transport for Dispatch<'_> {
+    type Answer = Response;
+
     fn routes(&self) -> Vec<Route> {
-        let order = self.dispatcher.order(self.work);
+        let order = self.dispatcher.order(self.class);
         order.into_iter().map(|node| self.route(node)).collect()
     }
 
+    fn round_trip(&self, node: usize) -> Duration {
+        self.dispatcher.ranking.lock().round_trip(node)
+    }
+
+    async fn ping(&self, route: Route) -> bool {
+        let server = self.server(route.node);
+        let connections = &self.dispatcher.connections;
+        let ping = async |lane, number| match connections.get(&server, lane, number) {
+            Ok(channel) => channel.ping(self.time_left()).await,
+            Err(_) => false,
+        };
+
+        // A ping waits behind an upload on its connection, so the node may answer on another.
+        let is_uploading =
+            self.is_upload() && self.notes.lock().reasons.get(&route.node) == Some(&None);
+        tokio::select! {
+            is_living = ping(self.lane(), route.connection) => is_living,
+            true = ping(Lane::Express, connections.present(&server, Lane::Express)), if is_uploading => true,
+        }
+    }
+
+    async fn ask(&self, route: Route, is_hedge: bool) -> Reply<Response> {
+        let server = self.server(route.node);
+        self.notes.lock().reasons.insert(route.node, None);
+        let result = if self.dispatcher.nodes.pin().is_foreign(route.node) {
+            AttemptResult::Foreign
+        } else {
+            self.send(route, &server, is_hedge).await
+        };
+
+        let keep = |response: Response| {
+            let reason = format!("https://{server} answered {}", response.status);
+            self.notes.lock().last_error_response = Some(response);
+            reason
+        };
+        let (reply, reason) = match result {
+            AttemptResult::Answered(response) => return Reply::Answered(response),
+            AttemptResult::Redirected(target) => match self.register_redirect_target(&target) {
+                Some(node) => (
+                    Reply::Redirected(self.route(node)),
+                    format!("https://{server} redirects to {target}"),
+                ),
+                None => (
+                    Reply::Failed,
+                    format!("https://{server} redirects to {target}, which is not an --endpoint"),
+                ),
+            },
+            AttemptResult::Refused(response) => (Reply::Refused, keep(response)),
+            AttemptResult::Unavailable(response) => (Reply::Failed, keep(response)),
+            AttemptResult::Foreign => (
+                Reply::Failed,
+                format!(
+                    "the responses of https://{server} do not identify it as part of the expected cluster"
+                ),
+            ),
+            AttemptResult::Failed(reason) => (Reply::Failed, format!("https://{reason}")),
+        };
+        self.notes.lock().reasons.insert(route.node, Some(reason));
+        reply
+    }
+}
+
+impl Dispatch<'_> {
+    const fn is_upload(&self) -> bool {
+        self.request.body.len() > UPLOAD_FROM_BYTES
+    }
+
+    const fn lane(&self) -> Lane {
+        if self.is_upload() {
+            Lane::Bulk
+        } else {
+            self.class.lane()
+        }
+    }
+
+    fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// A copy would slow an upload down, so that gets longer. But half of the time is left for the copy.
+    fn patience(&self) -> Duration {
+        let try_timeout = self.dispatcher.try_timeout;
+        let bytes = u32::try_from(self.request.body.len()).unwrap_or(u32::MAX);
+        let for_upload = (try_timeout + UPLOAD_TIME_PER_BYTE * bytes).min(self.time_left() / 2);
+        try_timeout.max(for_upload)
+    }
+
     fn route(&self, node: usize) -> Route {
-        let connection = self
-            .dispatcher
-            .connections
-            .number(self.server(node), self.lane);
+        let connections = &self.dispatcher.connections;
+        let connection = connections.present(&self.server(node), self.lane());
         Route { node, connection }
     }
 
-    /// Records the result of an attempt, and returns the response if it is final.
-    fn record_attempt(
-        &mut self,
-        plan: &mut Plan,
-        attempt: Attempt,
-        result: AttemptResult,
-    ) -> Option<Response> {
-        let route = attempt.route;
-        let now = Instant::now();
-        let server = self.server(route.node).clone();
+    async fn send(&self, route: Route, server: &Server, is_hedge: bool) -> AttemptResult {
+        let dispatcher = self.dispatcher;
+        let load = dispatcher.bulk_loads.get(route.node);
+        let mut under_way = UnderWay::begin(load.filter(|_| self.lane() == Lane::Bulk));
+        if is_hedge {
+            telemetry::count_hedge("begun");
+        }
 
-        let reason = match result {
-            AttemptResult::Answered(response) => {
-                self.record_answer(plan, attempt);
-                return Some(response);
-            }
-            AttemptResult::Redirected(target) => match self.register_redirect_target(&target) {
-                Some(node) if plan.record_redirect(route, self.route(node), now) => {
-                    format!("https://{server} redirects to {target}")
-                }
-                Some(_) => format!("https://{server} redirects to {target}, which does not answer"),
-                None => {
-                    plan.record_miss(route, now);
-                    format!("https://{server} redirects to {target}, which is not an --endpoint")
-                }
-            },
-            AttemptResult::Refused(response) => {
-                plan.record_refusal(route, now);
-                self.keep_error(&server, response)
-            }
-            AttemptResult::Unavailable(response) => {
-                plan.record_failure(route, now);
-                self.keep_error(&server, response)
-            }
-            AttemptResult::Foreign => {
-                plan.record_miss(route, now);
-                format!(
-                    "the responses of https://{server} do not identify it as part of the expected cluster"
-                )
-            }
-            AttemptResult::Failed(reason) if now < attempt.deadline => {
-                plan.record_miss(route, now);
-                format!("https://{reason}")
-            }
-            AttemptResult::Failed(reason) => {
-                plan.record_failure(route, now);
-                format!("https://{reason}")
-            }
+        let mut headers = self.request.headers.clone();
+        headers.extend(dispatcher.nodes.pin().header());
+        if !dispatcher.may_be_admin {
+            headers.push((NOT_AS_ADMIN_HEADER, HeaderValue::from_static("1")));
+        }
+
+        let AllowedRequest { method, path, .. } = &self.request.allowed;
+        let channel = dispatcher
+            .connections
+            .get(server, self.lane(), route.connection);
+        let body = self.request.body.clone();
+        let sent = connections::send(
+            channel,
+            method.clone(),
+            path,
+            &headers,
+            body,
+            self.time_left(),
+        );
+        let result = match sent.await {
+            Ok(response) => dispatcher.check_cluster_and_classify(route.node, response, path),
+            Err(error) => AttemptResult::Failed(one_line(&error)),
         };
 
-        self.reasons.insert(route.node, reason);
-        if now < attempt.deadline || self.is_overdue(attempt) {
-            self.record_failure(attempt);
-        }
-        None
+        under_way.outcome = match &result {
+            AttemptResult::Answered(_) => "answered",
+            AttemptResult::Redirected(_) => "redirected",
+            AttemptResult::Refused(_) => "refused",
+            AttemptResult::Unavailable(_) => "unavailable",
+            AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
+        };
+        result
     }
 
-    fn keep_error(&mut self, server: &Server, response: Response) -> String {
-        let reason = format!("https://{server} answered {}", response.status);
-        self.last_error_response = Some(response);
-        reason
-    }
-
-    /// The nodes that were asked earlier have lost to this one.
-    fn record_answer(&self, plan: &Plan, attempt: Attempt) {
-        let node = attempt.route.node;
-        for other in plan.running() {
-            if other.route.node != node && other.began < attempt.began && self.is_overdue(*other) {
-                self.record_failure(*other);
-            }
+    /// Later requests go first where this one got its answer.
+    fn learn_from(&self, found: Found<Response>) -> Response {
+        let Route { node, connection } = found.route;
+        let connections = &self.dispatcher.connections;
+        connections.set_present(&self.server(node), self.lane(), connection);
+        for node in found.passed_over {
+            let mut ranking = self.dispatcher.ranking.lock();
+            ranking.record_failure(node, Instant::now());
         }
-
-        let now = Instant::now();
-        let took = now - attempt.began;
-        self.dispatcher
-            .ranking
-            .lock()
-            .record_answer(node, self.work, took, now);
-        if attempt.is_hedge {
+        if found.is_hedge {
             telemetry::count_hedge("won");
         }
-    }
-
-    fn record_failure(&self, attempt: Attempt) {
-        let now = Instant::now();
-        let took = now - attempt.began;
-        let mut ranking = self.dispatcher.ranking.lock();
-        ranking.record_failure(attempt.route.node, self.work, took, now);
-    }
-
-    /// A request that leaves its queue just before its deadline says nothing about its node.
-    fn is_overdue(&self, attempt: Attempt) -> bool {
-        attempt.began.elapsed() >= self.dispatcher.try_timeout
+        found.answer
     }
 
     /// The node index of a redirect's target, or `None` if the redirect may not be followed. With
     /// `follow_any`, a target that is not an endpoint is given a new index.
-    fn register_redirect_target(&mut self, server: &Server) -> Option<usize> {
+    fn register_redirect_target(&self, server: &Server) -> Option<usize> {
         let nodes = &self.dispatcher.nodes;
         if let Some(endpoint) = nodes.index_of(server) {
             return Some(endpoint);
-        }
-        if let Some(position) = self.extra_servers.iter().position(|known| known == server) {
-            return Some(nodes.len() + position);
         }
         if !self.dispatcher.follow_any {
             return None;
         }
 
-        self.extra_servers.push(server.clone());
-        Some(nodes.len() + self.extra_servers.len() - 1)
+        let extra_servers = &mut self.notes.lock().extra_servers;
+        if !extra_servers.contains(server) {
+            extra_servers.push(server.clone());
+        }
+        let position = extra_servers.iter().position(|known| known == server)?;
+        Some(nodes.len() + position)
     }
 
-    fn server(&self, node: usize) -> &Server {
+    fn server(&self, node: usize) -> Server {
         let nodes = &self.dispatcher.nodes;
         match node.checked_sub(nodes.len()) {
-            Some(extra) => &self.extra_servers[extra],
-            None => nodes.server(node),
+            Some(extra) => self.notes.lock().extra_servers[extra].clone(),
+            None => nodes.server(node).clone(),
         }
     }
 
-    fn give_up(mut self, plan: &Plan) -> Result<Response, String> {
-        for attempt in plan.running() {
-            if self.is_overdue(*attempt) {
-                self.record_failure(*attempt);
-            }
-            let node = attempt.route.node;
-            let reason = format!("https://{} did not answer in time", self.server(node));
-            self.reasons.insert(node, reason);
-        }
+    fn give_up(self) -> Result<Response, String> {
+        let reasons = std::mem::take(&mut self.notes.lock().reasons);
+        let reasons = reasons.into_iter().map(|(node, reason)| {
+            reason
+                .unwrap_or_else(|| format!("https://{} did not answer in time", self.server(node)))
+        });
+        let reasons = reasons.collect::<Vec<_>>().join("; ");
 
-        let reasons: Vec<String> = self.reasons.into_values().collect();
-        let reasons = reasons.join("; ");
-        match self.last_error_response {
-            Some(response) => {
-                tracing::debug!(
-                    path = self.request.allowed.path,
-                    reasons,
-                    "no node could serve the request; returning the last error response"
-                );
-                Ok(response)
-            }
-            None => Err(reasons),
-        }
+        let Some(response) = self.notes.into_inner().last_error_response else {
+            return Err(reasons);
+        };
+        tracing::debug!(
+            path = self.request.allowed.path,
+            reasons,
+            "no node could serve the request; returning the last error response"
+        );
+        Ok(response)
     }
 }

@@ -3,7 +3,7 @@
 use crate::dispatch::CurrentDispatcher;
 use crate::listen::bind_tcp;
 use crate::options::MetricsOptions;
-use crate::ranking::Work;
+use crate::queue::Class;
 use crate::telemetry;
 use consigner_base::error::Result;
 use consigner_net::{AddressRules, ListenerLimits, prometheus};
@@ -44,7 +44,7 @@ impl Exporter {
             move || health.borrow().nodes.check_any_up(),
             move || {
                 let dispatcher = dispatcher.borrow();
-                telemetry::update_gauges(&dispatcher.nodes, dispatcher.order(Work::Recorded)[0]);
+                telemetry::update_gauges(&dispatcher.nodes, dispatcher.order(Class::Votes)[0]);
                 String::new()
             },
         );

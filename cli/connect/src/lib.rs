@@ -3,7 +3,7 @@
 //! ```text
 //! validator client --plain HTTP, loopback--> listen | unix -> service -> dispatch --mutual TLS--> nodes
 //!                                                                |          |  ^
-//!                                                             surface     plan ranking <- ping
+//!                                                             surface   search ranking <- ping
 //! ```
 //!
 //! | module | what it owns |
@@ -12,9 +12,9 @@
 //! | `surface` | which requests are forwarded |
 //! | `service` | HTTP towards the client, limits |
 //! | `queue` | the order of priority, and how many requests may wait or be at the nodes |
-//! | `retry_budget` | how many requests may be repeated |
-//! | `ranking` | which node serves best; pure |
-//! | `plan` | when to ask the next one: retries, hedges, redirects; pure |
+//! | `burst` | merges equal votes into batches |
+//! | `ranking` | which node to ask first; pure |
+//! | `search`, `scouts` | when to ask another one, and how many requests may do so |
 //! | `dispatch`, `connections`, `answer` | send the attempts and classify the answers |
 //! | `keymanager`, `credential` | calls of the key manager API, which are never repeated |
 //! | `nodes`, `ping` | which nodes answer, and how soon |
@@ -27,6 +27,7 @@
 //! message; only the cluster does slashing protection.
 
 mod answer;
+mod burst;
 mod connections;
 mod credential;
 mod dispatch;
@@ -39,10 +40,10 @@ mod nodes;
 mod options;
 mod pin;
 mod ping;
-mod plan;
 mod queue;
 mod ranking;
-mod retry_budget;
+mod scouts;
+mod search;
 mod service;
 mod supervisor;
 mod surface;
@@ -133,7 +134,7 @@ impl Sidecar {
         let signing_deadline = if shares_listener {
             longest_deadline
         } else {
-            deadline
+            deadline.max(queue::PAYLOAD_DEADLINE)
         };
         let limits = Limits::within(options.memory_limit);
         let (signing_listener, is_port_held) =

@@ -29,10 +29,9 @@ pub struct ConnectOptions {
     /// The time allowed for an answer: from the arrival of an urgent request, and from the first
     /// attempt of any other. Nimbus gives up after 3 s in total.
     pub deadline: Duration,
-    /// After this much silence another node is asked too. A signature takes milliseconds, so a
-    /// silent node is frozen, cut off, or waiting for an election.
+    /// How long a node that answers pings has a request to itself. Pings may take a quarter of it.
     pub try_timeout: Duration,
-    /// Nodes whose answers are expected within this of each other count as equally good.
+    /// Nodes whose round trips are within this of each other count as equally near.
     pub tie_margin: Duration,
     /// The bytes of memory that the process may have, if that is known.
     pub memory_limit: Option<u64>,

@@ -4,14 +4,20 @@
 //! that come in bulk have few places, so their backlog stays here, where it delays nothing else.
 
 use crate::connections::Lane;
-use crate::ranking::Work;
-use crate::retry_budget::{RETRIES_HELD, RetryBudget};
 use consigner_rules::SigningType;
 use consigner_rules::message::Priority;
 use serde::Deserialize;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
+
+/// A payload is due 6 s into its slot, and may take seconds to upload.
+pub(crate) const PAYLOAD_DEADLINE: Duration = Duration::from_secs(6);
+
+/// With a distant node, each request for threshold keys waits for a long round trip. The last class, which
+/// has few places, then gets this many times as many.
+const DISTANT_FACTOR: u32 = 4;
 
 /// The classes of request, the most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +42,11 @@ struct Typed {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Kind {
     pub(crate) class: Class,
-    pub(crate) work: Work,
     pub(crate) is_duty: bool,
+    /// Whether it is a vote of the kind that many keys cast alike.
+    pub(crate) comes_in_bursts: bool,
+    /// The deadline that it needs at least.
+    pub(crate) deadline_min: Duration,
 }
 
 impl Kind {
@@ -55,23 +64,22 @@ impl Kind {
             Some(Priority::Others) if is_duty => Class::OtherDuties,
             Some(Priority::Others) => Class::Rest,
         };
-        let is_recorded =
-            |it: SigningType| it == SigningType::Attestation || it.priority() == Priority::Blocks;
-        let work = if known.is_some_and(is_recorded) {
-            Work::Recorded
-        } else {
-            Work::Unrecorded
-        };
+        let is_payload = known == Some(SigningType::ExecutionPayloadEnvelope);
         Self {
             class,
-            work,
             is_duty,
+            comes_in_bursts: class == Class::Votes && known.is_some_and(SigningType::is_batchable),
+            deadline_min: if is_payload {
+                PAYLOAD_DEADLINE
+            } else {
+                Duration::ZERO
+            },
         }
     }
 }
 
 impl Class {
-    const ALL: [Self; 4] = [Self::Proposals, Self::Votes, Self::OtherDuties, Self::Rest];
+    pub(crate) const ALL: [Self; 4] = [Self::Proposals, Self::Votes, Self::OtherDuties, Self::Rest];
 
     /// Whether a request is due within its slot, so that its deadline includes the time in the queue.
     /// The other classes come in bulk, and are still of use after a long wait.
@@ -87,7 +95,7 @@ impl Class {
         }
     }
 
-    /// How many requests may be at the nodes.
+    /// How many requests may be at the nodes, if those are near.
     pub(crate) const fn places(self) -> usize {
         match self {
             Self::Proposals | Self::Rest => 32,
@@ -110,7 +118,7 @@ impl Class {
 
 /// The queues of one listener.
 pub(crate) struct Queues {
-    by_class: [(Semaphore, RetryBudget); 4],
+    by_class: [Semaphore; Class::ALL.len()],
     admitted: AtomicUsize,
     capacity: usize,
     /// See [`Handover::closing`](crate::handover::Handover::closing).
@@ -119,17 +127,7 @@ pub(crate) struct Queues {
 }
 
 /// A request that may wait; counted until it is dropped.
-pub(crate) struct Admitted<'q> {
-    queues: &'q Queues,
-    pub(crate) class: Class,
-}
-
-/// A place at the nodes; free again when it is dropped.
-pub(crate) struct Place<'q> {
-    pub(crate) class: Class,
-    pub(crate) retries: &'q RetryBudget,
-    _permit: SemaphorePermit<'q>,
-}
+pub(crate) struct Admitted<'q>(&'q Queues);
 
 impl Queues {
     /// `capacity` is the number of requests of all classes, at the nodes or waiting.
@@ -138,7 +136,7 @@ impl Queues {
         closing: CancellationToken,
         stop: CancellationToken,
     ) -> Self {
-        let queue = |places| (Semaphore::new(places), RetryBudget::new(RETRIES_HELD));
+        let queue = |places| Semaphore::new(places * DISTANT_FACTOR as usize);
         Self {
             by_class: Class::ALL.map(Class::places).map(queue),
             admitted: AtomicUsize::new(0),
@@ -155,43 +153,39 @@ impl Queues {
         self.admitted
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;
-        Some(Admitted {
-            queues: self,
-            class,
-        })
+        Some(Admitted(self))
     }
-}
 
-impl Admitted<'_> {
-    /// Waits behind the earlier requests of the class.
+    /// Waits for a place at the nodes, behind the earlier requests of the class.
     ///
     /// `None` if the sidecar stops: no duty is signed until it is back, so that must not wait for a
     /// backlog of registrations. Nor may votes wait at a held port for a backlog of selection proofs.
-    pub(crate) async fn place(&self) -> Option<Place<'_>> {
-        let (places, retries) = &self.queues.by_class[self.class as usize];
-        let permit = tokio::select! {
+    pub(crate) async fn place(
+        &self,
+        class: Class,
+        has_distant_node: bool,
+    ) -> Option<SemaphorePermit<'_>> {
+        let is_widened = has_distant_node && class == Class::Rest;
+        let permits = if is_widened { 1 } else { DISTANT_FACTOR };
+        tokio::select! {
             biased;
-            permit = places.acquire() => permit.ok()?,
-            () = self.queues.closing.cancelled(), if !self.class.is_urgent() => return None,
-            () = self.queues.stop.cancelled(), if self.class == Class::Rest => return None,
-        };
-        Some(Place {
-            class: self.class,
-            retries,
-            _permit: permit,
-        })
+            place = self.by_class[class as usize].acquire_many(permits) => place.ok(),
+            () = self.closing.cancelled(), if !class.is_urgent() => None,
+            () = self.stop.cancelled(), if class == Class::Rest => None,
+        }
     }
 }
 
 impl Drop for Admitted<'_> {
     fn drop(&mut self) {
-        self.queues.admitted.fetch_sub(1, Ordering::Relaxed);
+        self.0.admitted.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt as _;
 
     #[test]
     fn the_type_decides_the_class_wherever_it_stands() {
@@ -204,6 +198,7 @@ mod tests {
                 r#"{"signing_request": {"type": "RANDAO_REVEAL"}}"#,
                 Class::Proposals,
             ),
+            (r#"{"type": "BUILDER_REQUEST_AUTH"}"#, Class::Proposals),
             (r#"{"type": "SYNC_COMMITTEE_MESSAGE"}"#, Class::Votes),
             (r#"{"type": "AGGREGATION_SLOT"}"#, Class::OtherDuties),
             (r#"{"type": "VALIDATOR_REGISTRATION"}"#, Class::Rest),
@@ -215,15 +210,43 @@ mod tests {
     }
 
     #[test]
-    fn only_blocks_and_attestations_are_judged_as_needing_the_log() {
-        let is_recorded = |it: &&SigningType| {
-            let body = format!(r#"{{"type": "{}"}}"#, it.name());
-            Kind::of(body.as_bytes()).work == Work::Recorded
+    fn only_votes_that_name_no_key_are_merged_and_only_payloads_get_longer() {
+        let names = |matches: fn(Kind) -> bool| {
+            let names = SigningType::ALL.iter().map(|known| known.name());
+            let kind = |name| Kind::of(format!(r#"{{"type": "{name}"}}"#).as_bytes());
+            names
+                .filter(|name| matches(kind(*name)))
+                .collect::<Vec<_>>()
         };
-        let recorded = SigningType::ALL.iter().filter(is_recorded);
-        let mut names = Vec::from_iter(recorded.map(|it| it.name()));
-        names.sort_unstable();
-        assert_eq!(names, ["ATTESTATION", "BLOCK", "BLOCK_V2"]);
+        assert_eq!(
+            names(|kind| kind.comes_in_bursts),
+            [
+                "ATTESTATION",
+                "SYNC_COMMITTEE_MESSAGE",
+                "PAYLOAD_ATTESTATION_MESSAGE"
+            ]
+        );
+        assert_eq!(
+            names(|kind| !kind.deadline_min.is_zero()),
+            ["EXECUTION_PAYLOAD_ENVELOPE"]
+        );
+    }
+
+    #[test]
+    fn a_distant_node_widens_only_the_last_queue() {
+        let queues = Queues::new(1_000, CancellationToken::new(), CancellationToken::new());
+        let places = |class, has_distant_node| {
+            let take = || queues.place(class, has_distant_node).now_or_never();
+            std::iter::from_fn(take).collect::<Vec<_>>().len()
+        };
+        assert_eq!(
+            Class::ALL.map(|class| places(class, false)),
+            [32, 256, 128, 32]
+        );
+        assert_eq!(
+            Class::ALL.map(|class| places(class, true)),
+            [32, 256, 128, 128]
+        );
     }
 
     #[test]
@@ -257,12 +280,9 @@ mod tests {
             if is_port_held {
                 queues.closing.cancel();
             }
-            queues.by_class[class as usize]
-                .0
-                .forget_permits(class.places());
-            let admitted = queues.admit(class).unwrap();
-            let place =
-                tokio::time::timeout(std::time::Duration::from_secs(60), admitted.place()).await;
+            queues.by_class[class as usize].forget_permits(usize::MAX);
+            let place = queues.place(class, false);
+            let place = tokio::time::timeout(Duration::from_secs(60), place).await;
             assert_eq!(place.is_ok_and(|place| place.is_none()), ends);
         }
     }

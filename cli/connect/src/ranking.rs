@@ -1,7 +1,4 @@
-//! Which node to ask first: the one that is expected to answer soonest. Pure; time is a parameter.
-//!
-//! That is a node's round trip, which probes measure, plus the delay that its requests have shown of
-//! late. No probe lowers that delay. It fades, so that the node gets another chance.
+//! Which node to ask first: the nearest one that has not failed lately. Pure; time is a parameter.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,26 +7,20 @@ use tokio::time::Instant;
 /// How many probes the round trip is the quickest of. The others have met a handshake or a busy machine.
 const PROBES_KEPT: usize = 8;
 
-/// A slot on mainnet. A node that has failed is first again after four to eight.
-const HALF_LIFE: Duration = Duration::from_secs(12);
+/// How long a node goes last after a failure. No probe shortens that, because a node may answer probes
+/// but no duty.
+const PASSED_OVER_FOR: Duration = Duration::from_secs(30);
 
-/// The delay is a moving average of about this many answers.
-const ANSWERS_AVERAGED: u32 = 8;
+/// A node counts as near another if its round trip is at most this many margins of a tie longer.
+const NEAR_MARGINS: u32 = 4;
 
-/// The kinds of request that have a delay of their own. A node far from the leader is slow only at
-/// recorded ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Work {
-    /// Blocks and attestations, which the log must record.
-    Recorded,
-    Unrecorded,
-}
+/// The first node takes this much bulk work alone, so that a light load stays where it is quickest.
+const SPREAD_STEP: usize = 4;
 
 /// What is known about all nodes, by position.
 #[derive(Debug)]
 pub(crate) struct Ranking {
     nodes: Vec<Standing>,
-    try_timeout: Duration,
     tie_margin: Duration,
 }
 
@@ -38,63 +29,84 @@ struct Standing {
     is_ready: bool,
     is_leader: bool,
     round_trips: VecDeque<Duration>,
-    /// For each kind of [`Work`], with the time at which it was so long.
-    delays: [(Duration, Instant); 2],
+    failed_at: Option<Instant>,
 }
 
 impl Ranking {
-    pub(crate) fn new(
-        nodes: usize,
-        try_timeout: Duration,
-        tie_margin: Duration,
-        now: Instant,
-    ) -> Self {
+    pub(crate) fn new(nodes: usize, tie_margin: Duration) -> Self {
         let unknown = Standing {
             is_ready: true,
             is_leader: false,
             round_trips: VecDeque::new(),
-            delays: [(Duration::ZERO, now); 2],
+            failed_at: None,
         };
         Self {
             nodes: vec![unknown; nodes],
-            try_timeout,
             tie_margin,
         }
     }
 
     /// The same rules for other nodes.
-    pub(crate) fn for_nodes(&self, nodes: usize, now: Instant) -> Self {
-        Self::new(nodes, self.try_timeout, self.tie_margin, now)
+    pub(crate) fn for_nodes(&self, nodes: usize) -> Self {
+        Self::new(nodes, self.tie_margin)
     }
 
-    /// The usable nodes first, and of those the ready ones. A tie for the first place goes to the
-    /// leader, which saves a hop, and then to the order of the list.
-    pub(crate) fn order(
-        &self,
-        work: Work,
-        is_usable: impl Fn(usize) -> bool,
-        now: Instant,
-    ) -> Vec<usize> {
+    /// The usable nodes first, then those without a recent failure, the ready ones, and the nearest. A tie
+    /// for the first place goes to the leader, which saves a hop, and then to the order of the list.
+    pub(crate) fn order(&self, is_usable: impl Fn(usize) -> bool, now: Instant) -> Vec<usize> {
         let rank = |(node, standing): (usize, &Standing)| {
-            let wait = standing.round_trip() + standing.delay(work, now);
-            (
-                (!is_usable(node), !standing.is_ready),
-                wait,
-                !standing.is_leader,
-                node,
-            )
+            let health = (
+                !is_usable(node),
+                standing.recent_failure(now),
+                !standing.is_ready,
+            );
+            (health, standing.round_trip(), !standing.is_leader, node)
         };
-        let mut ranks = Vec::from_iter(self.nodes.iter().enumerate().map(rank));
+        let mut ranks: Vec<_> = self.nodes.iter().enumerate().map(rank).collect();
 
         let shortest = ranks
             .iter()
             .min()
-            .map_or(Duration::ZERO, |(_, wait, ..)| *wait);
-        for (_, wait, ..) in &mut ranks {
-            *wait = (*wait).max(shortest + self.tie_margin);
+            .map_or(Duration::ZERO, |(_, round_trip, ..)| *round_trip);
+        for (_, round_trip, ..) in &mut ranks {
+            *round_trip = (*round_trip).max(shortest + self.tie_margin);
         }
         ranks.sort_unstable();
         ranks.into_iter().map(|(.., node)| node).collect()
+    }
+
+    /// The order for bulk work, which any node can do alone. It begins with the least loaded of the healthy
+    /// nodes that are near the first.
+    pub(crate) fn spread_order(
+        &self,
+        is_usable: impl Fn(usize) -> bool,
+        load: impl Fn(usize) -> usize,
+        now: Instant,
+    ) -> Vec<usize> {
+        let mut order = self.order(&is_usable, now);
+        let round_trip_max = self.round_trip(order[0]) + self.tie_margin * NEAR_MARGINS;
+        let shares_work = |node: &usize| {
+            let standing = &self.nodes[*node];
+            is_usable(*node)
+                && standing.is_ready
+                && standing.recent_failure(now).is_none()
+                && standing.round_trip() <= round_trip_max
+        };
+        let sharing = order.partition_point(shares_work);
+        order[..sharing].sort_by_cached_key(|node| load(*node) / SPREAD_STEP);
+        order
+    }
+
+    /// Zero for a node that is not listed, to which a redirect may lead.
+    pub(crate) fn round_trip(&self, node: usize) -> Duration {
+        self.nodes
+            .get(node)
+            .map_or(Duration::ZERO, Standing::round_trip)
+    }
+
+    pub(crate) fn has_distant_node(&self) -> bool {
+        let near = self.tie_margin * NEAR_MARGINS;
+        self.nodes.iter().any(|node| node.round_trip() > near)
     }
 
     pub(crate) fn record_round_trip(&mut self, node: usize, took: Duration) {
@@ -109,26 +121,11 @@ impl Ranking {
         standing.is_leader = is_leader;
     }
 
-    /// Half a try is the ordinary time of a burst, and no reason to leave a node.
-    pub(crate) fn record_answer(&mut self, node: usize, work: Work, took: Duration, now: Instant) {
-        // A redirect may lead to a node that is not listed.
-        let Some(standing) = self.nodes.get_mut(node) else {
-            return;
-        };
-        let delay = took.saturating_sub(standing.round_trip() + self.try_timeout / 2);
-        let average =
-            (standing.delay(work, now) * (ANSWERS_AVERAGED - 1) + delay) / ANSWERS_AVERAGED;
-        standing.delays[work as usize] = (average, now);
-    }
-
-    /// The node has had a request for so long, and another one has to answer it. That counts at once, and
-    /// as more than a late answer.
-    pub(crate) fn record_failure(&mut self, node: usize, work: Work, took: Duration, now: Instant) {
-        let Some(standing) = self.nodes.get_mut(node) else {
-            return;
-        };
-        let delay = standing.delay(work, now).max(took + self.try_timeout);
-        standing.delays[work as usize] = (delay, now);
+    /// Another node has answered a request that this one had first.
+    pub(crate) fn record_failure(&mut self, node: usize, now: Instant) {
+        if let Some(standing) = self.nodes.get_mut(node) {
+            standing.failed_at = Some(now);
+        }
     }
 }
 
@@ -137,18 +134,13 @@ impl Standing {
         self.round_trips.iter().copied().min().unwrap_or_default()
     }
 
-    fn delay(&self, work: Work, now: Instant) -> Duration {
-        let (delay, at) = self.delays[work as usize];
-        let half_lives = now
-            .saturating_duration_since(at)
-            .div_duration_f64(HALF_LIFE);
-        delay.mul_f64((-half_lives).exp2())
+    fn recent_failure(&self, now: Instant) -> Option<Instant> {
+        self.failed_at.filter(|at| now < *at + PASSED_OVER_FOR)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Work::{Recorded, Unrecorded};
     use super::*;
 
     const fn ms(count: u64) -> Duration {
@@ -156,8 +148,8 @@ mod tests {
     }
 
     /// The last node leads.
-    fn at_distances(round_trips: [u64; 3], now: Instant) -> Ranking {
-        let mut ranking = Ranking::new(3, ms(400), ms(5), now);
+    fn at_distances(round_trips: [u64; 3]) -> Ranking {
+        let mut ranking = Ranking::new(3, ms(5));
         for (node, round_trip) in round_trips.into_iter().enumerate() {
             ranking.record_round_trip(node, ms(4 * round_trip + 20));
             ranking.record_round_trip(node, ms(round_trip));
@@ -166,79 +158,75 @@ mod tests {
         ranking
     }
 
-    fn order(ranking: &Ranking, work: Work, now: Instant) -> Vec<usize> {
-        ranking.order(work, |_| true, now)
+    fn order(ranking: &Ranking, now: Instant) -> Vec<usize> {
+        ranking.order(|_| true, now)
     }
 
     #[test]
     fn the_nearest_node_is_first_and_the_leader_only_breaks_ties() {
-        let now = Instant::now();
         for (round_trips, expected) in [
             ([2, 1, 5], [2, 0, 1]),
             ([15, 1, 150], [1, 0, 2]),
             ([3, 1, 15], [0, 1, 2]),
             ([150, 80, 84], [2, 1, 0]),
         ] {
-            assert_eq!(
-                order(&at_distances(round_trips, now), Recorded, now),
-                expected
-            );
+            assert_eq!(order(&at_distances(round_trips), Instant::now()), expected);
         }
     }
 
     #[test]
     fn a_node_that_is_down_or_not_ready_comes_last_however_near() {
-        let now = Instant::now();
-        let mut ranking = at_distances([1, 15, 150], now);
+        let mut ranking = at_distances([1, 15, 150]);
         ranking.record_role(1, false, false);
-        assert_eq!(ranking.order(Recorded, |node| node != 0, now), [2, 1, 0]);
+        assert_eq!(ranking.order(|node| node != 0, Instant::now()), [2, 1, 0]);
     }
 
     #[test]
     fn a_link_that_has_grown_longer_counts_once_the_old_probes_are_gone() {
         let now = Instant::now();
-        let mut ranking = at_distances([1, 15, 150], now);
+        let mut ranking = at_distances([1, 15, 150]);
         for _ in 0..PROBES_KEPT {
-            assert_eq!(order(&ranking, Recorded, now)[0], 0);
+            assert_eq!(order(&ranking, now)[0], 0);
             ranking.record_round_trip(0, ms(80));
         }
-        assert_eq!(order(&ranking, Recorded, now), [1, 0, 2]);
+        assert_eq!(order(&ranking, now), [1, 0, 2]);
     }
 
     #[test]
-    fn only_time_undoes_a_failure_and_a_near_node_is_back_sooner() {
+    fn only_time_undoes_a_failure_and_the_oldest_counts_least() {
         let now = Instant::now();
-        for (round_trips, failed, slots) in [([1, 1, 1], 2, 8), ([1, 80, 150], 0, 4)] {
-            let mut ranking = at_distances(round_trips, now);
-            ranking.record_failure(failed, Recorded, ms(400), now);
-            for _ in 0..PROBES_KEPT {
-                ranking.record_round_trip(failed, ms(1));
-                ranking.record_role(failed, true, failed == 2);
+        let mut ranking = at_distances([1, 80, 150]);
+        ranking.record_failure(1, now);
+        ranking.record_failure(0, now + ms(1));
+        for _ in 0..PROBES_KEPT {
+            ranking.record_round_trip(0, ms(1));
+            ranking.record_role(0, true, false);
+        }
+
+        assert_eq!(order(&ranking, now + PASSED_OVER_FOR - ms(1)), [2, 1, 0]);
+        assert_eq!(order(&ranking, now + PASSED_OVER_FOR + ms(1)), [0, 1, 2]);
+    }
+
+    #[test]
+    fn bulk_work_spreads_over_the_healthy_nodes_nearby_once_there_is_enough() {
+        let now = Instant::now();
+        let spread = |ranking: &Ranking, requests: usize| {
+            let mut loads = [0; 3];
+            for _ in 0..requests {
+                let order = ranking.spread_order(|_| true, |node| loads[node], now);
+                loads[order[0]] += 1;
             }
+            loads
+        };
 
-            let is_first =
-                |slots: u32| order(&ranking, Recorded, now + HALF_LIFE * slots)[0] == failed;
-            assert!(!is_first(slots - 1) && is_first(slots), "{round_trips:?}");
-            assert_eq!(order(&ranking, Unrecorded, now)[0], failed);
-        }
-    }
+        let mut one_site = at_distances([1, 1, 1]);
+        assert_eq!(spread(&one_site, SPREAD_STEP), [0, 0, SPREAD_STEP]);
+        assert_eq!(spread(&one_site, 24), [8, 8, 8]);
+        assert_eq!(spread(&at_distances([1, 15, 150]), 24), [12, 12, 0]);
 
-    #[test]
-    fn slow_answers_move_the_requests_but_an_ordinary_burst_does_not() {
-        let now = Instant::now();
-        for (took, first) in [(190, 2), (300, 0)] {
-            let mut ranking = at_distances([1, 1, 1], now);
-            ranking.record_answer(2, Recorded, ms(took), now);
-            assert_eq!(order(&ranking, Recorded, now)[0], first);
-        }
-    }
-
-    #[test]
-    fn one_failure_among_many_answers_is_forgotten() {
-        let now = Instant::now();
-        let mut ranking = at_distances([1, 1, 1], now);
-        ranking.record_failure(2, Recorded, ms(1), now);
-        (0..50).for_each(|_| ranking.record_answer(2, Recorded, ms(50), now));
-        assert_eq!(order(&ranking, Recorded, now)[0], 2);
+        one_site.record_failure(0, now);
+        assert_eq!(spread(&one_site, 24), [0, 12, 12]);
+        one_site.record_role(2, false, false);
+        assert_eq!(spread(&one_site, 24), [0, 24, 0]);
     }
 }

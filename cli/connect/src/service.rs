@@ -2,18 +2,19 @@
 //! response.
 //!
 //! ```text
-//! head -> surface -> body -> queue -> dispatch -> answer
-//!     403/404/405  413/408   503       503      (a node's)
+//! head -> surface -> body -> burst -> queue -> dispatch -> answer
+//!     403/404/405  413/408            503       503      (a node's)
 //! ```
 //!
 //! Only method, path, body and a few headers pass in either direction.
 
+use super::answer::Unanswered;
+use super::burst::Bursts;
 use super::dispatch::{CurrentDispatcher, Request};
 use super::handover::Handover;
 use super::keymanager::{self, KeyManager, KeyManagerError};
 use super::limits::Limits;
-use super::queue::{Admitted, Kind, Queues};
-use super::ranking::Work;
+use super::queue::{Class, Kind, Queues};
 use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
@@ -72,6 +73,7 @@ struct Shared {
     key_calls: Semaphore,
     hosts: Option<HostAllowlist>,
     deadline: Duration,
+    bursts: Arc<Bursts>,
     queues: Queues,
     handover: Handover,
     body_bytes: Budget,
@@ -85,10 +87,8 @@ enum Denied {
     Surface(#[from] RouteError),
     #[error(transparent)]
     Body(#[from] BodyError),
-    #[error("too many concurrent requests; try again")]
-    Overloaded,
-    #[error("no node answered within {deadline:?}: {reasons}; try again")]
-    NoAnswer { deadline: Duration, reasons: String },
+    #[error(transparent)]
+    Unanswered(#[from] Unanswered),
     #[error(transparent)]
     KeyManager(#[from] KeyManagerError),
     #[error("{0}")]
@@ -116,6 +116,7 @@ pub(super) fn new(
         key_calls: Semaphore::new(KEY_CALLS_MAX),
         hosts,
         deadline,
+        bursts: Arc::default(),
         queues: Queues::new(
             limits.listener.connections_max,
             handover.closing.clone(),
@@ -133,7 +134,10 @@ pub(super) fn new(
 }
 
 impl Shared {
-    async fn answer(&self, request: http::Request<Incoming>) -> http::Response<Full<Bytes>> {
+    async fn answer(
+        self: &Arc<Self>,
+        request: http::Request<Incoming>,
+    ) -> http::Response<Full<Bytes>> {
         let _in_flight = self.handover.begin_request();
         let mut response = match self.forward(request).await {
             Ok(response) => {
@@ -155,7 +159,10 @@ impl Shared {
         response
     }
 
-    async fn forward(&self, request: http::Request<Incoming>) -> Result<Response, Denied> {
+    async fn forward(
+        self: &Arc<Self>,
+        request: http::Request<Incoming>,
+    ) -> Result<Response, Denied> {
         let started = Instant::now();
         let deadline = started + self.deadline;
 
@@ -185,15 +192,20 @@ impl Shared {
 
     /// Asks the nodes, and once more if the request has to wait for the preferred client.
     async fn ask_in_turn(
-        &self,
+        self: &Arc<Self>,
         mut request: Request,
         kind: Kind,
         started: Instant,
-    ) -> Result<Response, Denied> {
-        let admitted = self.queues.admit(kind.class).ok_or(Denied::Overloaded)?;
+    ) -> Result<Response, Unanswered> {
+        let _admitted = self
+            .queues
+            .admit(kind.class)
+            .ok_or(Unanswered::Overloaded)?;
         let can_wait = (CAN_WAIT_HEADER, HeaderValue::from_static("1"));
         request.headers.push(can_wait);
-        let response = self.ask(&request, kind.work, &admitted, started).await?;
+        let response = self.ask_in_burst(&request, kind, started).await;
+        telemetry::record_duration(started.elapsed());
+        let response = response?;
         let Some(wait) = wait_for_preferred_client(&response) else {
             return Ok(response);
         };
@@ -204,44 +216,74 @@ impl Shared {
             .headers
             .push((HAS_WAITED_HEADER, HeaderValue::from_static("1")));
         tokio::time::sleep(wait).await;
-        self.ask(&request, kind.work, &admitted, Instant::now())
-            .await
+        let started = Instant::now();
+        let response = self.ask_in_burst(&request, kind, started).await;
+        telemetry::record_duration(started.elapsed());
+        response
+    }
+
+    /// Asks the nodes, together with equal requests if there are many.
+    async fn ask_in_burst(
+        self: &Arc<Self>,
+        request: &Request,
+        kind: Kind,
+        started: Instant,
+    ) -> Result<Response, Unanswered> {
+        let joined = kind.comes_in_bursts.then(|| self.bursts.join(request));
+        let Some((mut seat, batch)) = joined.flatten() else {
+            return self.ask(request, kind, started).await;
+        };
+
+        // On a task of its own, because this request's client may leave before the others.
+        if let Some(batch) = batch {
+            let shared = self.clone();
+            let ask = move |request| async move { shared.ask(&request, kind, started).await };
+            tokio::spawn(batch.send(ask));
+        }
+        match seat.outcome().await {
+            Some(outcome) => outcome,
+            None => self.ask(request, kind, started).await,
+        }
     }
 
     /// Waits for a place, and asks the nodes.
     async fn ask(
         &self,
         request: &Request,
-        work: Work,
-        admitted: &Admitted<'_>,
+        kind: Kind,
         started: Instant,
-    ) -> Result<Response, Denied> {
-        let from_arrival = started + self.deadline;
-        let (place, deadline) = match request.allowed.retry {
+    ) -> Result<Response, Unanswered> {
+        let time_limit = self.deadline.max(kind.deadline_min);
+        let from_arrival = started + time_limit;
+        let has_distant_node = self.dispatcher.borrow().has_distant_node();
+        let place = self.queues.place(kind.class, has_distant_node);
+
+        let (_place, class, deadline) = match request.allowed.retry {
             // Health checks skip the queue, so that they do not fail just because the client is
             // signing a lot.
-            RetryPolicy::OneRound => (None, from_arrival),
-            RetryPolicy::UntilDeadline if admitted.class.is_urgent() => {
+            RetryPolicy::OneRound => (None, Class::Proposals, from_arrival),
+            RetryPolicy::UntilDeadline if kind.class.is_urgent() => {
                 let place = tokio::select! {
                     biased;
                     () = sleep_until(from_arrival) => None,
-                    place = admitted.place() => place,
+                    place = place => place,
                 };
-                (Some(place.ok_or(Denied::Overloaded)?), from_arrival)
+                (
+                    Some(place.ok_or(Unanswered::Overloaded)?),
+                    kind.class,
+                    from_arrival,
+                )
             }
             RetryPolicy::UntilDeadline => {
-                let place = admitted.place().await.ok_or(Denied::Overloaded)?;
-                (Some(place), Instant::now() + self.deadline)
+                let place = place.await.ok_or(Unanswered::Overloaded)?;
+                (Some(place), kind.class, Instant::now() + time_limit)
             }
         };
 
         let dispatcher = self.dispatcher.borrow().clone();
-        let result = dispatcher
-            .ask(request, work, place.as_ref(), deadline)
-            .await;
-        telemetry::record_duration(started.elapsed());
-        result.map_err(|reasons| Denied::NoAnswer {
-            deadline: self.deadline,
+        let result = dispatcher.ask(request, class, deadline).await;
+        result.map_err(|reasons| Unanswered::Late {
+            deadline: time_limit,
             reasons,
         })
     }
@@ -256,7 +298,7 @@ impl Shared {
 
         let started = Instant::now();
         let permit = timeout_at(started + KEY_BODY_TIME, self.key_calls.acquire()).await;
-        let _permit = permit.map_err(|_elapsed| Denied::Overloaded)?;
+        let _permit = permit.map_err(|_elapsed| Unanswered::Overloaded)?;
 
         // The body holds passwords.
         let body = self
@@ -316,18 +358,19 @@ impl Denied {
             Self::Body(BodyError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
-            Self::Body(BodyError::NoRoom)
-            | Self::Overloaded
-            | Self::NoAnswer { .. }
-            | Self::KeyManager(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Body(BodyError::NoRoom) | Self::Unanswered(_) | Self::KeyManager(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 
     const fn outcome(&self) -> &'static str {
         match self {
-            Self::Body(BodyError::NoRoom) | Self::Overloaded => "overloaded",
+            Self::Body(BodyError::NoRoom) | Self::Unanswered(Unanswered::Overloaded) => {
+                "overloaded"
+            }
             Self::Surface(_) | Self::Body(_) | Self::Import(_) => "not_passed",
-            Self::NoAnswer { .. } | Self::KeyManager(_) => "no_answer",
+            Self::Unanswered(Unanswered::Late { .. }) | Self::KeyManager(_) => "no_answer",
         }
     }
 
@@ -335,7 +378,7 @@ impl Denied {
     fn response(&self) -> http::Response<Full<Bytes>> {
         let mut response = error_response(self.status(), &self.to_string());
         let headers = response.headers_mut();
-        if matches!(self, Self::Overloaded) {
+        if matches!(self, Self::Unanswered(Unanswered::Overloaded)) {
             // The remaining connections are for more urgent requests.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -346,10 +389,7 @@ impl Denied {
             Self::Surface(RouteError::Reload) => {
                 headers.insert(ALLOW, HeaderValue::from_static(surface::GET_ONLY));
             }
-            Self::Body(BodyError::NoRoom)
-            | Self::Overloaded
-            | Self::NoAnswer { .. }
-            | Self::KeyManager(_) => {
+            Self::Body(BodyError::NoRoom) | Self::Unanswered(_) | Self::KeyManager(_) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
             Self::Surface(_) | Self::Body(_) | Self::Import(_) => {}

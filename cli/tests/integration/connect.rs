@@ -318,6 +318,50 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     assert_eq!(eventually("the end of the sidecar", || sidecar.ended()), 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn each_vote_of_a_burst_gets_the_answer_that_it_gets_alone() {
+    const KEYS: u64 = 40;
+    let dir = tempfile::tempdir().unwrap();
+    let port = reserve_nodes(1).to_string();
+    let count = KEYS.to_string();
+    let mut dev = start_dev(
+        dir.path(),
+        &["--nodes=1", "--base-port", &port, "--validators", &count],
+    );
+    dev.until_ready();
+    let cluster = deployment(dir.path());
+    let sidecar = Sidecar::start(dir.path());
+    let client = Client::new(&cluster, &sidecar.url);
+
+    // The last keys are unknown, and every fifth has voted otherwise.
+    let keys: Vec<_> = (0..KEYS + 4)
+        .map(|index| interop_secret(index).public_key())
+        .collect();
+    for key in keys[..keys.len() - 4].iter().step_by(5) {
+        client.sign(*key, 0).await;
+    }
+    let duties: Vec<_> = keys
+        .iter()
+        .map(|key| attestation(&client.chain, *key, 0, 2))
+        .collect();
+
+    // While the node is frozen, the first requests stay under way, so the others are merged.
+    let pid = cluster.nodes[0].pid;
+    signal_pid(pid, Signal::STOP);
+    let thaw = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        signal_pid(pid, Signal::CONT);
+    };
+    let burst = futures::future::join_all(duties.iter().map(|duty| client.post(duty)));
+    let (answers, ()) = tokio::join!(burst, thaw);
+
+    let count = |status| answers.iter().filter(|(got, _)| *got == status).count();
+    assert_eq!([200, 412, 404].map(count), [32, 8, 4]);
+    for (duty, answer) in duties.iter().zip(&answers) {
+        assert_eq!(*answer, client.post(duty).await);
+    }
+}
+
 /// `cluster init` was run twice: both clusters hold the keys, and neither knows what the other
 /// signed.
 #[tokio::test(flavor = "multi_thread")]

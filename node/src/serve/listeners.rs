@@ -238,6 +238,9 @@ fn configured_limits(config: &Config, name: ListenerName) -> ListenerLimits {
     match name {
         ListenerName::Api => ListenerLimits {
             idle_timeout: config.api.idle_timeout,
+            // A payload of 20 MB must cross a long link in a few round trips.
+            http2_stream_window: 4 << 20,
+            http2_connection_window: 5 << 20,
             ..with_connection_limit(config.api.connections_max)
         },
         ListenerName::Token => with_connection_limit(config.api.connections_max),

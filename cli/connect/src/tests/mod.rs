@@ -4,6 +4,7 @@ mod harness;
 mod instances;
 mod keymanager;
 mod limits;
+mod links;
 #[path = "../../../../common/net/tests/support/pki.rs"]
 pub(crate) mod pki;
 mod routing;

@@ -159,21 +159,6 @@ async fn a_probe_does_not_bring_back_a_leader_that_has_failed_a_duty() {
 }
 
 #[tokio::test]
-async fn a_batch_passes_a_node_of_an_earlier_release() {
-    let world = World::new();
-    let earlier = FakeNode::start(&world, Manner::Answer(404, "text/plain", "no such path")).await;
-    let upgraded = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.sidecar(&[&earlier, &upgraded]).await;
-
-    assert!(is_signed(
-        &world
-            .send(&sidecar, Method::POST, "/api/v1/eth2/sign", &[], "{}")
-            .await
-    ));
-    assert_eq!((earlier.count(), upgraded.count()), (1, 1));
-}
-
-#[tokio::test]
 async fn what_a_node_cannot_now_another_one_does() {
     let world = World::new();
     for status in [500, 502, 503, 504, 302] {

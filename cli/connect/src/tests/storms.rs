@@ -1,8 +1,8 @@
 //! Many requests at once: their order, their connections and their retries.
 
 use super::harness::{FakeNode, Manner, NOT_NOW, SIGN, SIGNED, World, is_signed};
+use crate::connections::CONNECTIONS_PER_LANE;
 use crate::queue::Class;
-use crate::retry_budget::RETRIES_HELD;
 use crate::{ConnectOptions, Listen, Sidecar};
 use consigner_net::Response;
 use consigner_testkit::wait::until;
@@ -66,6 +66,27 @@ async fn each_class_passes_the_backlog_of_all_less_urgent_ones() {
     let count = requests.len();
     gate.add_permits(count);
     assert_eq!(count_signed(requests).await, count);
+}
+
+#[tokio::test]
+async fn registrations_spread_over_the_nodes_and_votes_do_not() {
+    let world = World::new();
+    for (kind, expected) in [(REGISTRATION, [16, 16]), ("ATTESTATION", [32, 0])] {
+        let gate = Arc::new(Semaphore::new(0));
+        let manner = Manner::Gated(gate.clone());
+        let first = FakeNode::start(&world, manner.clone()).await;
+        let second = FakeNode::start(&world, manner).await;
+        let sidecar = world.sidecar(&[&first, &second]).await;
+
+        let requests = storm(&world, &sidecar, kind, 32);
+        until("the requests", async || {
+            first.count() + second.count() == 32
+        })
+        .await;
+        assert_eq!([first.count(), second.count()], expected, "{kind}");
+        gate.add_permits(32);
+        assert_eq!(count_signed(requests).await, 32);
+    }
 }
 
 #[tokio::test]
@@ -187,26 +208,33 @@ async fn two_nodes(world: &World, manner: Manner, deadline: Duration) -> ([FakeN
 }
 
 #[tokio::test]
-async fn no_queue_sends_a_burst_twice_to_a_cluster_that_is_silent_or_sheds_load() {
+async fn no_queue_copies_a_burst_to_a_cluster_that_hangs_or_repeats_it_at_a_node_that_sheds_load() {
     let world = World::new();
     let deadline = Duration::from_millis(2_800);
-    let check = async |kind, places: usize, manner, retries_if_exempt: usize| {
+    let check = async |kind, places: usize, manner, first_tries: usize, tries_of_scout: usize| {
         let (nodes, sidecar) = two_nodes(&world, manner, deadline).await;
         let began = Instant::now();
         assert_eq!(count_signed(storm(&world, &sidecar, kind, places)).await, 0);
 
         let asked: usize = nodes.iter().map(FakeNode::count).sum();
-        let exempt = usize::try_from(began.elapsed().as_millis() / 400).unwrap() + 1;
+        let scouts = usize::try_from(began.elapsed().as_millis() / 400).unwrap() + 1;
         assert!(
-            asked <= places + RETRIES_HELD + exempt * retries_if_exempt,
+            asked <= places * first_tries + scouts * tries_of_scout,
             "{kind}: {asked}"
         );
     };
 
-    // An exempt request is sent again after each timeout that it has left, or to both nodes in ten rounds.
-    for (manner, retries_if_exempt) in [(Manner::Frozen, 3), (NOT_NOW, 20)] {
-        let queues = KINDS
-            .map(|(kind, class)| check(kind, class.places(), manner.clone(), retries_if_exempt));
+    // A scout is sent again after each timeout that it has left, or after each pause.
+    for (manner, first_tries, tries_of_scout) in [(Manner::Frozen, 1, 3), (NOT_NOW, 2, 16)] {
+        let queues = KINDS.map(|(kind, class)| {
+            check(
+                kind,
+                class.places(),
+                manner.clone(),
+                first_tries,
+                tries_of_scout,
+            )
+        });
         futures::future::join_all(queues).await;
     }
 }
@@ -233,15 +261,15 @@ async fn no_queue_adds_much_to_the_steady_load_of_a_slow_cluster() {
 
 /// One request in each interval would not get this many signed before the deadline.
 #[tokio::test]
-async fn a_burst_is_signed_once_the_only_endpoint_recovers_although_the_budget_is_spent() {
+async fn a_burst_is_signed_once_the_only_endpoint_recovers() {
     let places = Class::Votes.places();
     let world = World::new();
-    for manner in [Manner::Frozen, NOT_NOW] {
+    for (manner, first_tries) in [(Manner::Frozen, 1), (NOT_NOW, CONNECTIONS_PER_LANE)] {
         let node = FakeNode::start(&world, manner).await;
         let sidecar = world.hedging_sidecar(&[&node]).await;
 
         let burst = storm(&world, &sidecar, "ATTESTATION", places);
-        until_asked(&node, places + RETRIES_HELD + 2).await;
+        until_asked(&node, places * first_tries + 2).await;
         node.behave(SIGNED);
         assert_eq!(count_signed(burst).await, places);
     }

@@ -114,7 +114,8 @@ signing_types! {
         PayloadAttestationMessage = "PAYLOAD_ATTESTATION_MESSAGE" | "PAYLOAD_ATTESTATION" | "PAYLOAD_ATTESTATION_DATA"
             => payload_attestation::read, VOTE.batchable();
         ProposerPreferences = "PROPOSER_PREFERENCES" => proposer_preferences::read, DUTY.with_fee_recipient();
-        BuilderRequestAuth = "BUILDER_REQUEST_AUTH" | "REQUEST_AUTH" => builder_request_auth::read, DUTY;
+        BuilderRequestAuth = "BUILDER_REQUEST_AUTH" | "REQUEST_AUTH"
+            => builder_request_auth::read, DUTY.with_priority(Priority::Proposals);
         InclusionList = "INCLUSION_LIST" => inclusion_list::read, VOTE;
         CommitBoost = "COMMIT_BOOST" => commit_boost::read, NOT_A_DUTY;
     }
@@ -134,8 +135,8 @@ pub enum SignPath {
 pub enum Priority {
     /// A block: one per slot in the whole network, worth more than a day of attestations.
     Blocks,
-    /// Messages that a proposal depends on: the RANDAO reveal before the block, the payload
-    /// envelope after it.
+    /// Messages that a proposal depends on: the RANDAO reveal and the authentication to a builder
+    /// before the block, the payload envelope after it.
     Proposals,
     /// Attestations, and the other votes and aggregates that are due within their slot.
     Attestations,

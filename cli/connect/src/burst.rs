@@ -1,0 +1,261 @@
+//! Merges the votes of a burst, which differ only in their keys, into calls of the batch route. A batch
+//! takes one place, one log entry and one retry.
+//!
+//! Each request gets the answer that it would have got alone. If the batch does not settle it, it is sent
+//! again by itself.
+
+use super::answer::Unanswered;
+use super::dispatch::Request;
+use super::surface::AllowedRequest;
+use bytes::Bytes;
+use consigner_net::Response;
+use consigner_net::accept::{Format, signature_format};
+use consigner_net::wire::{JSON, error_body};
+use consigner_rules::{PublicKey, Signature};
+use futures::future::join_all;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+const BATCH_PATH: &str = "/api/v1/eth2/sign";
+
+/// This many equal requests go alone and at once. Only further ones show that there is a burst.
+pub(crate) const ALONE_MAX: usize = 8;
+
+/// A batch leaves after a step that has brought no further request, and at the latest after all steps.
+const GATHER_STEP: Duration = Duration::from_millis(1);
+const GATHER_STEPS_MAX: usize = 8;
+
+/// A small part of a node's `api.sign-requests-max`, since it takes a batch whole or not at all.
+const KEYS_MAX: usize = 256;
+
+/// What the requests of one burst have in common.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Message {
+    body: Bytes,
+    headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+type Outcome = Result<Response, Unanswered>;
+
+/// The requests of one batch. To drop a sender tells its request to go alone.
+type Members = Vec<(PublicKey, oneshot::Sender<Outcome>)>;
+
+#[derive(Default)]
+struct Burst {
+    /// How many requests are alone or in a batch.
+    under_way: usize,
+    /// The batch that is still being gathered.
+    gathering: Option<Arc<Mutex<Members>>>,
+}
+
+/// The bursts that are under way.
+#[derive(Default)]
+pub(crate) struct Bursts(Mutex<HashMap<Message, Burst>>);
+
+/// A request's part in its burst, until it is dropped.
+pub(crate) struct Seat<'a> {
+    bursts: &'a Bursts,
+    message: Message,
+    outcome: Option<oneshot::Receiver<Outcome>>,
+}
+
+/// A new batch, which its first request must have [sent](Self::send).
+pub(crate) struct Batch {
+    bursts: Arc<Bursts>,
+    message: Message,
+    allowed: AllowedRequest,
+    members: Arc<Mutex<Members>>,
+}
+
+/// The batch route's result for one key.
+#[derive(Deserialize)]
+struct KeyResult {
+    identifier: PublicKey,
+    signature: Option<Signature>,
+    error: Option<KeyError>,
+}
+
+#[derive(Deserialize)]
+struct KeyError {
+    code: u16,
+    message: String,
+}
+
+impl Bursts {
+    /// `None` unless the request asks for one key's signature. Its body must be one JSON object.
+    pub(crate) fn join(self: &Arc<Self>, request: &Request) -> Option<(Seat<'_>, Option<Batch>)> {
+        let AllowedRequest { method, path, .. } = &request.allowed;
+        let identifier = path.strip_prefix(BATCH_PATH)?.strip_prefix('/')?;
+        let key: PublicKey = identifier.parse().ok().filter(|_| method == Method::POST)?;
+        let message = Message {
+            body: request.body.clone(),
+            headers: request.headers.clone(),
+        };
+
+        let mut bursts = self.0.lock();
+        let burst = bursts.entry(message.clone()).or_default();
+        burst.under_way += 1;
+        let mut seat = Seat {
+            bursts: self,
+            message,
+            outcome: None,
+        };
+        if burst.under_way <= ALONE_MAX {
+            return Some((seat, None));
+        }
+
+        let is_new = burst.gathering.is_none();
+        let gathering = burst.gathering.get_or_insert_default().clone();
+        let mut members = gathering.lock();
+        // A node refuses a batch that names a key twice.
+        if members.iter().all(|(member, _)| *member != key) {
+            let (reply, outcome) = oneshot::channel();
+            members.push((key, reply));
+            seat.outcome = Some(outcome);
+        }
+        burst.gathering.take_if(|_| members.len() == KEYS_MAX);
+
+        let batch = is_new.then(|| Batch {
+            bursts: self.clone(),
+            message: seat.message.clone(),
+            allowed: request.allowed.clone(),
+            members: gathering.clone(),
+        });
+        Some((seat, batch))
+    }
+}
+
+impl Seat<'_> {
+    /// `None` if the request has to go alone.
+    pub(crate) async fn outcome(&mut self) -> Option<Outcome> {
+        self.outcome.take()?.await.ok()
+    }
+}
+
+impl Drop for Seat<'_> {
+    fn drop(&mut self) {
+        let mut bursts = self.bursts.0.lock();
+        if let Some(burst) = bursts.get_mut(&self.message) {
+            burst.under_way -= 1;
+            if burst.under_way == 0 {
+                bursts.remove(&self.message);
+            }
+        }
+    }
+}
+
+impl Batch {
+    /// Gathers the requests, has `ask` send them as one, and hands out the results.
+    pub(crate) async fn send<F: Future<Output = Outcome>>(self, ask: impl FnOnce(Request) -> F) {
+        let mut members = self.gather().await;
+        if members.len() < 2 {
+            return;
+        }
+
+        let request = self.request_for(&members);
+        let abandoned = join_all(members.iter_mut().map(|(_, reply)| reply.closed()));
+        let outcome = tokio::select! {
+            outcome = ask(request) => outcome,
+            _ = abandoned => return,
+        };
+
+        // A send fails only if its client has left.
+        match outcome {
+            Ok(response) if response.status == StatusCode::OK => self.hand_out(&response, members),
+            // The nodes say for each request by itself why they refuse it, or how long it has to wait.
+            Ok(response) if !response.status.is_server_error() => {}
+            failure => {
+                for (_, reply) in members {
+                    drop(reply.send(failure.clone()));
+                }
+            }
+        }
+    }
+
+    async fn gather(&self) -> Members {
+        let count = || self.members.lock().len();
+        for _ in 0..GATHER_STEPS_MAX {
+            let before = count();
+            sleep(GATHER_STEP).await;
+            if [before, KEYS_MAX].contains(&count()) {
+                break;
+            }
+        }
+
+        if let Some(burst) = self.bursts.0.lock().get_mut(&self.message) {
+            burst
+                .gathering
+                .take_if(|gathering| Arc::ptr_eq(gathering, &self.members));
+        }
+        let mut members = std::mem::take(&mut *self.members.lock());
+        members.retain(|(_, reply)| !reply.is_closed());
+        members
+    }
+
+    fn request_for(&self, members: &Members) -> Request {
+        let keys: Vec<&PublicKey> = members.iter().map(|(key, _)| key).collect();
+        let head = format!(r#"{{"identifiers":{},"signing_request":"#, json!(keys));
+        Request {
+            allowed: AllowedRequest {
+                path: BATCH_PATH.to_owned(),
+                ..self.allowed.clone()
+            },
+            headers: self.message.headers.clone(),
+            body: [head.as_bytes(), &self.message.body, b"}"].concat().into(),
+        }
+    }
+
+    fn hand_out(&self, response: &Response, members: Members) {
+        let format = signature_format(&self.message.headers.iter().cloned().collect());
+        let results: Vec<KeyResult> = serde_json::from_slice(&response.body).unwrap_or_default();
+        for (result, (key, reply)) in results.into_iter().zip(members) {
+            if result.identifier == key
+                && let Some(response) = result.into_response(format)
+            {
+                drop(reply.send(Ok(response)));
+            }
+        }
+    }
+}
+
+impl KeyResult {
+    /// `None` for an error that another node or a later try may not give.
+    fn into_response(self, format: Format) -> Option<Response> {
+        let (status, content_type, body) = match self.signature {
+            Some(signature) => (
+                StatusCode::OK,
+                format.content_type(),
+                format.body(signature),
+            ),
+            None => {
+                let KeyError { code, message } = self.error?;
+                let status = StatusCode::from_u16(code).ok()?;
+                let is_final = matches!(
+                    status,
+                    StatusCode::FORBIDDEN | StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED
+                );
+                let body = error_body(status, json!(message)).to_string();
+                is_final.then_some((status, JSON, body))?
+            }
+        };
+
+        let mut headers = HeaderMap::new();
+        headers.insert(CONTENT_TYPE, content_type);
+        Some(Response {
+            status,
+            headers,
+            body: body.into(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

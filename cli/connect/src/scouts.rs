@@ -1,0 +1,56 @@
+//! Keeps a slow or overloaded cluster from getting its load twice.
+//!
+//! Of the requests that would go to a node in addition, or once more, only a *scout* now and then does.
+//! The others follow to whichever node is seen to answer.
+
+use super::connections::Route;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep_until};
+
+/// When each route last brought an answer.
+pub(crate) type Answers = BTreeMap<Route, Instant>;
+
+/// The scouts of one class of requests.
+pub(crate) struct Scouts {
+    interval: Duration,
+    next_at: Mutex<Instant>,
+    answers: watch::Sender<Answers>,
+}
+
+impl Scouts {
+    /// With one scout in each `interval`.
+    pub(crate) fn new(interval: Duration) -> Self {
+        Self {
+            interval,
+            next_at: Instant::now().into(),
+            answers: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn record_answer(&self, route: Route) {
+        self.answers.send_modify(|answers| {
+            answers.insert(route, Instant::now());
+        });
+    }
+
+    /// Returns when it is the caller's turn to be a scout. Cancel safe.
+    pub(crate) async fn turn(&self) {
+        let mut next_at = self.next_at.lock().await;
+        sleep_until(*next_at).await;
+        *next_at = Instant::now() + self.interval;
+    }
+
+    /// Returns the first route that `choose` finds, now or after a later answer.
+    pub(crate) async fn follow(&self, choose: impl Fn(&Answers) -> Option<Route>) -> Route {
+        let mut answers = self.answers.subscribe();
+        loop {
+            if let Some(route) = choose(&answers.borrow_and_update()) {
+                return route;
+            }
+            // `self` has the sender, so this cannot fail.
+            drop(answers.changed().await);
+        }
+    }
+}
