@@ -62,6 +62,7 @@ async fn row(
     victim: Option<Victim>,
 ) -> Result<Row, Error> {
     let mut cells = Vec::from_iter(site.clients.iter().map(|client| Cell::new(client.route)));
+    let mut new_leaders = 0;
     for round in 0..usize::from(options.rounds) {
         let id = site.prepare(event, victim, round).await?;
         sleep(BALANCER_CHECK).await;
@@ -92,6 +93,7 @@ async fn row(
             sleep_until(began + DUTIES_AT).await;
             serial_proofs(site, &mut cells).await?;
         } else {
+            let leader = site.leader().await?;
             fault(
                 site,
                 (event, id),
@@ -100,9 +102,11 @@ async fn row(
                 &mut cells,
             )
             .await?;
+            new_leaders += usize::from(site.leader().await? != leader);
         }
     }
     Ok(Row {
+        new_leaders,
         keys: site.keys,
         event,
         victim,

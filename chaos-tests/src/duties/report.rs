@@ -24,6 +24,8 @@ pub(super) struct Row {
     pub event: Event,
     pub victim: Option<Victim>,
     pub cells: Vec<Cell>,
+    /// In how many rounds a fault has cost the leader its office. A soak does not count that.
+    pub new_leaders: usize,
 }
 
 /// What one client has seen of them.
@@ -156,6 +158,9 @@ impl fmt::Display for Cell {
 impl fmt::Display for Row {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}", self.label())?;
+        if self.new_leaders > 0 {
+            write!(out, " (a new leader in {} rounds)", self.new_leaders)?;
+        }
         for cell in &self.cells {
             write!(out, " | {}: {cell}", self.column(cell))?;
             if let Some(loss) = &cell.broken_promise {
@@ -224,6 +229,7 @@ mod tests {
                 event: Event::Frozen,
                 victim: Some(Victim::Leader),
                 cells: vec![cell],
+                new_leaders: 0,
             };
             let report = Report {
                 rows: vec![row],

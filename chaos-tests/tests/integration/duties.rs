@@ -48,3 +48,13 @@ async fn across_sites_neither_a_refusing_node_nor_a_restart_of_the_sidecar_costs
         .map(|it| [&it["duties"], &it["lost"]]);
     assert_eq!(Vec::from_iter(counts), [[10, 0], [15, 0]], "{rows:?}");
 }
+
+/// With this lease, a slow write counts as stalled, but no follower misses its leader.
+#[tokio::test]
+#[ignore = "needs root, iproute2 and HAProxy"]
+async fn a_leader_steps_aside_only_for_a_voter_with_a_quicker_disk() {
+    let flags = "--validators 64 --routes sidecar --victims leader --lease 560";
+    let rows = play(&format!("{flags} --events slow-disk,slow-storage")).await;
+    let new_leaders: Vec<_> = rows.iter().map(|row| &row["new_leaders"]).collect();
+    assert_eq!(new_leaders, [1, 0], "{rows:?}");
+}

@@ -45,6 +45,22 @@ impl Cluster {
         self.peers.links.clocks.offsets_ms().into_values().collect()
     }
 
+    /// Returns once this node knows that another one would serve a request sooner: it has led, but has lost
+    /// its quorum or waits for its disk.
+    pub async fn until_sidelined(&self) {
+        self.liveness.elections.until_sidelined().await;
+    }
+
+    /// The round trip to the farthest member whose link has been measured.
+    #[must_use]
+    pub fn longest_round_trip(&self) -> std::time::Duration {
+        let links = self.peers.link_qualities(&self.consensus).into_values();
+        links
+            .filter_map(|link| link.round_trip)
+            .max()
+            .unwrap_or_default()
+    }
+
     /// This node's own status.
     #[must_use]
     pub fn status(&self) -> NodeStatus {

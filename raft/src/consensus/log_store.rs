@@ -10,11 +10,13 @@ use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{LogPosition, PastMarker};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use parking_lot::Mutex;
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 /// Size limit of one append: it must cross a slow link before the leader times out and resends it.
 pub const APPEND_BYTES_MAX: usize = consigner_rules::command::COMMAND_BYTES_MAX;
@@ -28,6 +30,17 @@ pub type DurableSnapshot = watch::Receiver<Option<LogPosition>>;
 /// The end of this node's log on its disk.
 pub type Flushed = watch::Receiver<Option<LogPosition>>;
 
+/// The append that is being written. openraft waits for each before it begins the next.
+#[derive(Clone, Default)]
+pub struct Writing(Arc<Mutex<Option<Instant>>>);
+
+impl Writing {
+    /// When it began, if there is one.
+    pub fn since(&self) -> Option<Instant> {
+        *self.0.lock()
+    }
+}
+
 /// The log as openraft sees it.
 #[derive(Clone)]
 pub struct LogStore {
@@ -36,6 +49,7 @@ pub struct LogStore {
     past: Option<Arc<PastMarker>>,
     clocks: Option<Arc<Clocks>>,
     flushed: watch::Sender<Option<LogPosition>>,
+    writing: Writing,
 }
 
 impl LogStore {
@@ -48,7 +62,12 @@ impl LogStore {
             past: None,
             clocks: None,
             flushed,
+            writing: Writing::default(),
         }
+    }
+
+    pub fn writing(&self) -> Writing {
+        self.writing.clone()
     }
 
     /// The last entry known to be on disk, set from the next write on. The log may hold newer ones.
@@ -208,9 +227,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             if result.is_ok() {
                 store.flushed.send_replace(last);
             }
+            *store.writing.0.lock() = None;
             callback.log_io_completed(result);
         };
 
+        *self.writing.0.lock() = Some(Instant::now());
         self.wal.append(entries, Box::new(on_flushed));
         Ok(())
     }
@@ -256,7 +277,9 @@ pub async fn end_segment(wal: &Wal) -> Result<u64, WalError> {
 }
 
 /// Waits until the writer thread has completed one request.
-async fn await_write(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(), WalError> {
+pub async fn await_write(
+    request: impl FnOnce(consigner_storage::log::Done),
+) -> Result<(), WalError> {
     let (sender, receiver) = oneshot::channel();
     request(Box::new(move |result| {
         // The receiver is gone only when this node stops.

@@ -29,6 +29,7 @@ pub struct Consensus {
     pub raft: Raft,
     pub wal: Arc<Wal>,
     pub flushed: log_store::Flushed,
+    pub writing: log_store::Writing,
     pub applied: Arc<SharedState>,
 }
 

@@ -10,14 +10,19 @@
 //!   '------- a leader is heard ------'------------------- no leader in time: Resting <-----------------'
 //! ```
 //! A peer grants a pre-vote only if it hears no leader either. So a follower that was frozen, or
-//! that a firewall cuts off from the leader, does not depose it.
+//! that a firewall cuts off from the leader, does not depose it. A waiting duty shortens the silence that
+//! this takes, but never for [`Driver::answer_poll`].
 
 mod campaign;
+mod hurry;
+
+pub use hurry::{REPORT_INTERVAL, REST};
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::types::{IDLE_RENEWALS_PER_LEASE, RENEWALS_PER_LEASE};
 use consigner_safety::quorum::is_quorum;
+use hurry::Hurry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -82,6 +87,7 @@ pub struct Driver {
     excused_late_polls: u32,
     /// [`LEADERLESS_TIMEOUT`] with jitter.
     leaderless_timeout: Duration,
+    hurry: Hurry,
     phase: Phase,
     /// Since when this node suspects the leader.
     suspected_since: Option<Now>,
@@ -112,6 +118,7 @@ impl Driver {
     pub fn new(settings: Settings, now: Now) -> Self {
         let jitter = settings.seed | 1;
         Self {
+            hurry: Hurry::new(settings.me, settings.silence),
             settings,
             view: RaftView::default(),
             view_changed_at: now,
@@ -183,7 +190,9 @@ impl Driver {
             Input::Stand if self.may_stand() && !self.view.leads => {
                 return self.start_election(now);
             }
-            Input::Asked { .. } | Input::Stand => {}
+            Input::Ponged(node) if self.view.leader == Some(node) => self.hurry.forget_pings(),
+            Input::Asked { .. } | Input::Stand | Input::Ponged(_) => {}
+            Input::DutyWaits(node) => self.hurry.record_duty(node, now),
             Input::Heard {
                 leader,
                 term,
@@ -223,6 +232,7 @@ impl Driver {
                     && !self.suspects_leader(later)
                     && !self.has_relapsed(later)
                     && !self.leader_disconnected()
+                    && !self.hurry.is_on(now)
             }
         }
     }
@@ -241,15 +251,16 @@ impl Driver {
 
     /// Answers a peer's pre-vote.
     pub fn answer(&self, now: Now) -> PreVote {
-        self.answer_with(
-            now,
-            self.suspects_leader(now) || self.leader_disconnected() || self.has_relapsed(now),
-        )
+        let misses_leader = self.suspects_leader(now)
+            || self.leader_disconnected()
+            || self.has_relapsed(now)
+            || self.hurry.doubts_leader(now);
+        self.answer_with(now, misses_leader)
     }
 
     /// Answers a peer that polls whether entries can be committed without it. Unlike
-    /// [`Self::answer`], this ignores a relapse of the leader, because that silence is too short to
-    /// prove anything.
+    /// [`Self::answer`], this ignores a relapse of the leader and unanswered pings, because those
+    /// silences are too short to prove anything.
     pub fn answer_poll(&self, now: Now) -> PreVote {
         self.answer_with(now, self.suspects_leader(now) || self.leader_disconnected())
     }
@@ -287,6 +298,9 @@ impl Driver {
         let is_late = self.last_poll.is_some() && self.is_late(now);
         self.last_poll = Some(now);
 
+        if is_late {
+            self.hurry.forget_pings();
+        }
         if is_late && self.excused_late_polls < EXCUSES_MAX {
             // Discount only the time since the last poll, when this process was not running.
             // Silence that it did observe still counts.
@@ -309,7 +323,12 @@ impl Driver {
             .quorum_silence
             .is_none_or(|silence| may_lead && silence <= time_limit);
 
+        let other_leader = self.view.leader.filter(|_| !self.view.leads);
+        let pinged =
+            other_leader.filter(|_| self.hurry.take_ping(now, self.view.leader_round_trip));
+
         let mut actions = self.decide_actions(now);
+        actions.extend(pinged.map(Action::Ping));
         if wants_heartbeats != self.sends_heartbeats {
             self.sends_heartbeats = wants_heartbeats;
             actions.push(Action::Heartbeats(wants_heartbeats));
@@ -335,6 +354,7 @@ impl Driver {
         self.leader_heard_at = now;
         self.append_accepted_at = now;
         self.leader_returned_at = None;
+        self.hurry.record_election(now);
         self.leaderless_timeout =
             LEADERLESS_TIMEOUT + self.jitter(LEADERLESS_TIMEOUT / 3) + self.view.pace * 2;
 
@@ -381,6 +401,7 @@ impl Driver {
         }
 
         self.leader_heard_at = self.leader_heard_at.max(arrived);
+        self.hurry.forget_pings();
         self.excused_late_polls = 0;
         if accepted {
             self.append_accepted_at = now;
@@ -488,10 +509,10 @@ impl Driver {
             Phase::Calm | Phase::Deferring { .. } => {}
         }
 
-        if self.suspects_leader(now) || self.has_relapsed(now) {
+        if self.suspects_leader(now) || self.has_relapsed(now) || self.hurry.has_lost_leader(now) {
             return self.campaign(now);
         }
-        if self.leader_disconnected() {
+        if self.leader_disconnected() || self.hurry.doubts_leader(now) {
             self.suspected_since.get_or_insert(now);
             return self.send_pre_votes(now);
         }

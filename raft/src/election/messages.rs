@@ -47,6 +47,8 @@ pub struct RaftView {
     pub quorum_silence: Option<Duration>,
     /// How long the nearest quorum takes to answer, writes to the disk included.
     pub pace: Duration,
+    /// How long an answer of the leader may take, if it needs no write.
+    pub leader_round_trip: Duration,
     /// Whether the cluster is [stable](crate::Cluster::is_stable).
     pub is_stable: bool,
 }
@@ -87,6 +89,10 @@ pub enum Input {
         /// The answer that it would give to a pre-vote.
         answer: PreVote,
     },
+    /// A duty waits for the log at this node, or at a peer whose pre-vote says so.
+    DutyWaits(u64),
+    /// The given node answered an [`Action::Ping`].
+    Ponged(u64),
     /// The leader asks this node to take over.
     Stand,
     /// This node is stopping, or has no disk space to lead. It still votes, but no longer stands.
@@ -104,7 +110,11 @@ pub enum Action {
         asked: Now,
         /// The other voters.
         to: Vec<u64>,
+        /// Whether to tell them that a duty waits here.
+        has_duty: bool,
     },
+    /// Ask this leader for a sign of life.
+    Ping(u64),
     /// Stand for election.
     Elect,
     /// Let openraft send heartbeats, or stop them.

@@ -7,6 +7,7 @@ pub mod messages;
 pub mod placement;
 pub mod resignation;
 pub mod run;
+pub mod stall;
 pub mod state;
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,7 @@
 
 use super::driver::POLL_URGENT;
 use super::messages::{Action, Input, Now, PreVote, RaftView};
+use super::stall::{self, StallWatch};
 use crate::clock;
 use crate::consensus::Consensus;
 use crate::election::transfer::say_goodbye;
@@ -14,6 +15,7 @@ use crate::rejoin::Rejoin;
 use crate::types::{Leadership, Member};
 use consigner_base::time::until_next_multiple;
 use consigner_storage::log::WalStats;
+use http::{HeaderName, HeaderValue};
 use openraft::ServerState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -86,11 +88,14 @@ impl Elector {
         let mut server_metrics = self.consensus.raft.server_metrics();
         let mut connected_leader = None;
         let mut wal_stats = self.consensus.wal.stats();
+        let mut stalls = StallWatch::default();
 
         loop {
             wal_stats = self.record_disk_latency(wal_stats);
             let (view, leader) = self.view();
+            let leads = view.leads;
             self.perform(self.liveness.elections.step(Input::Look(view)));
+            self.watch_own_write(leads, &mut stalls);
             connected_leader = self.watch_leader_connection(connected_leader, leader);
 
             let link_closed = async {
@@ -109,10 +114,26 @@ impl Elector {
         }
     }
 
+    fn watch_own_write(&self, leads: bool, stalls: &mut StallWatch) {
+        let write_began = self.consensus.writing.since();
+        self.liveness.elections.update_sidelined(write_began);
+        if let Some(began) = write_began.filter(|_| leads)
+            && stalls.is_due(began, self.liveness.lease.length(), Instant::now())
+        {
+            tokio::spawn(stall::step_aside(
+                self.consensus.clone(),
+                Arc::clone(&self.peers),
+                Arc::clone(&self.liveness),
+                began,
+            ));
+        }
+    }
+
     fn until_next_poll(&self) -> Duration {
         let driver = self.liveness.elections.lock();
         let now = self.liveness.elections.now();
-        let longest = if driver.is_idle(now) {
+        // Idle polls come often enough to see a write before it counts as stalled.
+        let longest = if driver.is_idle(now) && self.consensus.writing.since().is_none() {
             until_next_multiple(driver.poll_interval())
         } else {
             POLL_URGENT
@@ -161,6 +182,9 @@ impl Elector {
                 .lacks_required_entries(self.consensus.wal.last()),
             quorum_silence: leads.then(|| self.liveness.elections.quorum_silence()),
             pace,
+            leader_round_trip: current.current_leader.map_or(Duration::ZERO, |id| {
+                self.peers.links.latencies.expected(id, Work::None)
+            }),
             is_stable,
         };
 
@@ -174,7 +198,12 @@ impl Elector {
     fn perform(&self, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Ask { asked, to } => self.ask_voters(asked, &to),
+                Action::Ask {
+                    asked,
+                    to,
+                    has_duty,
+                } => self.ask_voters(asked, &to, has_duty),
+                Action::Ping(leader) => drop(tokio::spawn(self.clone().ping(leader))),
                 Action::Elect => {
                     self.liveness
                         .elections
@@ -216,7 +245,20 @@ impl Elector {
         }
     }
 
-    fn ask_voters(&self, sent_at: Now, voters: &[u64]) {
+    async fn ping(self, leader: u64) {
+        let Some(member) = self.consensus.membership().get_node(&leader).cloned() else {
+            return;
+        };
+        let links = &self.peers.links;
+        let lease = self.liveness.lease.length();
+        let time_limit = links.latencies.time_limit(leader, Work::None, lease / 2);
+        let call = links.call::<_, Pong>((leader, &member), wire::PING, &(), time_limit);
+        if let Some(Ok(_)) = self.consensus.unless_deposed(leader, call).await {
+            self.liveness.elections.record_input(Input::Ponged(leader));
+        }
+    }
+
+    fn ask_voters(&self, sent_at: Now, voters: &[u64], has_duty: bool) {
         let membership = self.consensus.membership();
         let own_answer = self.liveness.elections.answer();
 
@@ -232,14 +274,21 @@ impl Elector {
                     Work::None,
                     PRE_VOTE_TIMEOUT_MIN,
                 );
-                let call =
-                    elector
-                        .peers
-                        .links
-                        .call((node, &member), wire::PRE_VOTE, &own_answer, timeout);
-                let response: Result<PreVote, _> = call.await;
+                let header = has_duty.then(|| {
+                    let name = HeaderName::from_static(wire::HEADER_DUTY_WAITS);
+                    (name, HeaderValue::from_static("1"))
+                });
+                let links = &elector.peers.links;
+                let call = links.call_with::<_, PreVote>(
+                    header,
+                    links.next_number(),
+                    (node, &member),
+                    wire::PRE_VOTE,
+                    &own_answer,
+                    timeout,
+                );
 
-                if let Ok(answer) = response {
+                if let Ok((answer, _server)) = call.await {
                     let actions = elector.liveness.elections.step(Input::Answered {
                         node,
                         asked: sent_at,

@@ -2,16 +2,21 @@
 
 use crate::clock;
 use crate::consensus::raft_types::Vote;
-use crate::election::driver::Driver;
+use crate::election::driver::{Driver, REPORT_INTERVAL};
 use crate::election::messages::{Action, Input, Now, PreVote, Settings};
 use crate::types::Timing;
 use parking_lot::{Mutex, MutexGuard};
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
+/// A duty that has waited this long for the log is reported to the driver. Most are through before.
+const DUTY_WAIT_MIN: Duration = Duration::from_millis(20);
+
 /// The driver and what it has decided.
 pub struct Elections {
+    me: u64,
     driver: Mutex<Driver>,
     origin: clock::Instant,
     /// Wakes the election task.
@@ -31,6 +36,10 @@ pub struct Elections {
     /// When a quorum last acknowledged an append of this leader; initially, when it became leader.
     quorum_acked: Mutex<Option<clock::Instant>>,
     pub(super) established_leader: watch::Sender<Option<u64>>,
+    /// The beginning of the last write for which this node has stepped aside.
+    stalled_write: Mutex<Option<tokio::time::Instant>>,
+    /// See [`Self::until_sidelined`].
+    is_sidelined: watch::Sender<bool>,
 }
 
 impl Elections {
@@ -51,6 +60,7 @@ impl Elections {
         };
 
         Self {
+            me,
             driver: Mutex::new(Driver::new(settings, Duration::ZERO)),
             origin: clock::Instant::now(),
             wake: Notify::new(),
@@ -63,6 +73,8 @@ impl Elections {
             stood_at: Mutex::default(),
             quorum_acked: Mutex::default(),
             established_leader: watch::channel(None).0,
+            stalled_write: Mutex::default(),
+            is_sidelined: watch::Sender::default(),
         }
     }
 
@@ -80,6 +92,41 @@ impl Elections {
     /// Whether Raft considers this node the leader although it has no quorum.
     pub fn lacks_quorum(&self) -> bool {
         self.without_quorum.load(Ordering::Relaxed)
+    }
+
+    /// Returns once this node is a leader that has lost its quorum, or has stepped aside and still waits
+    /// for its disk. Then another node serves a request sooner.
+    pub async fn until_sidelined(&self) {
+        // `self` has the sender, so this cannot fail.
+        drop(
+            self.is_sidelined
+                .subscribe()
+                .wait_for(|is_sidelined| *is_sidelined)
+                .await,
+        );
+    }
+
+    pub(super) fn record_stall(&self, write_began: tokio::time::Instant) {
+        *self.stalled_write.lock() = Some(write_began);
+        self.wake.notify_one();
+    }
+
+    /// `write_began` is the beginning of the present write, if there is one.
+    pub(super) fn update_sidelined(&self, write_began: Option<tokio::time::Instant>) {
+        let is_stalled = write_began.is_some() && write_began == *self.stalled_write.lock();
+        let is_sidelined = is_stalled || self.lacks_quorum();
+        self.is_sidelined
+            .send_if_modified(|was| std::mem::replace(was, is_sidelined) != is_sidelined);
+    }
+
+    /// Tells the driver that a duty waits for the log, until the future is dropped.
+    pub async fn report_waiting_duty(&self) -> Infallible {
+        tokio::time::sleep(DUTY_WAIT_MIN).await;
+        loop {
+            self.record_input(Input::DutyWaits(self.me));
+            self.wake.notify_one();
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
     }
 
     /// See [`Driver::hears_leader`].
@@ -148,11 +195,14 @@ impl Elections {
 
     /// Answers a peer's pre-vote. Without `peer_answer`, the call is only a poll of this voter's
     /// state.
-    pub fn pre_vote(&self, node: u64, peer_answer: Option<PreVote>) -> PreVote {
+    pub fn pre_vote(&self, node: u64, peer_answer: Option<PreVote>, has_duty: bool) -> PreVote {
         let Some(answer) = peer_answer else {
             return self.lock().answer_poll(self.now());
         };
 
+        if has_duty {
+            self.record_input(Input::DutyWaits(node));
+        }
         self.record_input(Input::Asked { node, answer });
         self.wake.notify_one();
         self.answer()

@@ -130,6 +130,7 @@ impl Cluster {
             .with_past(Arc::clone(&recovered.past))
             .with_clocks(clocks);
         let flushed = log.flushed();
+        let writing = log.writing();
         let network = Network::new(
             Arc::clone(&links),
             Arc::clone(&wal),
@@ -158,6 +159,7 @@ impl Cluster {
             raft,
             wal,
             flushed,
+            writing,
             applied: shared,
         };
         let liveness = Arc::new(Liveness::new(options.node_id, options.timing, is_stable));

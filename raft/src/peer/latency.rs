@@ -86,6 +86,13 @@ impl Latencies {
     /// The timeout for a call: twice the usual time, between `min` and [`CALL_TIMEOUT_MAX`]. A
     /// timeout lengthens the next one.
     pub fn time_limit(&self, node: u64, work: Work, min: Duration) -> Duration {
+        (self.expected(node, work) * 2)
+            .min(CALL_TIMEOUT_MAX)
+            .max(min)
+    }
+
+    /// The time within which a node nearly always answers.
+    pub fn expected(&self, node: u64, work: Work) -> Duration {
         let latencies = self.0.lock();
         // A peer with no measured write yet, as before an election, is assumed to write as slowly
         // as the others.
@@ -96,14 +103,12 @@ impl Latencies {
             (peer == node && measured <= work) || (has_no_write_sample && measured == Work::Write)
         };
 
-        let expected_latency = latencies
+        latencies
             .iter()
             .filter(|(key, _)| is_relevant(**key))
             .map(|(_, latency)| latency.mean + latency.deviation * 4)
-            .max();
-        (expected_latency.unwrap_or_default() * 2)
-            .min(CALL_TIMEOUT_MAX)
-            .max(min)
+            .max()
+            .unwrap_or_default()
     }
 
     /// How long a node usually takes; `None` before it has answered.

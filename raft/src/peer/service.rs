@@ -4,6 +4,7 @@ use crate::archive::OutboxTaskError;
 use crate::archive::serve::rows_for_peer;
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteRequest};
+use crate::election::stall::test_disk;
 use crate::liveness::renewal::pong;
 use crate::peer::clocks::Stamp;
 use crate::peer::guard::Admitted;
@@ -246,6 +247,11 @@ impl PeerService {
                             .answer_for_holder(from.node, decode_request(&body)?)
                             .await,
                     ),
+                    wire::PRE_VOTE => encode_response(&self.cluster.liveness.elections.pre_vote(
+                        from.node,
+                        decode_request(&body).ok(),
+                        headers.contains_key(wire::HEADER_DUTY_WAITS),
+                    )),
                     wire::VOTED => encode_response(&self.cluster.consensus.latest_vote()),
                     wire::PING => {
                         let pong = pong(&self.cluster.consensus, &self.cluster.liveness);
@@ -307,12 +313,11 @@ impl PeerService {
                     raft_messages::reply(cluster.consensus.raft.install_snapshot(chunk).await);
                 encode_response(&reply)
             }
-            wire::PRE_VOTE => encode_response(
-                &cluster
-                    .liveness
-                    .elections
-                    .pre_vote(from.node, decode_request(&body).ok()),
-            ),
+            wire::TEST_DISK if from.is_member => {
+                let has_room = !parts.orderer.disk.is_stopped();
+                let lease = cluster.liveness.lease.length();
+                encode_response(&(has_room && test_disk(&cluster.consensus, lease).await))
+            }
             wire::GOODBYE => encode_response(&parts.elector.peer_said_goodbye(from.node)),
             // An older leader does not send whether an operator chose the successor.
             wire::ELECT => encode_response(

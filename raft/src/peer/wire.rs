@@ -67,6 +67,9 @@ pub const HEADER_TUNNEL_FROM: &str = "x-consigner-tunnel-from";
 /// commas. Earlier versions of 0.1 ignore it.
 pub const HEADER_TRACES: &str = "x-consigner-traces";
 
+/// Header of [`PRE_VOTE`]: a duty waits at the sender. 0.5.0 ignores it.
+pub const HEADER_DUTY_WAITS: &str = "x-consigner-duty-waits";
+
 /// Largest body between nodes: one snapshot chunk or one full append, with room for framing.
 pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -83,6 +86,8 @@ pub const ELECT: &str = "/raft/elect";
 pub const VOTED: &str = "/raft/voted";
 /// Asks whether a node, too, hears no leader.
 pub const PRE_VOTE: &str = "/raft/pre-vote";
+/// Asks whether a voter's disk takes a write quickly. Unknown to 0.5.0.
+pub const TEST_DISK: &str = "/cluster/test-disk";
 /// Stands for a CONNECT call, which has no path.
 pub const TUNNEL: &str = "/cluster/tunnel";
 /// A node announces that it is stopping.

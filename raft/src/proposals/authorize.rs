@@ -80,10 +80,14 @@ impl Authorizer {
             .screener
             .screen(group.requests, group.admit, deadline)
             .await;
-        if screened.progress.iter().any(Progress::is_undecided)
-            && let Err(error) = self.obtain_verdicts(group, &mut screened, deadline).await
-        {
-            screened.fail(Progress::is_undecided, &error);
+        if screened.progress.iter().any(Progress::is_undecided) {
+            let result = tokio::select! {
+                result = self.obtain_verdicts(group, &mut screened, deadline) => result,
+                never = self.liveness.elections.report_waiting_duty() => match never {},
+            };
+            if let Err(error) = result {
+                screened.fail(Progress::is_undecided, &error);
+            }
         }
 
         let answers = screened.progress.into_iter().zip(group.requests);

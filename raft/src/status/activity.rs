@@ -1,9 +1,10 @@
 //! This node's recent activity, kept in memory for the status page: answers by minute, refusals and
 //! elections.
 
+use super::proposals::RecentProposals;
 use crate::disk::guard::DiskLevel;
 use consigner_rules::PublicKey;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
@@ -99,6 +100,7 @@ pub struct Activity {
     pub refusals: Vec<Refusal>,
     /// The last elections.
     pub elections: Vec<Elected>,
+    pub proposals: RecentProposals,
     /// Whether its disk is past `disk.warn-percent`.
     pub is_disk_filling: bool,
     /// What is wrong with its export to the archive.
@@ -159,6 +161,7 @@ pub struct ActivityLog {
     slashable: Mutex<VecDeque<Refusal>>,
     other_refusals: Mutex<VecDeque<Refusal>>,
     elections: Mutex<VecDeque<Elected>>,
+    proposals: Mutex<RecentProposals>,
     export_trouble: OnceLock<ExportTrouble>,
 }
 
@@ -173,6 +176,7 @@ impl ActivityLog {
             slashable: Mutex::default(),
             other_refusals: Mutex::default(),
             elections: Mutex::default(),
+            proposals: Mutex::default(),
             export_trouble: OnceLock::new(),
         }
     }
@@ -219,6 +223,10 @@ impl ActivityLog {
         list.truncate(EVENTS_MAX);
     }
 
+    pub fn proposals(&self) -> MutexGuard<'_, RecentProposals> {
+        self.proposals.lock()
+    }
+
     pub(crate) fn record_election(&self, elected: Elected) {
         let mut list = self.elections.lock();
         if list.front().is_none_or(|last| last.term < elected.term) {
@@ -247,6 +255,7 @@ impl ActivityLog {
         Activity {
             now_ms,
             since_ms: self.since_ms,
+            proposals: self.proposals().clone(),
             minutes: hour
                 .filter(|(_, counts)| *counts != Counts::default())
                 .collect(),

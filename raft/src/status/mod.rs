@@ -6,6 +6,7 @@ pub mod description;
 pub mod floor;
 pub mod holds;
 pub mod measurements;
+pub mod proposals;
 pub mod readiness;
 pub mod telemetry;
 pub mod time;

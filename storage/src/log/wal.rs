@@ -110,6 +110,17 @@ impl Wal {
         });
     }
 
+    /// Writes the present vote again, which changes nothing but shows how quick the disk is.
+    pub fn rewrite_vote(&self, done: Done) {
+        self.shared.submit(done, |state| {
+            let records = state
+                .vote
+                .iter()
+                .map(|vote| (Record::Vote(vote.clone()), 0));
+            Ok(records.collect())
+        });
+    }
+
     /// Drops entries from `index` on; durable once `done` is called with `Ok`. Succeeds if there is
     /// nothing to drop.
     pub fn truncate_from(&self, index: u64, done: Done) {

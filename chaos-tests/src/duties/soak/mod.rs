@@ -123,6 +123,7 @@ impl Soak<'_> {
         let keys = self.site.keys;
         let route = self.client.route;
         let empty_row = |(event, victim)| Row {
+            new_leaders: 0,
             keys,
             event,
             victim,

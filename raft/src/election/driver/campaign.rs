@@ -122,6 +122,7 @@ impl Driver {
         vec![Action::Ask {
             asked: now,
             to: other_voters,
+            has_duty: self.hurry.has_own_duty(now),
         }]
     }
 
@@ -145,13 +146,15 @@ impl Driver {
             .filter(|(node, response)| self.is_recent_agreement(**node, response, now))
             .collect();
 
-        let own_rank = (self.view.last, self.view.term, self.settings.me);
+        // Between equal logs, the node with duties saves them a round trip.
+        let rank = |node, last, term| (last, term, self.hurry.has_duty(node, now), node);
+        let own_rank = rank(self.settings.me, self.view.last, self.view.term);
         // A leader without a quorum agrees, and has the longest log, but does not stand.
         let mut rivals = agreeing
             .iter()
             .filter(|(node, _)| self.view.leader != Some(**node));
         let is_best = rivals.all(|(node, response)| {
-            (response.answer.last, response.answer.term, **node) < own_rank
+            rank(**node, response.answer.last, response.answer.term) < own_rank
         });
 
         // openraft grants a vote only to a log that ends no earlier than the voter's.

@@ -110,6 +110,71 @@ fn a_silent_failure_takes_x_and_a_little() {
 }
 
 #[test]
+fn a_waiting_duty_has_a_frozen_leader_replaced_by_its_own_node_in_a_third_of_the_lease() {
+    for (voters, latency, limit) in [(3, 1, X / 3), (5, 1, X / 3), (3, 40, X)] {
+        for position in 0..2 {
+            let (mut sim, leader, others) = led(voters);
+            sim.latency = ms(latency);
+            sim.run(ms(1_000));
+
+            sim.freeze(leader, ms(5_000));
+            sim.let_duty_wait(others[position], ms(1_000));
+            let elapsed = sim.until_led(&others);
+
+            assert!(elapsed <= limit, "{voters}, {latency} ms: {elapsed:?}");
+            assert_eq!(sim.leader_of(&others), Some(others[position]));
+            assert_eq!(sim.stood.len(), 1, "{:?}", sim.stood);
+        }
+    }
+}
+
+#[test]
+fn hurrying_never_changes_the_answer_that_vouches_for_disks() {
+    let (mut sim, leader, others) = led(5);
+    // Two of five are no quorum, so the doubt lasts.
+    for gone in [leader, others[2], others[3]] {
+        sim.vanish(gone);
+    }
+    sim.let_duty_wait(others[0], X);
+    sim.run(X / 2);
+
+    for id in &others[..2] {
+        let node = &sim.nodes[id];
+        assert!(node.driver.answer(node.now).agrees);
+        assert!(!node.driver.answer_poll(node.now).agrees);
+    }
+}
+
+#[test]
+fn only_one_election_in_ten_seconds_is_hurried() {
+    let (mut sim, mut leader, _) = led(3);
+    for (pause, is_hurried) in [(ms(2_000), true), (ms(2_000), false), (REST, true)] {
+        sim.run(pause);
+        let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+        sim.freeze(leader, ms(1_000));
+        sim.let_duty_wait(others[0], X);
+        assert_eq!(sim.until_led(&others) < X / 2, is_hurried, "{pause:?}");
+        leader = sim.leader_of(&others).unwrap();
+    }
+}
+
+#[test]
+fn duties_cause_no_election_on_a_healthy_distant_or_lossy_link_nor_behind_a_cut_one() {
+    for (latency, loss, is_cut) in [(1, 0, false), (145, 0, false), (5, 50, false), (1, 0, true)] {
+        let (mut sim, leader, others) = led(3);
+        (sim.latency, sim.loss) = (ms(latency), loss);
+        sim.link(leader, others[0], !is_cut);
+        sim.run(ms(1_000));
+
+        for other in &others {
+            sim.let_duty_wait(*other, ms(120_000));
+        }
+        sim.run(ms(120_000));
+        assert_eq!(sim.stood, [], "{latency} ms, {loss} of 1000 lost");
+    }
+}
+
+#[test]
 fn a_cluster_starts_with_one_election_and_a_single_voter_at_once() {
     let mut sim = Sim::new(5);
     assert!(sim.until_led(&[1, 2, 3, 4, 5]) < ms(500));
@@ -333,6 +398,7 @@ fn failing_elections_back_off() {
         lags: false,
         quorum_silence: None,
         pace: Duration::ZERO,
+        leader_round_trip: Duration::ZERO,
         is_stable: false,
     };
 
@@ -503,6 +569,7 @@ fn a_late_loop_excuses_silence_a_few_times_only() {
         lags: false,
         quorum_silence: None,
         pace: Duration::ZERO,
+        leader_round_trip: Duration::ZERO,
         is_stable: false,
     };
 
@@ -598,6 +665,7 @@ fn an_append_from_before_the_death_proves_nothing() {
         lags: false,
         quorum_silence: None,
         pace: Duration::ZERO,
+        leader_round_trip: Duration::ZERO,
         is_stable: false,
     };
     driver.step(ms(5), Input::Look(view.clone()));

@@ -26,11 +26,16 @@ pub enum Question {
     Append(wire::Append, Option<Tally>),
     Vote(Voted, Tally),
     Voted(Vote, Tally),
-    PreVote(PreVote),
+    PreVote {
+        answer: PreVote,
+        has_duty: bool,
+    },
     /// The pre-vote by which a node polls the other voters.
     Watch,
     Goodbye,
     Ping,
+    /// A ping for the election driver, which renews no lease.
+    Life,
     Authorize(Box<SignIntent>),
     /// Asks for the holdings as well.
     Hello(Hello),
@@ -40,9 +45,9 @@ impl Question {
     /// The timeout between nearby nodes.
     fn deadline(&self) -> Duration {
         match self {
-            Self::PreVote(_) | Self::Goodbye => ms(60),
+            Self::PreVote { .. } | Self::Goodbye => ms(60),
             Self::Append(..) | Self::Vote(..) | Self::Watch => CALL_TIMEOUT_MIN,
-            Self::Ping => X / 2,
+            Self::Ping | Self::Life => X / 2,
             Self::Voted(..) | Self::Authorize(_) => X,
             Self::Hello(_) => HELLO_TIMEOUT,
         }
@@ -194,7 +199,7 @@ impl Node {
             Question::Hello(hello) => self.greet(call.from, boot, hello),
             Question::Goodbye => return self.notice(Input::Gone(call.from)),
             Question::Authorize(intent) => return self.request(intent.clone(), Some(call)),
-            Question::Ping => Reply::Pong(self.pong()),
+            Question::Ping | Question::Life => Reply::Pong(self.pong()),
             _ if !self.entry.is_admitted() => Reply::Closed,
             Question::Append(append, _) => self.append(&call, append),
             Question::Vote(candidate, _) => match self.driver.answer(self.now) {
@@ -208,7 +213,10 @@ impl Node {
                 _ => self.vote(candidate),
             },
             Question::Voted(..) => Reply::Voted(self.disk.voted()),
-            Question::PreVote(answer) => {
+            Question::PreVote { answer, has_duty } => {
+                if *has_duty {
+                    self.notice(Input::DutyWaits(call.from));
+                }
                 self.drive(Input::Asked {
                     node: call.from,
                     answer: *answer,
@@ -277,6 +285,7 @@ impl Node {
                 asked: call.asked,
                 answer,
             }),
+            (Question::Life, Reply::Pong(_)) => self.drive(Input::Ponged(call.to)),
             (_, Reply::Pong(pong)) => self.ponged(call, pong),
             (_, Reply::Verdict(verdict)) => self.release(verdict),
             _ => {}

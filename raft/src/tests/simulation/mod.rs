@@ -34,7 +34,7 @@ mod tests;
 mod time;
 
 use crate::clock::SIMULATED;
-use crate::election::driver::POLL_URGENT;
+use crate::election::driver::{POLL_URGENT, REPORT_INTERVAL};
 use crate::election::messages::Now;
 use calls::Reply;
 use log::Disk;
@@ -221,6 +221,14 @@ impl Sim {
     /// `by` closes the connection that `at` has to it.
     pub fn hang_up(&mut self, at: u64, by: u64) {
         self.push(self.latency, at, None, Event::Dropped(by));
+    }
+
+    /// Has a duty wait at this node for so long.
+    pub fn let_duty_wait(&mut self, id: u64, time: Duration) {
+        let reports = (0..).map(|count| REPORT_INTERVAL * count);
+        for after in reports.take_while(|after| *after < time) {
+            self.push(after, id, None, Event::DutyWaits);
+        }
     }
 
     pub fn freeze(&mut self, id: u64, time: Duration) {

@@ -48,6 +48,7 @@ pub enum Event {
     Dropped(u64),
     Gone(u64),
     Request(Box<SignIntent>),
+    DutyWaits,
     Call(Rc<Call>),
     Reply(Rc<Call>, Option<Rc<Header>>, Reply),
 }
@@ -232,6 +233,7 @@ impl Node {
             Event::Gone(node) if self.disk.leader() == Some(node) => self.notice(Input::Gone(node)),
             Event::Look(_) | Event::Dropped(_) | Event::Gone(_) => {}
             Event::Request(intent) => self.request(intent, None),
+            Event::DutyWaits => self.notice(Input::DutyWaits(self.id)),
             Event::Call(call) => self.serve(call),
             Event::Reply(call, header, reply) => self.take_reply(&call, header.as_deref(), reply),
         }
@@ -271,6 +273,7 @@ impl Node {
             lags: self.entry.lacks_required_entries(last),
             quorum_silence: self.leads.then(|| self.obeyed.age()),
             pace: self.pace,
+            leader_round_trip: self.pace,
             is_stable: false,
         }));
     }
@@ -278,9 +281,11 @@ impl Node {
     pub fn drive(&mut self, input: Input) {
         for action in self.driver.step(self.now, input) {
             match action {
-                Action::Ask { to, .. } => {
-                    self.call_each(to, &Question::PreVote(self.driver.answer(self.now)))
+                Action::Ask { to, has_duty, .. } => {
+                    let answer = self.driver.answer(self.now);
+                    self.call_each(to, &Question::PreVote { answer, has_duty })
                 }
+                Action::Ping(leader) => self.call(leader, Question::Life),
                 Action::Elect => self.elect(),
                 Action::Heartbeats(false) => self.call_each(self.others(), &Question::Goodbye),
                 Action::Heartbeats(true) => {}

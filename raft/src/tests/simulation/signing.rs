@@ -15,6 +15,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use openraft::EntryPayload;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// An intent that waits for its verdict.
@@ -78,6 +79,8 @@ impl Node {
             .filter(|_| !self.leads && forwarded.is_none())
         {
             self.call(leader, Question::Authorize(intent));
+            // As if every duty were slow, so that the days have as many hurried elections as can be.
+            self.after(Duration::ZERO, Event::DutyWaits);
         }
     }
 
