@@ -26,8 +26,16 @@ const GATHER_TIME: Duration = Duration::from_millis(5);
 /// Duties of low priority, such as selection proofs, must not wait for a backlog of registrations.
 const LOW_DUTIES_LANE: usize = 3;
 
-/// One lane for each priority, and [`LOW_DUTIES_LANE`].
-pub(crate) struct Batcher([Lane; 4]);
+/// A registration has a root of its own, and costs five times as much as a vote. So it counts as this many
+/// messages, unless its round mostly waits for a holder that is further than [`NEAR`].
+const REGISTRATION_WEIGHT: u32 = 4;
+const NEAR: Duration = Duration::from_millis(20);
+
+pub(crate) struct Batcher {
+    /// One for each priority, and [`LOW_DUTIES_LANE`].
+    lanes: [Lane; 4],
+    holders: Arc<Holders>,
+}
 
 struct Lane {
     /// Bounded by `asked`.
@@ -39,14 +47,13 @@ struct Lane {
 
 impl Batcher {
     pub(super) fn start(holders: &Arc<Holders>) -> Self {
-        // A registration has a root of its own, and costs five times as much as a vote.
         let lanes = [
             (SignPriority::High, QUESTIONS_MAX),
             (SignPriority::Middle, 4 * QUESTIONS_MAX),
-            (SignPriority::Low, QUESTIONS_MAX / 4),
+            (SignPriority::Low, QUESTIONS_MAX),
             (SignPriority::Low, QUESTIONS_MAX),
         ];
-        Self(lanes.map(|(priority, asked_max)| {
+        let lanes = lanes.map(|(priority, asked_max)| {
             let (jobs, queue) = mpsc::unbounded_channel();
             tokio::spawn(start_rounds(Arc::clone(holders), priority, queue));
             Lane {
@@ -54,22 +61,31 @@ impl Batcher {
                 waiting: Semaphore::new(WAITING_MAX),
                 asked: Semaphore::new(asked_max),
             }
-        }))
+        });
+        Self {
+            lanes,
+            holders: Arc::clone(holders),
+        }
     }
 
     /// Call this only for a permit. Otherwise rival messages would divide the holders, and neither
     /// would be signed.
     pub(crate) async fn sign(&self, request: SignRequest) -> Result<Signature, HoldersError> {
-        let lane = match (request.priority, request.signable.purpose()) {
-            (SignPriority::Low, Purpose::Duty) => &self.0[LOW_DUTIES_LANE],
-            (priority, _) => &self.0[priority as usize],
+        let is_near = || self.holders.cluster.longest_round_trip() <= NEAR;
+        let (lane, weight) = match (request.priority, request.signable.purpose()) {
+            (SignPriority::Low, Purpose::Duty) => (LOW_DUTIES_LANE, 1),
+            (SignPriority::Low, _) if is_near() => {
+                (SignPriority::Low as usize, REGISTRATION_WEIGHT)
+            }
+            (priority, _) => (priority as usize, 1),
         };
+        let lane = &self.lanes[lane];
         let unavailable = |reason: &str| HoldersError::Unavailable(reason.to_owned());
 
         let Ok(_waiting) = lane.waiting.try_acquire() else {
             return Err(unavailable("too many signatures are waiting on this node"));
         };
-        let _asked = lane.asked.acquire().await;
+        let _asked = lane.asked.acquire_many(weight).await;
 
         let (reply, signature) = oneshot::channel();
         // A failure drops `reply`, which ends the wait below.
