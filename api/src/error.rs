@@ -140,6 +140,7 @@ impl ApiError {
             Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => {
                 "unavailable"
             }
+            Self::Body(BodyError::Broken(_) | BodyError::Slow(_)) => "abandoned",
             Self::BadRequest(_) | Self::Body(_) | Self::NoMemory(_) | Self::NotAcceptable => {
                 "malformed"
             }
@@ -156,6 +157,11 @@ impl ApiError {
             Self::Conflict(_) | Self::OtherKeyholder(_) => "conflict",
             Self::Internal => "internal",
         }
+    }
+
+    /// Whether the body was cut off or too slow, which says nothing about its content.
+    pub(crate) const fn is_unfinished_upload(&self) -> bool {
+        matches!(self, Self::Body(BodyError::Broken(_) | BodyError::Slow(_)))
     }
 
     /// Whether the caller is told to ask elsewhere or later. The request counts when it does.

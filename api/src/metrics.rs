@@ -114,7 +114,7 @@ pub fn describe() {
     );
     describe_counter!(
         UNKNOWN_FORK,
-        "Sign requests answered 400 for a fork version that the network does not have"
+        "Sign requests for a fork version that the network does not have"
     );
     describe_counter!(
         SHED,
@@ -205,8 +205,13 @@ pub(crate) fn count_rate_limited(exhausted: Exhausted) {
 /// The body of a sign request did not parse.
 pub(crate) fn count_parse_error(error: &ParseError) {
     if matches!(error, ParseError::UnknownFork { .. }) {
-        counter!(UNKNOWN_FORK).increment(1);
+        count_unknown_fork();
     }
+}
+
+/// A request named a fork that the network lacks, whether or not it could be signed.
+pub(crate) fn count_unknown_fork() {
+    counter!(UNKNOWN_FORK).increment(1);
 }
 
 /// `reason` is one of [`REASONS`] or [`FAILURES`].
@@ -273,6 +278,7 @@ pub(crate) fn record_sign_answer(
     match error {
         None => counter!(PERMITTED).increment(1),
         Some(ApiError::UnknownKey(_)) => counter!(MISSING_IDENTIFIER).increment(1),
+        Some(error) if error.is_unfinished_upload() => {}
         Some(ApiError::BadRequest(_) | ApiError::Body(_)) => counter!(MALFORMED).increment(1),
         Some(_) => {}
     }

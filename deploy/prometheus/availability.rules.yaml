@@ -171,12 +171,12 @@ groups:
         expr: increase(consigner_unknown_fork_requests_total[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses duties of a fork that it does not know"
+          summary: "{{ $labels.instance }} gets duties of a fork that it does not know"
           description: >-
-            A client's requests name a fork version that the node does not know for its network, and get 400. Once that fork is active,
-            all validators of that client miss their duties. The log names the network and the fork version. If the client is on the
-            right network, upgrade the nodes one by one, or give them a network file that has the fork
-            (docs/reference/configuration.md#the-network).
+            A client's requests name a fork version that the node does not know for its network. They get 400, unless the client's signing
+            root shows that the fork has not changed the message. Once that fork is active, the validators of that client miss duties. If
+            the client is on the right network, upgrade the nodes one by one, or give them a network file that has the fork
+            (docs/runbooks/fork.md#check-the-nodes).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerunknownfork
       - alert: ConsignerValidatorsIdle
         # A node that is cut off sees no attestations.

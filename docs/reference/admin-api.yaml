@@ -729,6 +729,7 @@ components:
               name: {type: string, description: Its URL without the path.}
               is_usable: {type: boolean, description: Whether it can watch held keys.}
               problem: {type: [string, "null"], description: "Why it cannot. Without a problem, it has not been tried yet."}
+              other_schedule: {type: [string, "null"], description: How its forks differ from the node's.}
 
     Block:
       description: A signed block.
@@ -989,7 +990,7 @@ components:
         epoch: {type: integer, description: "The epoch, or that of the slot."}
         slot: {type: [integer, "null"], description: "The slot, if one was asked for."}
         due_ms: {type: [integer, "null"], description: "When that slot or epoch begins; null if the genesis time is unknown."}
-        duties: {type: array, items: {$ref: "#/components/schemas/DutyVerdict"}, description: "The epoch's attestation, then the blocks."}
+        duties: {type: array, items: {$ref: "#/components/schemas/DutyVerdict"}, description: "The epoch's attestation, then each block and its payload."}
         events: {type: array, items: {$ref: "#/components/schemas/DutyEvent"}, description: "The evidence, oldest first."}
         unknown: {type: array, items: {type: string}, description: "What the cluster cannot know, as sentences."}
 
@@ -998,8 +999,8 @@ components:
       type: object
       required: [duty, outcome, summary]
       properties:
-        duty: {type: string, description: "`attestation` or `block`."}
-        slot: {type: [integer, "null"], description: The slot of a block.}
+        duty: {type: string, description: "`attestation`, `block` or `payload`."}
+        slot: {type: [integer, "null"], description: The slot of a block or a payload.}
         outcome: {$ref: "#/components/schemas/DutyOutcome", description: The answer in one word.}
         time_ms: {type: [integer, "null"], description: "When the request arrived that decides the outcome, if there was one."}
         client: {type: [string, "null"], description: The client that sent that request.}

@@ -28,6 +28,9 @@ const BEYOND_THE_SIGNER: &str = "Whether the client published a signature in tim
 const RETRY: &str = "The client may have received the signature on a retry, because a repeated attestation \
      leaves no record.";
 
+const PAYLOAD_ADVICE: &str = "That is normal if a builder's bid won. Otherwise the block earned no fees: check \
+     that the validator client can have payloads signed remotely (docs/runbooks/fork.md).";
+
 /// A client asks for its RANDAO reveal at most this long before the block's slot.
 const RANDAO_LEAD_MS: u64 = 12_000;
 
@@ -39,6 +42,8 @@ enum Duty {
     Attestation,
     /// Without a slot, any block of the epoch.
     Block(Option<Slot>),
+    /// The payload of the block in this slot.
+    Payload(Slot),
 }
 
 struct Evidence<'a> {
@@ -64,7 +69,8 @@ pub(super) fn report(
     let duties: Vec<DutyVerdict> = [Duty::Attestation]
         .into_iter()
         .chain(blocks)
-        .map(|duty| evidence.judge(duty))
+        .flat_map(|duty| [Some(evidence.judge(duty)), evidence.judge_payload(duty)])
+        .flatten()
         .collect();
 
     let unknown = [evidence.gaps.clone(), vec![BEYOND_THE_SIGNER.to_owned()]].concat();
@@ -95,6 +101,10 @@ impl Duty {
             Self::Block(slot) => {
                 is_block(request) && (request.slot.is_none() || request.slot == slot)
             }
+            Self::Payload(slot) => {
+                request.operation == SigningType::ExecutionPayloadEnvelope.name()
+                    && request.slot.is_none_or(|asked| asked == slot)
+            }
         }
     }
 
@@ -102,6 +112,7 @@ impl Duty {
         let (duty, slot) = match self {
             Self::Attestation => ("attestation", None),
             Self::Block(slot) => ("block", slot),
+            Self::Payload(slot) => ("payload", Some(slot)),
         };
         DutyVerdict {
             duty: duty.to_owned(),
@@ -328,6 +339,38 @@ impl<'a> Evidence<'a> {
 
         self.explain_by_other_requests(duty)
             .unwrap_or_else(|| self.explain_missing_request(duty))
+    }
+
+    /// `None` unless `block` was signed, and a payload follows it or was asked for.
+    fn judge_payload(&self, block: Duty) -> Option<DutyVerdict> {
+        let Duty::Block(Some(slot)) = block else {
+            return None;
+        };
+        self.signature(block)?;
+
+        let duty = Duty::Payload(slot);
+        for (logged, outcome) in [
+            (Outcome::Done, DutyOutcome::Signed),
+            (Outcome::Refused, DutyOutcome::Refused),
+            (Outcome::Failed, DutyOutcome::Failed),
+        ] {
+            if let Some(entry) = self.first_request(duty, logged) {
+                return Some(duty.verdict_by_request(outcome, entry, request_sentence(entry)));
+            }
+        }
+
+        let (outcome, finding) = if self.gaps.is_empty() {
+            (DutyOutcome::NotAsked, "No request reached the cluster")
+        } else {
+            (
+                DutyOutcome::Unknown,
+                "No request is on record, but some records are missing",
+            )
+        };
+        let summary = format!("{finding}. {PAYLOAD_ADVICE}");
+        self.question
+            .has_payloads
+            .then(|| duty.verdict(outcome, summary))
     }
 
     fn explain_signature(&self, duty: Duty, record: &Record) -> DutyVerdict {

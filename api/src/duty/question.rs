@@ -1,5 +1,6 @@
 //! Which duty is to be explained, and which stretch of the records is searched for it.
 
+use consigner_rules::network::Fork;
 use consigner_rules::{AgreedDuty, Epoch, Network, PublicKey, Slot};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
@@ -58,6 +59,9 @@ pub(super) struct Question {
     pub first_slot: Slot,
     pub last_slot: Slot,
     pub is_one_slot: bool,
+    /// Whether a block's payload is signed apart from it, as from Gloas on.
+    #[serde(default)]
+    pub has_payloads: bool,
     /// The time of the slot or epoch, if the genesis time is known.
     pub due: Option<Period>,
     /// The time of its whole epoch, in any slot of which the validator may have to attest.
@@ -127,6 +131,7 @@ impl Question {
             first_slot,
             last_slot,
             is_one_slot: slot.is_some(),
+            has_payloads: network.fork_at_epoch(epoch) >= Fork::Gloas,
             due,
             epoch_time,
             searched,

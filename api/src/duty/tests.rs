@@ -539,3 +539,43 @@ fn any_slot_and_epoch_can_be_asked_for() {
 
     assert!(Question::new(&network, None, KEY, When::LastEpoch, at(0)).is_err());
 }
+
+#[test]
+fn from_gloas_on_a_signed_block_says_what_became_of_its_payload() {
+    const PAYLOAD: &str = "EXECUTION_PAYLOAD_ENVELOPE";
+    let node = || Node::ready_until(1);
+    for (node, has_payloads, expected) in [
+        (node(), false, None),
+        (node(), true, Some(DutyOutcome::NotAsked)),
+        (
+            node().answers(PAYLOAD, "failed", None),
+            false,
+            Some(DutyOutcome::Failed),
+        ),
+        (
+            node()
+                .answers(PAYLOAD, "failed", None)
+                .answers(PAYLOAD, "done", None),
+            true,
+            Some(DutyOutcome::Signed),
+        ),
+    ] {
+        let question = Question {
+            has_payloads,
+            ..question()
+        };
+        let block = Recorded {
+            index: 1,
+            proposed_at_ms: at(1),
+            changes: vec![signed(KEY, AgreedDuty::Block { slot: SLOT })],
+        };
+        let mut archive = ArchiveEvidence::default();
+        archive.add(&block, &question);
+        let members = Members::from([(1, node.ready(30).evidence())]);
+
+        let duties = judge::report(&question, &archive, &members).duties;
+        assert_eq!(duties[0].outcome, DutyOutcome::NotAsked, "{duties:?}");
+        let payload = duties.iter().find(|verdict| verdict.duty == "payload");
+        assert_eq!(payload.map(|verdict| verdict.outcome), expected);
+    }
+}

@@ -1,8 +1,8 @@
 //! The metrics, log lines, audit records and span of one sign request. None of them contains the
 //! request body, a refused signing root or a signature.
 //!
-//! The audit log records every block, exit, deposit, registration and commitment, one in N other
-//! signatures, and every request that gets no signature. A client can trigger these records at
+//! The audit log records every block, payload, exit, deposit, commitment and fee recipient, one in N
+//! other signatures, and every request that gets no signature. A client can trigger these records at
 //! will, so records and log lines are rate-limited. Nothing in this module waits for a disk.
 
 use super::trace;
@@ -13,8 +13,10 @@ use crate::audit::{AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
 use crate::overview::record::{self, RequestSummary};
+use consigner_base::time::now_ms;
 use consigner_base::trace::annotate;
 use consigner_rules::message::{SignPath, SignedObject};
+use consigner_rules::network::Fork;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Moment, ParsedRequest, PublicKey, Root, SignRequest, SigningType};
 use std::time::{Duration, Instant};
@@ -33,6 +35,8 @@ pub(super) struct SignAttempt<'a> {
     started: Instant,
     signing_type: Option<SigningType>,
     moment: Option<Moment>,
+    fork: Option<Fork>,
+    has_unknown_fork: bool,
     duty: Option<AgreedDuty>,
     /// The object root of a Commit-Boost commitment. It is audited because nothing else records
     /// what the validator committed to.
@@ -60,6 +64,8 @@ impl<'a> SignAttempt<'a> {
             started,
             signing_type: None,
             moment: None,
+            fork: None,
+            has_unknown_fork: false,
             duty: None,
             commitment: None,
             verdict_requested_at: None,
@@ -68,11 +74,18 @@ impl<'a> SignAttempt<'a> {
         }
     }
 
+    /// Sets the type under which the request counts if its body is never read.
+    pub(super) const fn presume_type(&mut self, signing_type: Option<SigningType>) {
+        self.signing_type = signing_type;
+    }
+
     /// Records the details of the parsed request.
     pub(super) fn record_request(&mut self, request: &SignRequest) {
         self.key = Some(request.public_key);
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
+        self.fork = request.particulars.fork;
+        self.has_unknown_fork = request.genesis_validators_root.is_some() && self.fork.is_none();
         if let SignPath::Agreed(duty) = request.path {
             self.duty = Some(duty);
         }
@@ -150,6 +163,7 @@ impl<'a> SignAttempt<'a> {
 
         metrics::record_sign_answer(self.signing_type, error, self.started.elapsed());
         record::record_answer(&self.client.shared.app.cluster, Some(self.summary()), error);
+        self.record_fork(error.is_none());
         self.log_answer(error);
         self.audit_answer(error);
 
@@ -160,6 +174,32 @@ impl<'a> SignAttempt<'a> {
         } else if matches!(error, Some(ApiError::TooEarly { .. })) {
             // The client may give up while its sidecar waits.
             self.follow_duty("abandoned", false);
+        }
+    }
+
+    /// Records what tells the operator whether nodes and clients are fit for a fork.
+    fn record_fork(&self, is_signed: bool) {
+        if is_signed && self.has_unknown_fork {
+            metrics::count_unknown_fork();
+        }
+        let Some((signing_type, moment)) = self.signing_type.zip(self.moment) else {
+            return;
+        };
+
+        let proposals = || self.client.shared.app.cluster.activity().proposals();
+        if signing_type == SigningType::BlockV2 && is_signed && self.fork >= Some(Fork::Gloas) {
+            proposals().record_block(moment.slot(), now_ms());
+        }
+        if signing_type == SigningType::ExecutionPayloadEnvelope {
+            proposals().record_payload(moment.slot());
+        }
+        if matches!(
+            signing_type,
+            SigningType::ExecutionPayloadEnvelope
+                | SigningType::PayloadAttestationMessage
+                | SigningType::ProposerPreferences
+        ) {
+            proposals().has_gloas_request = true;
         }
     }
 
@@ -310,12 +350,15 @@ pub(super) fn record_not_admitted(shared: &ListenerState, error: &ApiError) {
 const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
     if matches!(
         signing_type,
-        SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit
+        SigningType::Block
+            | SigningType::BlockV2
+            | SigningType::ExecutionPayloadEnvelope
+            | SigningType::VoluntaryExit
     ) {
         Some(AuditRateLimit::Signed)
     } else if matches!(signing_type, SigningType::CommitBoost) {
         Some(AuditRateLimit::Committed)
-    } else if !signing_type.is_duty() {
+    } else if !signing_type.is_duty() || signing_type.names_fee_recipient() {
         Some(AuditRateLimit::Registered)
     } else {
         None

@@ -5,7 +5,9 @@
 //! requests: it never decides what is signed.
 //!
 //! A sync committee message is always signed, and a beacon node may keep a validator's last one. So
-//! one that differs from the preferred client's waits until the aggregators have collected that.
+//! one that differs from the preferred client's waits until the aggregators have collected that. A
+//! payload vote is always signed too, but the first to spread counts. So it waits for the turn, unless it
+//! equals the preferred client's.
 
 use super::standing::Standing;
 use super::turn::{Turn, corrected_ms};
@@ -13,14 +15,18 @@ use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::message::{SignPath, SignedObject};
+use consigner_rules::network::Fork;
 use consigner_rules::policy::{Caller, CertificateNames, Operation};
 use consigner_rules::{ParsedRequest, PublicKey, Root, SignRequest, SigningType, Slot, State};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The seats of a sync committee.
-const SYNC_MESSAGES_MAX: usize = 512;
+/// The seats of a sync committee and of a payload committee.
+const MESSAGES_MAX: usize = 2 * 512;
+
+/// The signing roots of one slot's messages.
+type Roots = HashMap<(SigningType, PublicKey), Root>;
 
 /// The setting `api.preferred-client`, and whether that client is alive.
 pub struct PreferredClient {
@@ -28,9 +34,9 @@ pub struct PreferredClient {
     clock: SlotClock,
     now_ms: fn() -> u64,
     presence: Mutex<Presence>,
-    /// The signing roots of the sync committee messages that the client has asked this node for in
-    /// one slot. They are not in the log, but the sidecars of one site ask the same node first.
-    sync_messages: Mutex<(Slot, HashMap<PublicKey, Root>)>,
+    /// The sync committee messages and payload votes that the client has asked this node for in one slot.
+    /// They are not in the log, but the sidecars of one site ask the same node first.
+    unrecorded: Mutex<(Slot, Roots)>,
 }
 
 impl PreferredClient {
@@ -52,7 +58,7 @@ impl PreferredClient {
             clock,
             now_ms,
             presence: Mutex::default(),
-            sync_messages: Mutex::default(),
+            unrecorded: Mutex::default(),
         });
 
         let watched = Arc::clone(&client);
@@ -83,6 +89,9 @@ impl PreferredClient {
         if first.signing_type == SigningType::SyncCommitteeMessage {
             return self.sync_wait_ms(caller, requests, chain_ms());
         }
+        if first.signing_type == SigningType::PayloadAttestationMessage {
+            return self.payload_vote_wait_ms(cluster, caller, requests, chain_ms());
+        }
         if caller == self.name {
             return None;
         }
@@ -104,42 +113,75 @@ impl PreferredClient {
         (cluster.read(is_awaited) && self.is_alive(now_ms + wait_ms, now_ms)).then_some(wait_ms)
     }
 
-    /// Notes the sync committee messages of the preferred client, or says how long those of another
-    /// client have to wait.
-    fn sync_wait_ms(&self, caller: &str, requests: &[ParsedRequest], now_ms: u64) -> Option<u64> {
-        let slot = self.clock.slot_at(now_ms);
-        let (noted_slot, roots) = &mut *self.sync_messages.lock();
+    /// Notes the messages of the preferred client, and returns `None`. For another client, returns whether
+    /// each equals the preferred client's, if that has asked.
+    fn compare(
+        &self,
+        caller: &str,
+        requests: &[ParsedRequest],
+        slot: Slot,
+    ) -> Option<Vec<Option<bool>>> {
+        let (noted_slot, roots) = &mut *self.unrecorded.lock();
         if std::mem::replace(noted_slot, slot) != slot {
             roots.clear();
         }
 
+        let duty = |request: &ParsedRequest| (request.signing_type, request.public_key);
         if caller == self.name {
-            let room = SYNC_MESSAGES_MAX.saturating_sub(roots.len());
-            let noted = requests.iter().take(room);
-            roots.extend(noted.map(|request| (request.public_key, request.signing_root)));
+            let noted = requests
+                .iter()
+                .take(MESSAGES_MAX.saturating_sub(roots.len()));
+            roots.extend(noted.map(|request| (duty(request), request.signing_root)));
             return None;
         }
+        let is_equal =
+            |request: &ParsedRequest| Some(*roots.get(&duty(request))? == request.signing_root);
+        Some(requests.iter().map(is_equal).collect())
+    }
 
-        let differs = requests.iter().any(|request| {
-            let preferred = roots.get(&request.public_key);
-            preferred.is_some_and(|root| *root != request.signing_root)
-        });
+    fn sync_wait_ms(&self, caller: &str, requests: &[ParsedRequest], now_ms: u64) -> Option<u64> {
+        let slot = self.clock.slot_at(now_ms);
+        let differs = self.compare(caller, requests, slot)?.contains(&Some(false));
         let fork = requests.first()?.particulars.fork;
         Turn::SyncMessage
             .wait_ms(self.clock, slot, fork, now_ms)
             .filter(|_| differs)
     }
 
+    fn payload_vote_wait_ms(
+        &self,
+        cluster: &Cluster,
+        caller: &str,
+        requests: &[ParsedRequest],
+        chain_ms: u64,
+    ) -> Option<u64> {
+        let slot = self.clock.slot_at(chain_ms);
+        let Some(are_equal) = self.compare(caller, requests, slot) else {
+            self.record_request();
+            return None;
+        };
+        let wait_ms = Turn::PayloadVote.wait_ms(self.clock, slot, Some(Fork::Gloas), chain_ms)?;
+
+        let is_awaited = |state: &State| {
+            let mut compared = requests.iter().zip(are_equal);
+            compared
+                .any(|(request, is_equal)| is_equal != Some(true) && self.may_sign(state, request))
+        };
+        let now_ms = (self.now_ms)();
+        (cluster.read(is_awaited) && self.is_alive(now_ms + wait_ms, now_ms)).then_some(wait_ms)
+    }
+
     /// Whether the duty is still open, and its key is not another client's alone.
     fn may_yet_ask(&self, state: &State, request: &SignRequest) -> bool {
-        let key = &request.public_key;
         let SignPath::Agreed(duty) = request.path else {
             return false;
         };
-        if Standing::of(state, key, duty) != Some(Standing::Open) {
-            return false;
-        }
+        Standing::of(state, &request.public_key, duty) == Some(Standing::Open)
+            && self.may_sign(state, request)
+    }
 
+    fn may_sign(&self, state: &State, request: &SignRequest) -> bool {
+        let key = &request.public_key;
         let caller = Caller {
             certificate: Some(CertificateNames {
                 common_name: Some(&self.name),

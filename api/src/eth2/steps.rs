@@ -16,7 +16,9 @@ use consigner_base::trace::annotate;
 use consigner_raft::{Admit, FloorStatus, GroupStatus, Routing};
 use consigner_rules::message::Priority;
 use consigner_rules::timeline::outlook::floor_end;
-use consigner_rules::{Network, ParseError, ParsedRequest, PublicKey, Signature, Violation};
+use consigner_rules::{
+    Network, ParseError, ParsedRequest, PublicKey, Signature, SigningType, Violation,
+};
 use consigner_signer::NotSigned;
 use std::slice;
 use std::sync::Arc;
@@ -33,6 +35,8 @@ const BODY: BodyLimits = BodyLimits {
 /// milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;
 
+const SIDELINED: &str = "this node was the leader, but has lost its quorum or waits for its disk";
+
 /// The signature or the error for one key.
 pub(super) type SignResult = Result<Signature, ApiError>;
 
@@ -46,8 +50,16 @@ pub(super) async fn sign_one(
     routing: Routing,
 ) -> SignResult {
     let mut attempt = SignAttempt::begin(client, key);
+    // Only a payload is this large. Without a type, its loss would be taken for that of a vote.
+    if request.body().size_hint().lower() > LARGE_BODY_BYTES as u64 {
+        attempt.presume_type(Some(SigningType::ExecutionPayloadEnvelope));
+    }
     let signature = async {
-        let request = read_and_parse(client, request, parse).await?;
+        let parsed = read_and_parse(client, request, parse).await;
+        if !parsed.as_ref().is_err_and(ApiError::is_unfinished_upload) {
+            attempt.presume_type(None);
+        }
+        let request = parsed?;
         attempt.record_request(&request);
         let mut signed = sign(&[request], client, routing, slice::from_mut(&mut attempt)).await;
         signed.pop().unwrap_or(Err(ApiError::Internal))
@@ -147,10 +159,18 @@ pub(super) async fn sign(
         .for_each(|attempt| attempt.start_verdict_timer(now));
 
     let on_permit = |position: usize, log_index| attempts[position].record_permit(log_index);
-    let results = app
+    let signing = app
         .signer
-        .sign(served, &client.name, routing, admit, on_permit)
-        .await;
+        .sign(served, &client.name, routing, admit, on_permit);
+    // A sidecar asks another node. Any other client would lose its duty, so that waits for a recovery.
+    let results = tokio::select! {
+        biased;
+        results = signing => results,
+        () = app.cluster.until_sidelined(), if client.can_wait => {
+            let sidelined = |_| Err(ApiError::Unavailable(SIDELINED.to_owned()));
+            return requests.iter().map(sidelined).collect();
+        }
+    };
 
     let to_api_error = |error, request: &ParsedRequest| match error {
         NotSigned::Cluster(error) => with_advice(error.into(), &request.public_key, app),

@@ -13,6 +13,7 @@ pub(super) enum Turn {
     Block,
     Attestation,
     SyncMessage,
+    PayloadVote,
 }
 
 impl Turn {
@@ -48,6 +49,8 @@ impl Turn {
             Self::Block => 6,
             Self::Attestation => 12,
             Self::SyncMessage => 21,
+            // These are cast at three quarters of the slot, and the next block collects them.
+            Self::PayloadVote => 33,
         };
         votes_due_ms / 10 * tenths
     }

@@ -2,6 +2,7 @@
 //! answer delays the page by one second.
 
 mod merge;
+mod payloads;
 pub(crate) mod record;
 mod sections;
 #[cfg(test)]

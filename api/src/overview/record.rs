@@ -41,7 +41,7 @@ pub(crate) fn record_answer(
                 error,
                 ApiError::Refused { .. } | ApiError::OtherChain { .. }
             ),
-            failed: error.is_server_error(),
+            failed: error.is_server_error() || error.is_unfinished_upload(),
             reason: Some(error.to_string()),
             ..new_refusal(cluster, request)
         }),
@@ -92,6 +92,7 @@ fn cause_label(error: &ApiError) -> &'static str {
     match error.outcome() {
         "refused" => "Request for another chain",
         "malformed" => "Malformed request",
+        "abandoned" => "Upload cancelled or too slow",
         "forbidden" => "Caller not allowed",
         "too_many" => "Rate limit reached",
         "unknown_key" => "Unknown key",

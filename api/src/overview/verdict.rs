@@ -67,6 +67,11 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     findings.extend(facts.maintenance_findings());
     findings.extend(facts.whole_keys_finding());
     findings.extend(health.beacon_findings());
+    let activities: Vec<_> = health
+        .reports()
+        .filter_map(|node| node.activity.as_deref())
+        .collect();
+    findings.extend(super::payloads::finding(&activities));
     findings.extend(health.pending_rules_finding());
     let other_signer = health.other_signer_finding();
     let has_rival = other_signer

@@ -4,13 +4,16 @@
 use crate::support;
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::{Ask, Node, post, sign_path};
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use consigner_keys::development::interop_secret;
 use consigner_keys::verify;
-use consigner_rules::{PublicKey, Root, SignRequest, Signature};
+use consigner_rules::{Network, PublicKey, Root, SignRequest, Signature};
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
+use http_body::{Frame, SizeHint};
 use serde_json::{Value, json};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 async fn node() -> (Node, PublicKey) {
     let (network, root) = mainnet();
@@ -375,6 +378,50 @@ async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
         200,
         "nothing was recorded"
     );
+    assert!(is_counted(2));
+
+    // With the client's root it is signed, and the operator must hear of the fork all the same.
+    let mut body = attestation(EPOCH + 1, EPOCH + 2, 9);
+    body["fork_info"]["fork"]["current_version"] = json!("0x09000000");
+    let as_other_chain = Network::by_name("hoodi").unwrap();
+    let parsed = SignRequest::parse(key, body.to_string().as_bytes(), &as_other_chain);
+    body["signingRoot"] = json!(parsed.unwrap().signing_root);
+    assert_eq!(sign(&key, &body).of(&node).await.status, 200);
+    assert!(is_counted(3));
+}
+
+// Single-threaded, because the metrics recorder is thread-local.
+#[tokio::test]
+async fn a_cancelled_upload_is_an_abandoned_payload_and_not_malformed() {
+    let (node, key) = node().await;
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+
+    let request = post(&sign_path(&key), Body::new(CancelledUpload));
+    assert_eq!(request.of(&node).await.status, 400);
+    let rendered = recorder.handle().render();
+    let counted = r#"{type="EXECUTION_PAYLOAD_ENVELOPE",outcome="abandoned"} 1"#;
+    assert!(rendered.contains(counted), "{rendered}");
+    assert!(!rendered.contains("malformed"), "{rendered}");
+}
+
+/// Announces a megabyte, and breaks off.
+struct CancelledUpload;
+
+impl HttpBody for CancelledUpload {
+    type Data = Bytes;
+    type Error = std::io::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        Poll::Ready(Some(Err(std::io::ErrorKind::ConnectionReset.into())))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(1 << 20)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

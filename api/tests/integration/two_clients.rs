@@ -140,6 +140,31 @@ async fn a_sync_message_waits_only_if_it_differs_from_the_preferred_clients() {
     assert_eq!(statuses, [200, 200, 200, 200, 425]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payload_vote_waits_unless_it_equals_the_preferred_clients() {
+    let (network, root) = mainnet();
+    let node = Node::with_keys(network, root, &[interop_secret(0)]).await;
+    let api = api_with(&node, preferred_at::<9_000>(&node));
+
+    let mut waits = Vec::new();
+    for (client, is_present) in [
+        ("vc-b", true),
+        ("vc-a", true),
+        ("vc-b", false),
+        ("vc-b", true),
+    ] {
+        let message = json!({"type": "PAYLOAD_ATTESTATION_MESSAGE", "fork_info": randao(EPOCH)["fork_info"],
+            "payload_attestation_message": {"beacon_block_root": format!("0x{}", "11".repeat(32)),
+                "slot": SLOT.to_string(), "payload_present": is_present, "blob_data_available": true}});
+        let request = sign(0, &message).by(client).header(CAN_WAIT_HEADER, "1");
+        let answer = request.through(&api).await;
+        waits.push((answer.status, answer.headers.get(WAIT_MS_HEADER).cloned()));
+    }
+
+    let waited = (425, Some(900.into()));
+    assert_eq!(waits, [waited.clone(), (200, None), waited, (200, None)]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "slow"]
 async fn a_silent_client_gets_one_turn_and_is_seen_again_through_another_node() {

@@ -324,3 +324,36 @@ async fn answers_are_web3signers_but_for_the_listed_differences() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the recorded requests of Teku"]
+async fn teku_gets_the_signatures_that_its_chain_accepted_in_gloas() {
+    let folder = need::vectors("teku-gloas-requests");
+    let genesis = std::fs::read_to_string(folder.join("genesis.json")).unwrap();
+    let genesis: Value = genesis.parse().unwrap();
+    let caller = Caller::start(&[
+        "--validators=64",
+        &format!("--network={}", folder.join("config.yaml").display()),
+        &format!(
+            "--genesis-validators-root={}",
+            text(&genesis, "genesis_validators_root")
+        ),
+    ]);
+    let headers = [
+        (CONTENT_TYPE, HeaderValue::from_static("application/json")),
+        (
+            USER_AGENT,
+            HeaderValue::from_static("Java-http-client/25.0.3"),
+        ),
+    ];
+
+    let lines = json_lines(&folder.join("teku-90ed09b-fulu-gloas.jsonl"));
+    assert_eq!(lines.len(), 64);
+    for line in lines {
+        let body = line["body"].to_string();
+        let answer = caller
+            .send("POST", text(&line, "path"), &headers, body)
+            .await;
+        assert_eq!(answer, (200, text(&line, "signature").to_owned()), "{line}");
+    }
+}
