@@ -6,7 +6,6 @@ use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
 use consigner_node::batch;
-use consigner_safety::clock::SlotClock;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,7 +23,6 @@ pub struct Tools {
     pub repair_flags: Vec<OsString>,
     /// How long a node may take to serve.
     pub wait: Duration,
-    pub clock: Option<SlotClock>,
 }
 
 impl Tools {

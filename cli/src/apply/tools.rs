@@ -55,7 +55,6 @@ impl LoginArgs {
             program: std::env::current_exe()?,
             repair_flags,
             wait,
-            clock: directory.slot_clock(),
         })
     }
 }

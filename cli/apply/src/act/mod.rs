@@ -20,12 +20,9 @@ use crate::survey::look_at;
 use crate::tools::{JOIN_TOKEN, Tools};
 use crate::{checksum, revisions};
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_base::{bail, file, time, tpm};
+use consigner_base::{bail, file, tpm};
 use consigner_client::retry;
-use consigner_safety::clock::SlotClock;
 use consigner_safety::hosts::Capacity;
-use std::time::Duration;
-use tokio::time::sleep;
 use zeroize::Zeroizing;
 
 const PACKAGE_BYTES_MAX: u64 = 1 << 30;
@@ -105,10 +102,7 @@ impl Actor<'_> {
                     .order(self.goal, "keys repair", &self.tools.repair_flags)
                     .await
             }
-            Action::StartSidecar {
-                service,
-                is_running,
-            } => self.start_sidecar(service, *is_running).await,
+            Action::StartSidecar { service, .. } => self.start_sidecar(service).await,
             Action::ConfigureBalancer { is_new } => self.configure_balancer(*is_new).await,
             Action::StartBackups(admin) => self.start_backups(admin).await,
         }
@@ -227,12 +221,8 @@ impl Actor<'_> {
         }
     }
 
-    async fn start_sidecar(&self, sidecar: &Service, is_running: bool) -> Result<()> {
+    async fn start_sidecar(&self, sidecar: &Service) -> Result<()> {
         self.task(sidecar, &["enable"]).await?;
-        if let Some(clock) = self.tools.clock.filter(|_| is_running) {
-            // A sidecar of 0.4.0 closes its port, so the restart must not meet a duty.
-            sleep(until_lull(clock, time::now_ms())).await;
-        }
         self.task(sidecar, &["restart"]).await?;
         if self.task(sidecar, &["stays-up"]).await.is_err() {
             bail!(
@@ -371,13 +361,6 @@ impl Actor<'_> {
     }
 }
 
-/// The time until the last quarter of a slot, between its aggregates and the next block.
-fn until_lull(clock: SlotClock, now_ms: u64) -> Duration {
-    let slot_ms = clock.slot_duration_ms();
-    let lull_ms = clock.slot_start_ms(clock.slot_at(now_ms)) + slot_ms * 3 / 4;
-    Duration::from_millis((lull_ms + slot_ms - now_ms) % slot_ms)
-}
-
 fn access(service: &Service, name: &str) -> String {
     let user = service.unit();
     let (owner, mode) = match service {
@@ -415,16 +398,4 @@ fn pack(entries: &[Entry<'_>]) -> Zeroizing<Vec<u8>> {
     parts.push(b"end\n");
     // `concat` allocates once, so no copy of a key is left behind.
     Zeroizing::new(parts.concat())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sidecar_restarts_nine_seconds_into_a_slot() {
-        let clock = SlotClock::new(100, 12_000, 32).unwrap();
-        let waits = [112, 121, 122, 0].map(|now| until_lull(clock, now * 1000).as_secs());
-        assert_eq!(waits, [9, 0, 11, 1]);
-    }
 }
