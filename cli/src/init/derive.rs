@@ -1,7 +1,7 @@
 //! Keeps the files that are generated from the plan up to date, without overwriting any that the
 //! operator has edited.
 
-use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
+use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY};
 use super::{released, revoke, scripts, shared, sidecar, texts, threshold};
 use crate::exit::{CommandResult, usage};
 use crate::output;
@@ -63,6 +63,30 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
                 )));
             }
             batch.replace(&copy, &content, SECRET);
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the network file has been edited. No later copy of it reaches a host, whose own copy may have
+/// been edited too.
+pub(super) fn check_network_file(plan: &Plan, dir: &Path) -> CommandResult<()> {
+    if plan.network != NETWORK_FILE || shared::sets_any(plan, &["network"])? {
+        return Ok(());
+    }
+
+    let content = batch::read_bytes(&dir.join(NETWORK_FILE))?;
+    for node in &plan.nodes {
+        let copy = dir.join(node.name()).join(NETWORK_FILE);
+        if copy.exists() && batch::read_bytes(&copy)? != content {
+            return Err(usage(format!(
+                "{NETWORK_FILE} differs from {}, and changes to it do not reach the nodes. Copy the right one \
+                 to {folder}/{NETWORK_FILE}, add `network: {folder}/{NETWORK_FILE}` to {}, and run \
+                 `consigner init update`",
+                copy.display(),
+                shared::SETTINGS_FILE,
+                folder = shared::FOLDER
+            )));
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::holder::{API_CRL, Holder, PEER_CRL};
 use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, VAULT_CA, VAULT_TOKEN};
-use super::{lockout, master_key, pending, protection, shared, texts};
+use super::{derive, lockout, master_key, pending, protection, shared, texts};
 use crate::exit::{CommandResult, failed, usage};
 use crate::output::shell_path;
 use crate::retired::Retired;
@@ -21,7 +21,6 @@ use consigner_client::ClusterClient;
 use consigner_net::tls::CertificateInfo;
 use consigner_node::batch;
 use consigner_node::certs::Key;
-use consigner_rules::clock::SlotClock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -71,14 +70,11 @@ impl<'a> Directory<'a> {
         lockout::admin_client(&self.plan, self.plan.first_admin(), self.dir)
     }
 
-    pub fn slot_clock(&self) -> Option<SlotClock> {
-        self.plan.load_network(self.dir).ok()?.clock()
-    }
-
     /// Without this, an edit would look as if the hosts had it.
     pub fn check_is_updated(&self) -> CommandResult<()> {
         let mut edited = self.plan.clone();
         shared::read_settings(&mut edited, self.dir)?;
+        derive::check_network_file(&edited, self.dir)?;
         if shared::overlay(&edited)?.values() == shared::overlay(&self.plan)?.values()
             && !pending::has_new_files(&self.plan, self.dir)?
         {

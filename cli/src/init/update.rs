@@ -82,6 +82,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     plan.has_threshold_keys |= args.threshold;
     plan.has_keyholder |= args.threshold;
     shared::read_settings(&mut plan, dir)?;
+    derive::check_network_file(&plan, dir)?;
     if let Some(id) = args.cancel {
         super::extend::cancel_node(&mut plan, id, dir)?;
     }

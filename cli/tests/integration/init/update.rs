@@ -646,3 +646,22 @@ fn a_directory_of_the_last_release_takes_every_command() {
     );
     assert_eq!(site.read("restored/node4/sealing.key"), master_key);
 }
+
+#[test]
+fn an_edited_network_file_is_refused_with_the_steps_that_bring_it_to_the_nodes() {
+    let site = super::threshold::cluster::Cluster::init(3, "").site;
+    let edited = site.read("cluster/network.yaml") + "ELECTRA_FORK_VERSION: 0x050000f1\n";
+    site.write("cluster/network.yaml", &edited);
+    assert_says(&site.ends(2, UPDATE), &["network: shared/network.yaml"]);
+
+    std::fs::create_dir(site.path("cluster/shared")).unwrap();
+    site.write("cluster/shared/network.yaml", &edited);
+    let settings = site.read("cluster/shared.yaml") + "network: shared/network.yaml\n";
+    site.write("cluster/shared.yaml", &settings);
+    site.ends(0, UPDATE);
+    assert_eq!(site.read("cluster/node3/shared/network.yaml"), edited);
+    assert_says(
+        &site.read("cluster/node3/consigner.yaml"),
+        &["shared/network.yaml"],
+    );
+}
