@@ -29,6 +29,9 @@ const DUTIES_AT: Duration = ms(3_000);
 /// When the fault comes, by round: just before the duties, among them, and well before them.
 const FAULT_AT: [Duration; 3] = [ms(2_998), ms(3_015), ms(2_600)];
 
+/// A round with an election lasts this long, because nodes hurry only one in ten seconds.
+const AFTER_ELECTION: Duration = ms(11_000);
+
 /// The pause between two slots during a rolling restart, so that every stop meets one.
 const RESTART_SLOT_PAUSE: Duration = ms(1_000);
 
@@ -102,7 +105,10 @@ async fn row(
                 &mut cells,
             )
             .await?;
-            new_leaders += usize::from(site.leader().await? != leader);
+            if site.leader().await? != leader {
+                new_leaders += 1;
+                sleep_until(began + AFTER_ELECTION).await;
+            }
         }
     }
     Ok(Row {
