@@ -202,14 +202,18 @@ impl Batch {
 
     fn request_for(&self, members: &Members) -> Request {
         let keys: Vec<&PublicKey> = members.iter().map(|(key, _)| key).collect();
-        let head = format!(r#"{{"identifiers":{},"signing_request":"#, json!(keys));
+        let body = |keys: &[&PublicKey]| {
+            let head = format!(r#"{{"identifiers":{},"signing_request":"#, json!(keys));
+            Bytes::from([head.as_bytes(), &self.message.body, b"}"].concat())
+        };
         Request {
             allowed: AllowedRequest {
                 path: BATCH_PATH.to_owned(),
                 ..self.allowed.clone()
             },
             headers: self.message.headers.clone(),
-            body: [head.as_bytes(), &self.message.body, b"}"].concat().into(),
+            body: body(&keys),
+            sample: Some(body(&keys[..1])),
         }
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Request {
     pub(super) allowed: AllowedRequest,
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) body: Bytes,
+    /// For a batch that the sidecar has merged: the body with only one of its keys.
+    pub(super) sample: Option<Bytes>,
 }
 
 impl Dispatcher {
@@ -284,14 +286,22 @@ impl Transport for Dispatch<'_> {
         }
     }
 
+    fn has_sample(&self) -> bool {
+        self.request.sample.is_some()
+    }
+
+    async fn ask_sample(&self, route: Route) -> bool {
+        let Some(sample) = &self.request.sample else {
+            return false;
+        };
+        let result = self.send(route, sample, true).await;
+        matches!(result, AttemptResult::Answered(_))
+    }
+
     async fn ask(&self, route: Route, is_hedge: bool) -> Reply<Response> {
         let server = self.server(route.node);
         self.notes.lock().reasons.insert(route.node, None);
-        let result = if self.dispatcher.nodes.pin().is_foreign(route.node) {
-            AttemptResult::Foreign
-        } else {
-            self.send(route, &server, is_hedge).await
-        };
+        let result = self.send(route, &self.request.body, is_hedge).await;
 
         let keep = |response: Response| {
             let reason = format!("https://{server} answered {}", response.status);
@@ -356,8 +366,12 @@ impl Dispatch<'_> {
         Route { node, connection }
     }
 
-    async fn send(&self, route: Route, server: &Server, is_hedge: bool) -> AttemptResult {
+    async fn send(&self, route: Route, body: &Bytes, is_hedge: bool) -> AttemptResult {
         let dispatcher = self.dispatcher;
+        if dispatcher.nodes.pin().is_foreign(route.node) {
+            return AttemptResult::Foreign;
+        }
+
         let load = dispatcher.bulk_loads.get(route.node);
         let mut under_way = UnderWay::begin(load.filter(|_| self.lane() == Lane::Bulk));
         if is_hedge {
@@ -371,10 +385,11 @@ impl Dispatch<'_> {
         }
 
         let AllowedRequest { method, path, .. } = &self.request.allowed;
-        let channel = dispatcher
-            .connections
-            .get(server, self.lane(), route.connection);
-        let body = self.request.body.clone();
+        let channel =
+            dispatcher
+                .connections
+                .get(&self.server(route.node), self.lane(), route.connection);
+        let body = body.clone();
         let sent = connections::send(
             channel,
             method.clone(),

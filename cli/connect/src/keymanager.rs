@@ -214,6 +214,7 @@ impl KeyManager {
             allowed,
             headers,
             body,
+            ..
         } = request;
 
         let mut headers = headers.clone();

@@ -7,7 +7,7 @@ use super::connections::Route;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// When each route last brought an answer.
 pub(crate) type Answers = BTreeMap<Route, Instant>;
@@ -42,15 +42,15 @@ impl Scouts {
         *next_at = Instant::now() + self.interval;
     }
 
-    /// Returns the first route that `choose` finds, now or after a later answer.
+    /// Returns the first route that `choose` finds. It is asked after each answer, and several times in each
+    /// interval, because it also judges how old the answers are.
     pub(crate) async fn follow(&self, choose: impl Fn(&Answers) -> Option<Route>) -> Route {
         let mut answers = self.answers.subscribe();
         loop {
             if let Some(route) = choose(&answers.borrow_and_update()) {
                 return route;
             }
-            // `self` has the sender, so this cannot fail.
-            drop(answers.changed().await);
+            drop(timeout(self.interval / 16, answers.changed()).await);
         }
     }
 }

@@ -39,6 +39,12 @@ pub(crate) trait Transport {
     /// Returns `true` at the next sign of life, and `false` if the connection fails.
     async fn ping(&self, route: Route) -> bool;
 
+    /// Whether the request is a batch, whose scout is only a sample of it.
+    fn has_sample(&self) -> bool;
+
+    /// Returns whether the node has answered the sample.
+    async fn ask_sample(&self, route: Route) -> bool;
+
     /// `is_hedge` says that another attempt still runs.
     async fn ask(&self, route: Route, is_hedge: bool) -> Reply<Self::Answer>;
 }
@@ -261,6 +267,9 @@ impl<T: Transport> Search<'_, T> {
             if !self.is_scout && self.terms.retry == RetryPolicy::UntilDeadline {
                 self.scouts.turn().await;
             }
+            if self.transport.has_sample() && self.running().next().is_some() {
+                self.send_samples().await;
+            }
             match self.candidates().first() {
                 Some(route) => *route,
                 None => pending().await,
@@ -271,6 +280,19 @@ impl<T: Transport> Search<'_, T> {
             route = self.scouts.follow(|answers| self.route_that_answers(answers, last)) => (route, false),
             route = scout => (route, true),
         }
+    }
+
+    /// Never returns. A whole batch would double the load of a cluster that is only slow.
+    async fn send_samples(&self) {
+        let patience = self.terms.patience;
+        for route in self.candidates().into_iter().cycle() {
+            let next_at = Instant::now() + patience;
+            if timeout(patience * 2, self.transport.ask_sample(route)).await == Ok(true) {
+                self.scouts.record_answer(route);
+            }
+            sleep_until(next_at).await;
+        }
+        pending().await
     }
 
     /// A route that has brought an answer since the last attempt began, unless that attempt's node is only

@@ -181,6 +181,7 @@ impl Shared {
             headers: forwarded_headers(&head.headers),
             allowed,
             body: body.bytes(),
+            sample: None,
         };
 
         let mut duty = telemetry::OpenDuty(kind.is_duty);
@@ -309,6 +310,7 @@ impl Shared {
             headers: forwarded_headers(headers),
             allowed,
             body: body.bytes(),
+            sample: None,
         };
 
         if let Some(reason) = &key_manager.import_refusal

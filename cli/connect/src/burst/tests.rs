@@ -27,6 +27,7 @@ fn vote(identifier: impl std::fmt::Display) -> Request {
         },
         headers: Vec::new(),
         body: r#"{"type": "ATTESTATION"}"#.into(),
+        sample: None,
     }
 }
 

@@ -35,6 +35,7 @@ struct Nodes {
     manner: Box<dyn Fn(Route) -> Manner>,
     /// How long every ping waits in the uplink.
     congestion: u64,
+    is_batch: bool,
     scouts: Scouts,
     began: Instant,
     asked: RefCell<Vec<Route>>,
@@ -46,6 +47,7 @@ impl Nodes {
             round_trips: round_trips.to_vec(),
             manner: Box::new(manner),
             congestion: 0,
+            is_batch: false,
             scouts: Scouts::new(ms(PATIENCE)),
             began: Instant::now(),
             asked: RefCell::default(),
@@ -117,8 +119,22 @@ impl Transport for Nodes {
         true
     }
 
+    fn has_sample(&self) -> bool {
+        self.is_batch
+    }
+
+    async fn ask_sample(&self, route: Route) -> bool {
+        matches!(self.reply(route).await, Reply::Answered(()))
+    }
+
     async fn ask(&self, route: Route, _is_hedge: bool) -> Reply<()> {
         self.asked.borrow_mut().push(route);
+        self.reply(route).await
+    }
+}
+
+impl Nodes {
+    async fn reply(&self, route: Route) -> Reply<()> {
         sleep(self.round_trip(route.node)).await;
         match (self.manner)(route) {
             SignsAfter(time) => sleep(ms(time)).await,
@@ -171,6 +187,30 @@ async fn a_node_that_answers_only_pings_loses_its_requests_after_one_scout() {
     assert_eq!(nodes.burst().await, BURST);
     nodes.assert_took(PATIENCE + 40);
     assert_eq!([1, 2].map(|node| nodes.times_asked(node)), [BURST, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_hangs_in_the_middle_of_a_burst_loses_the_rest_after_one_scout_too() {
+    let nodes = Nodes::on_three_sites([Hangs, QUICK, QUICK]);
+    let last_answer = async {
+        sleep(ms(50)).await;
+        nodes.scouts.record_answer(present(0));
+    };
+    assert_eq!(tokio::join!(nodes.burst(), last_answer).0, BURST);
+    nodes.assert_took(PATIENCE + 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_goes_to_a_second_node_only_after_that_has_answered_a_sample() {
+    for (manners, asked) in [
+        ([SignsAt(2_000); 3], &[0][..]),
+        ([Hangs, FailsUntil(u64::MAX), QUICK], &[0, 2]),
+    ] {
+        let mut nodes = Nodes::on_three_sites(manners);
+        nodes.is_batch = true;
+        assert!(nodes.sign().await.is_some());
+        assert_eq!(nodes.asked_nodes(), asked);
+    }
 }
 
 #[tokio::test(start_paused = true)]
