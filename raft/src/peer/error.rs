@@ -3,7 +3,6 @@
 use crate::rejoin::incarnations::BootRefusal;
 use bytes::Bytes;
 use consigner_net::ChannelError;
-use consigner_rules::codec;
 use http::{Response, StatusCode};
 
 /// Why a call has no answer.
@@ -44,7 +43,7 @@ pub enum CallError {
     Decode {
         node: u64,
         #[source]
-        source: codec::DecodeError,
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 

@@ -4,6 +4,7 @@
 //! node permanently, this node stops.
 
 use crate::peer::clocks::Clocks;
+use crate::peer::compression;
 use crate::peer::error::CallError;
 use crate::peer::headers::{LocalIdentity, header_value, sender_boot, sender_id};
 use crate::peer::latency::{Latencies, Work};
@@ -28,7 +29,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,6 +64,8 @@ pub struct Links {
     pub probes: Probes,
     /// Nodes of other clusters that have called or answered.
     pub strangers: Strangers,
+    /// The members whose last answers accepted compressed calls.
+    decompressing: Mutex<BTreeSet<u64>>,
     /// Number of the next call.
     sequence: AtomicU64,
     /// The calls received from each node.
@@ -88,6 +91,7 @@ impl Links {
     ) -> Arc<Self> {
         let on_fatal = Arc::clone(on_fatal);
         Arc::new_cyclic(|myself| Self {
+            decompressing: Mutex::default(),
             strangers: Strangers::new(me.cluster_id),
             me,
             incarnations,
@@ -267,8 +271,10 @@ impl Links {
             });
         }
 
-        let decoded =
-            codec::decode(answer.body()).map_err(|source| CallError::Decode { node, source })?;
+        let decoded = codec::decode(answer.body()).map_err(|source| CallError::Decode {
+            node,
+            source: source.into(),
+        })?;
         Ok((decoded, server))
     }
 
@@ -349,6 +355,12 @@ impl Links {
         let channel = self.channel(node, member)?;
         let mut headers = self.headers(number, node, member);
         headers.extend(header);
+        headers.push(compression::ACCEPTED);
+        let body = if self.decompressing.lock().contains(&node) {
+            compression::compress(path, body, &mut headers)
+        } else {
+            body
+        };
 
         let sent_at = Instant::now();
         let transfer = if path == wire::APPEND {
@@ -375,7 +387,20 @@ impl Links {
             self.latencies.record(node, work, sent_at.elapsed());
         }
 
-        response.map_err(|source| CallError::Channel { node, source })
+        let (answer, server) = response.map_err(|source| CallError::Channel { node, source })?;
+        if compression::is_accepted(answer.headers()) {
+            self.decompressing.lock().insert(node);
+        } else {
+            self.decompressing.lock().remove(&node);
+        }
+
+        let (head, body) = answer.into_parts();
+        let body =
+            compression::decompress(body, &head.headers).map_err(|source| CallError::Decode {
+                node,
+                source: source.into(),
+            })?;
+        Ok((Response::from_parts(head, body), server))
     }
 
     /// Discards answers from another disk, an older boot or a copy. Raft answers must come from an

@@ -2,6 +2,7 @@
 //! limited size.
 
 pub mod clocks;
+mod compression;
 pub mod error;
 pub mod guard;
 pub mod headers;

@@ -7,6 +7,7 @@ use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteReq
 use crate::election::stall::test_disk;
 use crate::liveness::renewal::pong;
 use crate::peer::clocks::Stamp;
+use crate::peer::compression;
 use crate::peer::guard::Admitted;
 use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::refusal::Refusal;
@@ -128,7 +129,7 @@ impl PeerService {
         };
 
         let path = parts.uri.path();
-        let (result, headers) = match self.admit(&name, &parts.headers, path) {
+        let (result, mut headers) = match self.admit(&name, &parts.headers, path) {
             // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
                 let mut headers = if refusal.is_to_stranger() {
@@ -153,12 +154,17 @@ impl PeerService {
                     result,
                     own_headers()
                         .chain(links.sequence_headers(from.node))
+                        .chain([compression::ACCEPTED])
                         .collect(),
                 )
             }
         };
 
         let (status, body) = match result {
+            Ok(body) if compression::is_accepted(&parts.headers) => (
+                StatusCode::OK,
+                compression::compress(path, body, &mut headers),
+            ),
             Ok(body) => (StatusCode::OK, body),
             Err(ErrorResponse(status, reason)) => (status, Bytes::from(reason)),
         };
@@ -229,7 +235,8 @@ impl PeerService {
                 Err(self.handle_refusal(caller_name, Refusal::Starting(reason)))
             }
             Some(_) | None => {
-                let body = read_body(body).await?;
+                let body = compression::decompress(read_body(body).await?, headers)
+                    .map_err(|error| ErrorResponse(StatusCode::BAD_REQUEST, one_line(&error)))?;
                 match path {
                     wire::APPEND => self.append(from, &body).await,
                     wire::AUTHORIZE => encode_response(
