@@ -244,6 +244,9 @@ impl Timeline {
                 let bounds = self.check_bounds(entry, key.floor, duty);
                 let is_exit = matches!(duty, AgreedDuty::VoluntaryExit { .. });
                 if let Some(hold) = key.hold.filter(|_| !is_exit) {
+                    if let Err(Violation::BelowFloor(floor)) = bounds {
+                        self.record_stalled_vote(floor, duty);
+                    }
                     return Err(Violation::Held(hold));
                 }
                 bounds?;
@@ -251,6 +254,20 @@ impl Timeline {
                 Ok(allowed)
             });
         result.into()
+    }
+
+    /// A floor can cover the whole watch, so that no vote of a held key is refused for its source alone.
+    /// Every vote under a floor may have too low a source, but only a stalled chain's skips an epoch.
+    const fn record_stalled_vote(&mut self, floor: ActiveFloor, duty: &AgreedDuty) {
+        if let AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        } = *duty
+            && source_epoch < floor.marks.source
+            && target_epoch.saturating_sub(source_epoch) > 1
+        {
+            self.blocked_vote = Some((source_epoch, target_epoch));
+        }
     }
 
     fn check_bounds(
@@ -383,8 +400,8 @@ impl Timeline {
         self.paused_since_ms
     }
 
-    /// Source and target of the last vote that was refused only because its source was below a
-    /// floor. `None` once votes are no longer refused for that reason.
+    /// Source and target of the last vote whose source was below a floor, and would be so after the
+    /// floor's epoch too. `None` once votes are no longer refused for that reason.
     pub const fn blocked_vote(&self) -> Option<(Epoch, Epoch)> {
         self.blocked_vote
     }

@@ -253,6 +253,25 @@ fn an_outage_of_the_keys_holds_them_anew_for_as_long_as_it_is_reported() {
 }
 
 #[test]
+fn a_stalled_chain_is_noticed_also_if_the_floor_covers_the_watched_epoch() {
+    for (source_epoch, is_stalled) in [(100, false), (99, true), (90, true)] {
+        let mut log = Log::new();
+        let floor = Floor::before(clock(), 102).unwrap();
+        log.apply(import_with_floor(sealed(OTHER, 2), floor));
+        log.run_until(101);
+        let vote = AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch: 101,
+        };
+        log.sign(OTHER, vote);
+
+        log.run_until(102);
+        log.watched(IMPORTED, 101);
+        assert_eq!(log.standing(OTHER).is_some(), is_stalled, "{source_epoch}");
+    }
+}
+
+#[test]
 fn a_hold_outlasts_a_floor_that_refuses_the_votes_of_a_stalled_chain_but_not_of_one_stale_client() {
     for is_stalled in [true, false] {
         let mut log = Log::new();
