@@ -438,7 +438,7 @@ async fn a_signing_cluster_with_a_dead_url_signs_on_and_takes_no_key_until_one_a
 async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_votes() {
     const REPAIR: &str = "keys repair --dir cluster --web3signer-config keys --yes";
     let mut watched = Watched::formed(4, "--threshold");
-    let [key, ..] = watched.cluster.keys();
+    let [key, bystander, _] = watched.cluster.keys();
     assert_says(&watched.import(0, &[key], ""), &["is held"]);
     watched.beacon.has_no_blocks.store(true, Ordering::Relaxed);
     watched
@@ -473,6 +473,8 @@ async fn a_repair_holds_only_a_key_that_was_silent_although_the_log_records_its_
     watched.cluster.until_votes(key).await;
 
     watched.cluster.renew_holder("node3").await;
+    // Another key keeps enough shares, or the outage of all keys would begin the hold before the repair.
+    watched.import(0, &[bystander], "");
     watched.cluster.renew_holder("node4").await;
     watched.beacon.other_signer.lock().unwrap().insert(key);
     watched.until_epoch(watched.cluster.epoch() + 3).await;
