@@ -106,9 +106,14 @@ impl Signer {
         self.change_holds(HoldChange::Begin(silent)).await
     }
 
-    /// Holds all keys, because none has been able to sign for over an epoch.
-    pub async fn hold_after_outage(&self) -> Result<(), SignerError> {
+    /// Records that no key can sign. If that lasts for over an epoch, all are held.
+    pub async fn report_outage(&self) -> Result<(), SignerError> {
         self.change_holds(HoldChange::Outage).await
+    }
+
+    /// Records that keys can sign again.
+    pub async fn end_outage(&self) -> Result<(), SignerError> {
+        self.change_holds(HoldChange::OutageEnded).await
     }
 
     /// Starts the keys of a group that nobody has seen in or after the `watched` epoch.

@@ -6,6 +6,7 @@
 use super::apply::BatchApplier;
 use super::{State, records};
 use crate::command::{Floor, Outcome};
+use crate::hold::outage::Outage;
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 use crate::primitives::{Epoch, PublicKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,12 @@ impl State {
     #[must_use]
     pub const fn has_met_predecessor(&self) -> bool {
         self.has_met_predecessor
+    }
+
+    /// `Some` while the leaders report that no key can sign.
+    #[must_use]
+    pub const fn outage(&self) -> Option<Outage> {
+        self.outage
     }
 
     #[must_use]
@@ -89,6 +96,15 @@ impl State {
     pub(super) fn set_has_met_predecessor(&mut self, has_met: bool) {
         let before = std::mem::replace(&mut self.has_met_predecessor, has_met);
         self.update_mark(records::MET_PREDECESSOR, before, has_met);
+    }
+
+    fn set_outage(&mut self, outage: Option<Outage>) {
+        if let Some(before) = std::mem::replace(&mut self.outage, outage) {
+            self.digest.remove(&records::outage_record(&before));
+        }
+        if let Some(outage) = outage {
+            self.digest.add(&records::outage_record(&outage));
+        }
     }
 
     fn update_mark(&mut self, kind: u8, was_set: bool, is_set: bool) {
@@ -186,7 +202,8 @@ impl BatchApplier<'_> {
     pub(super) fn change_holds(&mut self, change: &HoldChange) -> Outcome {
         match change {
             HoldChange::Begin(keys) => self.hold(keys, HoldCause::Import, None),
-            HoldChange::Outage => self.hold_all(HoldCause::Outage, None),
+            HoldChange::Outage => self.extend_outage(),
+            HoldChange::OutageEnded => self.state.set_outage(None),
             HoldChange::Watched { group, epoch } => self.end_watched_hold(*group, *epoch),
             HoldChange::NoDeposit(keys) => {
                 for key in keys {
@@ -212,6 +229,17 @@ impl BatchApplier<'_> {
                 .replace_holds(|hold| !hold.is_blocked(), |_, _, _| None),
         }
         Outcome::HoldsChanged
+    }
+
+    fn extend_outage(&mut self) {
+        let Some(rules) = self.state.timeline.rules() else {
+            return;
+        };
+        let mut outage = self.state.outage.unwrap_or(Outage::beginning(self.now_ms));
+        if outage.extend(rules.clock, self.now_ms) {
+            self.hold_all(HoldCause::Outage, None);
+        }
+        self.state.set_outage(Some(outage));
     }
 
     fn end_watched_hold(&mut self, group: Group, watched: Epoch) {

@@ -27,6 +27,7 @@ use crate::command::{
     NodePosition, Outcome, SealedKey,
 };
 use crate::hold::Hold;
+use crate::hold::outage::Outage;
 use crate::key_sources::KeySources;
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
@@ -60,6 +61,7 @@ pub struct State {
     key_floor_target_max: u64,
     is_protected: bool,
     has_met_predecessor: bool,
+    outage: Option<Outage>,
     /// Derived from the validators, like `key_counts`.
     held_keys: HeldKeys,
     policy: Option<StoredPolicy>,

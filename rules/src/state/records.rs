@@ -21,10 +21,11 @@
 //! | `t` + token id | [`TokenRecord`] |
 //! | `u` | nothing; it marks a cluster that has paused beside its predecessor |
 //! | `v` | nothing; it marks a cluster with doppelganger protection |
+//! | `w` | [`Outage`], while no key can sign |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
-//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `o`, `s`, `u` and `v` with 8.
+//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `o`, `s` and `u` to `w` with 8.
 //! A new kind of record needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
@@ -33,6 +34,7 @@ use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
 use crate::hold::Hold;
+use crate::hold::outage::Outage;
 use crate::key_sources::KeySources;
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
@@ -59,6 +61,7 @@ const KEY_SOURCES: u8 = b's';
 const TOKEN: u8 = b't';
 pub(super) const MET_PREDECESSOR: u8 = b'u';
 pub(super) const PROTECTION: u8 = b'v';
+const OUTAGE: u8 = b'w';
 const DELETIONS: u8 = b'x';
 
 /// A record that this binary cannot read. The store it came from must not be used.
@@ -95,6 +98,13 @@ pub(super) fn cluster_record(cluster: &Cluster) -> Record {
     Record {
         key: vec![CLUSTER],
         value: codec::encode(cluster),
+    }
+}
+
+pub(super) fn outage_record(outage: &Outage) -> Record {
+    Record {
+        key: vec![OUTAGE],
+        value: codec::encode(outage),
     }
 }
 
@@ -300,6 +310,7 @@ impl State {
             .chain(instance)
             .chain(mark_record(MET_PREDECESSOR, self.has_met_predecessor))
             .chain(mark_record(PROTECTION, self.is_protected))
+            .chain(self.outage.as_ref().map(outage_record))
     }
 
     /// Builds a state from records in any order. One unreadable record fails the whole load.
@@ -389,6 +400,7 @@ impl State {
             }
             (MET_PREDECESSOR, 0) => self.has_met_predecessor = true,
             (PROTECTION, 0) => self.is_protected = true,
+            (OUTAGE, 0) => self.outage = Some(decode_value(*kind, value)?),
             (KEY_SOURCES, PublicKey::LENGTH) => {
                 self.key_sources
                     .insert(decode_public_key(id)?, decode_value(*kind, value)?);

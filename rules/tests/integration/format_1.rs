@@ -1066,6 +1066,7 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
         (HoldChange::Unblock, text("Unblock")),
         (HoldChange::Override, text("Override")),
         (HoldChange::Outage, text("Outage")),
+        (HoldChange::OutageEnded, text("OutageEnded")),
     ] {
         assert_bytes(
             &Command::ChangeHolds(change),
@@ -1079,6 +1080,11 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
     assert_bytes(&Command::Pause, &text("Pause"));
     assert_bytes(&HoldCause::Restore, &text("Restore"));
     assert_bytes(&HoldCause::Outage, &text("Outage"));
+    let outage = consigner_rules::hold::outage::Outage {
+        since_ms: 3,
+        held_in: Some(5),
+    };
+    assert_bytes(&outage, &fields(&["03", "05"]));
 
     for (standing, standing_bytes, reason) in [
         (

@@ -203,6 +203,8 @@ pub enum HoldChange {
     Unblock,
     /// The operator vouches for every key that is not blocked.
     Override,
-    /// Holds all keys anew, because none has been able to sign for [over an epoch](outage).
+    /// No key can sign. If that has lasted for [over an epoch](outage), all are held anew.
     Outage,
+    /// Keys can sign again.
+    OutageEnded,
 }

@@ -5,27 +5,34 @@
 
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
+use serde::{Deserialize, Serialize};
 
 /// For networks with short epochs: a restart of all nodes takes less.
 const OUTAGE_MIN_MS: u64 = 12_000;
 
-/// What a leader has seen of its cluster's ability to sign.
-#[derive(Debug, Clone, Copy, Default)]
+/// A time in which no key can sign. It is kept in the log, so that it outlasts a change of leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
-    since_ms: Option<u64>,
-    held_in: Option<Epoch>,
+    pub since_ms: u64,
+    /// The last epoch in which it has held the keys.
+    pub held_in: Option<Epoch>,
 }
 
 impl Outage {
-    /// Records that no key can sign, and returns whether to hold the keys now. That is due anew in every
-    /// epoch, because a key that cannot sign could not show itself at the end of its hold.
-    pub fn lasts(&mut self, clock: SlotClock, now_ms: u64) -> bool {
-        let length_ms = now_ms.saturating_sub(*self.since_ms.get_or_insert(now_ms));
-        length_ms > clock.epoch_duration_ms().max(OUTAGE_MIN_MS)
-            && self.held_in != Some(clock.epoch_at(now_ms))
+    pub const fn beginning(now_ms: u64) -> Self {
+        Self {
+            since_ms: now_ms,
+            held_in: None,
+        }
     }
 
-    pub const fn record_hold(&mut self, epoch: Epoch) {
-        self.held_in = Some(epoch);
+    /// Records that it still lasts, and returns whether to hold the keys now. That is due anew in every
+    /// epoch, because a key that cannot sign could not show itself at the end of its hold.
+    pub fn extend(&mut self, clock: SlotClock, now_ms: u64) -> bool {
+        if now_ms.saturating_sub(self.since_ms) <= clock.epoch_duration_ms().max(OUTAGE_MIN_MS) {
+            return false;
+        }
+        let epoch = clock.epoch_at(now_ms);
+        self.held_in.replace(epoch) != Some(epoch)
     }
 }

@@ -183,14 +183,13 @@ fn a_signing_cluster_waits_for_a_beacon_node_and_one_member_turns_nothing_off() 
 fn keys_that_cannot_sign_for_over_an_epoch_are_held_once_in_each_epoch() {
     for (slot_ms, limit_ms) in [(12_000, 384_000), (100, 12_000)] {
         let clock = SlotClock::new(0, slot_ms, 32).unwrap();
-        let mut outage = outage::Outage::default();
-        assert!(!outage.lasts(clock, 1_000));
-        assert!(!outage.lasts(clock, 1_000 + limit_ms));
+        let mut outage = outage::Outage::beginning(1_000);
+        assert!(!outage.extend(clock, 1_000));
+        assert!(!outage.extend(clock, 1_000 + limit_ms));
 
         let due_ms = 1_001 + limit_ms;
-        assert!(outage.lasts(clock, due_ms));
-        outage.record_hold(clock.epoch_at(due_ms));
-        assert!(!outage.lasts(clock, due_ms));
-        assert!(outage.lasts(clock, due_ms + clock.epoch_duration_ms()));
+        assert!(outage.extend(clock, due_ms));
+        assert!(!outage.extend(clock, due_ms));
+        assert!(outage.extend(clock, due_ms + clock.epoch_duration_ms()));
     }
 }

@@ -73,7 +73,7 @@ impl Beacons {
         };
         let outages = async {
             if let Some(clock) = clock {
-                outage::hold_during_outages(&signer, clock).await;
+                outage::report_outages(&signer, clock).await;
             }
         };
         tokio::join!(watching, outages, follow_settings(&signer, &audit));

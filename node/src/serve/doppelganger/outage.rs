@@ -1,52 +1,53 @@
-//! Has the leader hold the keys of a cluster that has long been unable to sign, although its log runs on.
+//! Has the leader tell the log while no key can sign, so that a long outage holds the keys.
 
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::ClusterStatus;
-use consigner_base::time::{Ticker, now_ms};
+use consigner_base::time::Ticker;
 use consigner_raft::Leadership;
 use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::outage::Outage;
 use consigner_signer::Signer;
 use std::time::Duration;
 
 /// Never returns.
-pub(super) async fn hold_during_outages(signer: &Signer, clock: SlotClock) {
+pub(super) async fn report_outages(signer: &Signer, clock: SlotClock) {
     let mut slots = Ticker::new(Duration::from_millis(clock.slot_duration_ms()));
-    let mut outage = Outage::default();
+    let held_in = || signer.cluster().read(|state| state.outage()?.held_in);
     loop {
         slots.tick().await;
-        if !signs_nothing(signer).await {
-            outage = Outage::default();
-            continue;
-        }
-
-        let now_ms = now_ms();
-        if !outage.lasts(clock, now_ms) {
-            continue;
-        }
-        match signer.hold_after_outage().await {
-            Ok(()) => {
-                outage.record_hold(clock.epoch_at(now_ms));
-                tracing::warn!("no key could sign for over an epoch, so all are held");
+        let held_before = held_in();
+        let result = match signs_nothing(signer).await {
+            Some(true) => signer.report_outage().await,
+            Some(false) if signer.cluster().read(State::outage).is_some() => {
+                signer.end_outage().await
             }
-            Err(error) => tracing::warn!(%error, "the keys could not be held yet"),
+            Some(false) | None => continue,
+        };
+
+        if let Err(error) = result {
+            tracing::warn!(%error, "the log could not be told yet whether keys can sign");
+        } else if held_in() > held_before {
+            tracing::warn!("no key could sign for over an epoch, so all are held");
         }
     }
 }
 
-/// Whether this node leads a protected cluster in which no key can sign.
-async fn signs_nothing(signer: &Signer) -> bool {
+/// Whether the cluster is protected and no key can sign. `None` unless this node leads a quorum.
+async fn signs_nothing(signer: &Signer) -> Option<bool> {
     let cluster = signer.cluster();
+    if cluster.leadership() != Leadership::This {
+        return None;
+    }
     let should_sign =
         |state: &State| state.is_protected() && state.key_count() > 0 && !state.awaiting_floor();
-    if cluster.leadership() != Leadership::This || !cluster.read(should_sign) {
-        return false;
+    if !cluster.read(should_sign) {
+        return Some(false);
     }
 
     let status = ClusterStatus::new(cluster.node_id(), cluster.cluster_status().await);
     let health = ClusterHealth::of(&status);
     let has_no_open_key = health.reports().all(|node| node.description.keys_open == 0);
     let lacks_holders = health.holders.is_some_and(|holders| holders.signs_nothing);
-    health.quorum.is_confirmed && (has_no_open_key || lacks_holders)
+    let is_confirmed = health.quorum.is_confirmed;
+    is_confirmed.then_some(has_no_open_key || lacks_holders)
 }

@@ -239,10 +239,14 @@ fn an_outage_of_the_keys_holds_them_anew_for_as_long_as_it_is_reported() {
         since,
         cause: HoldCause::Outage,
     };
-    for epoch in [101, 102] {
-        log.run_until(epoch);
-        log.change(HoldChange::Outage);
-    }
+    log.change(HoldChange::Outage);
+    log.run_until(101);
+    log.now_ms += 1;
+    log.change(HoldChange::Outage);
+    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(returning(101))));
+    log.run_until(102);
+    log.change(HoldChange::Outage);
+    log.change(HoldChange::OutageEnded);
 
     log.run_until(103);
     log.watched(returning(101), 102);
@@ -250,6 +254,22 @@ fn an_outage_of_the_keys_holds_them_anew_for_as_long_as_it_is_reported() {
     log.run_until(105);
     log.watched(returning(102), 104);
     assert_eq!(log.vote(KEY), Ruling::Safe);
+}
+
+#[test]
+fn an_outage_of_the_keys_outlasts_a_restart_but_two_short_ones_do_not_add_up() {
+    for has_ended in [false, true] {
+        let mut log = Log::new();
+        log.change(HoldChange::Outage);
+        if has_ended {
+            log.change(HoldChange::OutageEnded);
+        }
+
+        log.state = reloaded(&log.state);
+        log.run_until(102);
+        log.change(HoldChange::Outage);
+        assert_eq!(log.standing(KEY).is_none(), has_ended);
+    }
 }
 
 #[test]
