@@ -184,6 +184,7 @@ impl Batch {
         let count = || self.members.lock().len();
         for _ in 0..GATHER_STEPS_MAX {
             let before = count();
+            // Nothing marks the end of a burst, so a quiet step stands for it.
             sleep(GATHER_STEP).await;
             if [before, KEYS_MAX].contains(&count()) {
                 break;

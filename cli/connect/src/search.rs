@@ -206,6 +206,7 @@ impl<T: Transport> Search<'_, T> {
         } else if self.running().next().is_none() && self.candidates().is_empty() {
             return None;
         } else {
+            // Every node has failed, and an election or a restart needs time.
             sleep(REPEAT_BACKOFF.pause_after(self.repeats + 1)).await;
             self.scout_or_follow(last).await
         };
@@ -217,10 +218,12 @@ impl<T: Transport> Search<'_, T> {
     /// congested uplink, or a sidecar that was starved itself, moves no request.
     async fn after_silence(&self) -> Route {
         loop {
+            // Most requests are answered in this time, and then cost no ping.
             sleep(self.terms.silence / 2).await;
             let pings: FuturesUnordered<_> = self.running().map(|route| self.ping(route)).collect();
             let limit = self.running().map(|route| self.silence_limit(route)).max();
             let successor = async {
+                // Until then, a living node may still answer its ping.
                 sleep(limit.unwrap_or_default()).await;
                 self.first_living().await
             };
@@ -290,6 +293,7 @@ impl<T: Transport> Search<'_, T> {
             if timeout(patience * 2, self.transport.ask_sample(route)).await == Ok(true) {
                 self.scouts.record_answer(route);
             }
+            // A node that fails at once must not get samples faster than scouts.
             sleep_until(next_at).await;
         }
         pending().await
