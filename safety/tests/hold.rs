@@ -1,10 +1,11 @@
 //! A model of a running signer and a second one that imports its keys, with no route between them.
 //!
-//! Power cuts, the import, failovers and restarts of beacon nodes come between any two slots. The
-//! decisions are those of the nodes' code. A beacon node sees every vote while it runs.
+//! Power cuts, losses of the keys, the import, failovers and restarts of beacon nodes come between any two
+//! slots. The decisions are those of the nodes' code. A beacon node sees every vote while it runs.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_safety::clock::SlotClock;
+use consigner_safety::hold::outage::Outage;
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
 use consigner_safety::hold::{Hold, HoldCause, Standing};
 use consigner_safety::primitives::{Epoch, Root, Slot};
@@ -41,22 +42,34 @@ enum Rule {
     NoTurns,
     /// Trusts a beacon node that has restarted.
     NoStreak,
+    /// Forgets an outage when its kind changes.
+    NoSum,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Condition {
+    #[default]
+    Healthy,
+    /// The log runs, but no key can sign.
+    WithoutKeys,
+    Off,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Action {
     NextSlot,
     Import,
-    SwitchPower(usize),
+    /// Of the first signer. Two that return together start together, the second limit.
+    Enter(Condition),
     Failover(usize),
     RestartBeaconNode(usize),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 struct Signer {
-    has_power: bool,
-    has_lost_power: bool,
+    condition: Condition,
     timeline: Timeline,
+    outage: Option<Outage>,
     key_floor: Option<ActiveFloor>,
     hold: Option<Hold>,
     last_vote: Option<Epoch>,
@@ -68,6 +81,10 @@ struct Signer {
 }
 
 impl Signer {
+    fn has_power(&self) -> bool {
+        self.condition != Condition::Off
+    }
+
     fn write_entry(&mut self, rule: Rule, now_ms: u64) {
         let note = TimeNote {
             rules: Some(TimeRules {
@@ -77,11 +94,28 @@ impl Signer {
             quiet_since_ms: None,
             term: 1,
         };
-        let was_silent = self.timeline.is_long_silence(now_ms, Some(note));
+        let silence = self.timeline.silence(now_ms, Some(note));
         self.timeline
             .advance((now_ms, Edition::Current), Some(note), |_| None);
-        if was_silent && self.hold.is_none() {
-            self.begin_hold(rule, HoldCause::Outage, now_ms);
+
+        if let Some(silence) = silence {
+            let last = self.outage.filter(|_| rule != Rule::NoSum);
+            let (outage, holds) = Outage::after_silence(last, silence);
+            self.outage = (rule != Rule::NoSum).then_some(outage);
+            if holds && self.hold.is_none() {
+                self.begin_hold(rule, HoldCause::Outage, now_ms);
+            }
+        }
+
+        if self.condition == Condition::WithoutKeys {
+            let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
+            self.outage = Some(outage);
+            if holds {
+                self.begin_hold(rule, HoldCause::Outage, now_ms);
+            }
+        } else if let Some(outage) = self.outage.filter(|outage| outage.is_reported()) {
+            let floor_target = self.timeline.floor().map(|floor| floor.marks.target);
+            self.outage = Some(outage.ended(floor_target, clock(), now_ms));
         }
     }
 
@@ -89,7 +123,7 @@ impl Signer {
         let cause = match rule {
             Rule::NoHold => return,
             Rule::NoTurns => HoldCause::Import,
-            Rule::Real | Rule::NoStreak => cause,
+            Rule::Real | Rule::NoStreak | Rule::NoSum => cause,
         };
         self.hold = Some(Hold::renewed(self.hold, clock().epoch_at(now_ms), cause));
     }
@@ -143,7 +177,7 @@ impl Signer {
             (&vote, &Root([0; 32])),
             None,
         );
-        ruling == Ruling::Safe
+        ruling == Ruling::Safe && self.condition == Condition::Healthy
     }
 }
 
@@ -151,11 +185,12 @@ impl Signer {
 struct World {
     slot: Slot,
     signers: Vec<Signer>,
-    power_switches: u8,
+    changes_of_condition: u8,
+    has_lost_keys: bool,
+    /// The slots in which the first signer could not sign, whatever the cause.
+    slots_lost: u64,
     other_faults: u8,
     last_event: Slot,
-    /// The first limit: a signer came back so soon that it was not held.
-    had_short_outage: bool,
     has_signed_twice: bool,
     has_lost_a_duty: bool,
 }
@@ -169,18 +204,17 @@ impl World {
         let mut votes = 0;
         for (index, signer) in self.signers.iter_mut().enumerate() {
             signer.live.retain(|seen| seen + 1 >= epoch);
-            if !signer.has_power {
+            self.slots_lost += u64::from(signer.condition != Condition::Healthy);
+            if !signer.has_power() {
                 continue;
             }
-            let was_off = signer.timeline.newest_ms() < Some((slot - 1) * SLOT_MS);
             signer.write_entry(rule, slot * SLOT_MS);
-            self.had_short_outage |= was_off && signer.hold.is_none() && rule != Rule::NoHold;
             signer.watch(slot);
 
             if slot % SLOTS == DUTY && signer.votes(slot) {
                 signer.last_vote = Some(epoch);
                 votes += 1;
-            } else if slot % SLOTS == DUTY && index == 0 && !signer.has_lost_power {
+            } else if slot % SLOTS == DUTY && index == 0 && self.changes_of_condition == 0 {
                 self.has_lost_a_duty = true;
             }
         }
@@ -189,14 +223,13 @@ impl World {
         for signer in &mut self.signers {
             signer
                 .live
-                .extend((votes > 0 && signer.has_power).then_some(epoch));
+                .extend((votes > 0 && signer.has_power()).then_some(epoch));
         }
     }
 
     fn import(&mut self, rule: Rule) {
         let now_ms = self.slot * SLOT_MS;
         let mut signer = Signer {
-            has_power: true,
             key_floor: Some(ActiveFloor {
                 marks: NewKey::default().floor(clock(), now_ms).unwrap(),
                 cause: FloorCause::NewKey,
@@ -209,13 +242,39 @@ impl World {
         self.signers.push(signer);
     }
 
+    /// The first signer has one outage, of one or two parts. To keep the model small, one with a loss of
+    /// the keys begins in the first four epochs, has its second part soon, and meets no other fault.
+    fn next_conditions(&self) -> Vec<Condition> {
+        let may_lose_keys = self.other_faults == 0
+            && self.slots_lost <= SLOTS + 1
+            && self.slot - self.slots_lost < FIRST_SLOT + 4 * SLOTS;
+        match (
+            self.changes_of_condition,
+            self.signers[0].condition,
+            may_lose_keys,
+        ) {
+            (0, _, true) => vec![Condition::Off, Condition::WithoutKeys],
+            (0, _, false) => vec![Condition::Off],
+            (_, Condition::Healthy, _) => Vec::new(),
+            (1, Condition::Off, true) => vec![Condition::WithoutKeys, Condition::Healthy],
+            (1, Condition::WithoutKeys, true) => vec![Condition::Off, Condition::Healthy],
+            (_, Condition::Off | Condition::WithoutKeys, _) => vec![Condition::Healthy],
+        }
+    }
+
+    /// The first limit. An outage of the keys is dated by the reports within it, so it seems a slot shorter.
+    fn had_short_outage(&self) -> bool {
+        (1..=SLOTS + 1).contains(&self.slots_lost)
+    }
+
     /// Whether a lone signer has been left in peace for four epochs, and still waits.
     fn has_stuck_signer(&self) -> bool {
-        let mut running = self.signers.iter().filter(|signer| signer.has_power);
+        let mut running = self.signers.iter().filter(|signer| signer.has_power());
         let (Some(signer), None) = (running.next(), running.next()) else {
             return false;
         };
         self.slot > self.last_event + 4 * SLOTS
+            && signer.condition == Condition::Healthy
             && signer.hold.is_some_and(|hold| !hold.is_blocked())
     }
 }
@@ -225,10 +284,7 @@ impl Model for Rule {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let mut first = Signer {
-            has_power: true,
-            ..Signer::default()
-        };
+        let mut first = Signer::default();
         first.write_entry(*self, FIRST_SLOT * SLOT_MS);
         vec![World {
             slot: FIRST_SLOT,
@@ -243,10 +299,10 @@ impl Model for Rule {
         }
         actions.push(Action::NextSlot);
         actions.extend((world.signers.len() == 1).then_some(Action::Import));
-        // Only the first signer loses power. Two that return together start together, the second limit.
-        actions.extend((world.power_switches < 2).then_some(Action::SwitchPower(0)));
+        actions.extend(world.next_conditions().into_iter().map(Action::Enter));
+        let may_fail = world.other_faults == 0 && !world.has_lost_keys;
         for (index, signer) in world.signers.iter().enumerate() {
-            if world.other_faults == 0 && signer.has_power && signer.hold.is_some() {
+            if may_fail && signer.has_power() && signer.hold.is_some() {
                 actions.extend([Action::Failover(index), Action::RestartBeaconNode(index)]);
             }
         }
@@ -260,13 +316,15 @@ impl Model for Rule {
                 return Some(world);
             }
             Action::Import => world.import(*self),
-            Action::SwitchPower(index) => {
-                let signer = &mut world.signers[index];
-                signer.has_power ^= true;
-                signer.has_lost_power = true;
-                signer.live.clear();
-                signer.forget();
-                world.power_switches += 1;
+            Action::Enter(condition) => {
+                let signer = &mut world.signers[0];
+                signer.condition = condition;
+                if condition == Condition::Off {
+                    signer.live.clear();
+                    signer.forget();
+                }
+                world.changes_of_condition += 1;
+                world.has_lost_keys |= condition == Condition::WithoutKeys;
             }
             Action::Failover(index) => {
                 world.signers[index].forget();
@@ -287,7 +345,7 @@ impl Model for Rule {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![Property::<Self>::always(ONE_SIGNER, |_, world| {
-            !world.has_signed_twice || world.had_short_outage
+            !world.has_signed_twice || world.had_short_outage()
         })];
         if *self != Self::Real {
             return properties;
@@ -315,7 +373,7 @@ fn a_hold_leaves_one_signer_and_stops_no_running_key() {
 
 #[test]
 fn each_weaker_rule_gives_two_signers() {
-    for rule in [Rule::NoHold, Rule::NoTurns, Rule::NoStreak] {
+    for rule in [Rule::NoHold, Rule::NoTurns, Rule::NoStreak, Rule::NoSum] {
         let checker = rule.checker().spawn_dfs().join();
         assert!(checker.discovery(ONE_SIGNER).is_some(), "{rule:?}");
     }

@@ -6,7 +6,7 @@
 use super::apply::BatchApplier;
 use super::{State, records};
 use crate::command::{Floor, Outcome};
-use crate::hold::outage::Outage;
+use crate::hold::outage::{Outage, Silence};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 use crate::primitives::{Epoch, PublicKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ impl State {
         self.has_met_predecessor
     }
 
-    /// `Some` while the leaders report that no key can sign.
+    /// The last time in which no key could sign, if the cluster was protected then.
     #[must_use]
     pub const fn outage(&self) -> Option<Outage> {
         self.outage
@@ -98,13 +98,12 @@ impl State {
         self.update_mark(records::MET_PREDECESSOR, before, has_met);
     }
 
-    fn set_outage(&mut self, outage: Option<Outage>) {
-        if let Some(before) = std::mem::replace(&mut self.outage, outage) {
-            self.digest.remove(&records::outage_record(&before));
-        }
-        if let Some(outage) = outage {
-            self.digest.add(&records::outage_record(&outage));
-        }
+    fn set_outage(&mut self, outage: Outage) {
+        let before = self.outage.replace(outage);
+        self.digest.replace(
+            before.as_ref().map(records::outage_record),
+            records::outage_record(&outage),
+        );
     }
 
     fn update_mark(&mut self, kind: u8, was_set: bool, is_set: bool) {
@@ -160,7 +159,17 @@ impl BatchApplier<'_> {
     }
 
     /// A key that is held already keeps its hold, because it has signed nothing since that began.
-    pub(super) fn hold_after_silence(&mut self) {
+    pub(super) fn record_silence(&mut self, silence: Silence) {
+        // Older rules have no record of an outage, and no protection.
+        if !self.state.is_protected {
+            return;
+        }
+        let (outage, holds) = Outage::after_silence(self.state.outage, silence);
+        self.state.set_outage(outage);
+        if !holds {
+            return;
+        }
+
         let validators = self.state.validators();
         let running = validators.filter(|(_, validator)| validator.hold.is_none());
         let keys: Vec<_> = running.map(|(key, _)| *key).collect();
@@ -203,7 +212,7 @@ impl BatchApplier<'_> {
         match change {
             HoldChange::Begin(keys) => self.hold(keys, HoldCause::Import, None),
             HoldChange::Outage => self.extend_outage(),
-            HoldChange::OutageEnded => self.state.set_outage(None),
+            HoldChange::OutageEnded => self.end_outage(),
             HoldChange::Watched { group, epoch } => self.end_watched_hold(*group, *epoch),
             HoldChange::NoDeposit(keys) => {
                 for key in keys {
@@ -235,11 +244,21 @@ impl BatchApplier<'_> {
         let Some(rules) = self.state.timeline.rules() else {
             return;
         };
-        let mut outage = self.state.outage.unwrap_or(Outage::beginning(self.now_ms));
-        if outage.extend(rules.clock, self.now_ms) {
+        let (outage, holds) = Outage::after_report(self.state.outage, rules.clock, self.now_ms);
+        self.state.set_outage(outage);
+        if holds {
             self.hold_all(HoldCause::Outage, None);
         }
-        self.state.set_outage(Some(outage));
+    }
+
+    pub(super) fn end_outage(&mut self) {
+        let timeline = &self.state.timeline;
+        let (Some(rules), Some(outage)) = (timeline.rules(), self.state.outage) else {
+            return;
+        };
+        let floor_target = timeline.floor().map(|floor| floor.marks.target);
+        self.state
+            .set_outage(outage.ended(floor_target, rules.clock, self.now_ms));
     }
 
     fn end_watched_hold(&mut self, group: Group, watched: Epoch) {

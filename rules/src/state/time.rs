@@ -105,13 +105,13 @@ impl BatchApplier<'_> {
         };
 
         let mut timeline = std::mem::take(&mut self.state.timeline);
-        let was_silent = timeline.is_long_silence(self.now_ms, note);
+        let silence = timeline.silence(self.now_ms, note);
         timeline.advance(self.entry_time(), note, |epoch| {
             stalled_at(self.state.highest_vote(epoch))
         });
         self.state.timeline = timeline;
-        if was_silent {
-            self.hold_after_silence();
+        if let Some(silence) = silence {
+            self.record_silence(silence);
         }
     }
 
@@ -214,6 +214,7 @@ impl BatchApplier<'_> {
         }
 
         state.set_has_met_predecessor(false);
+        self.end_outage();
         if is_restored {
             self.hold_all(HoldCause::Restore, Some(limit));
         } else if was_waiting {

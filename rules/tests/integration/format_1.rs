@@ -1082,9 +1082,10 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
     assert_bytes(&HoldCause::Outage, &text("Outage"));
     let outage = consigner_rules::hold::outage::Outage {
         since_ms: 3,
+        until_ms: Some(4),
         held_in: Some(5),
     };
-    assert_bytes(&outage, &fields(&["03", "05"]));
+    assert_bytes(&outage, &fields(&["03", "04", "05"]));
 
     for (standing, standing_bytes, reason) in [
         (

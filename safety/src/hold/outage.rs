@@ -1,38 +1,104 @@
-//! When a cluster whose log runs on has been unable to sign for so long that its keys are held.
+//! When a cluster has been unable to sign for so long that its keys are held, because the operator may have
+//! moved them.
 //!
-//! That happens if no node can open the keys, or too few holders have shares. The operator may then move the
-//! keys, as after any other outage.
+//! The log may have been silent, or have run on while no node could open the keys or too few holders had
+//! shares. Nodes return one by one, so an outage often has parts of both kinds.
 
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
+use crate::timeline::GAP_MS;
 use serde::{Deserialize, Serialize};
 
-/// For networks with short epochs: a restart of all nodes takes less.
-const OUTAGE_MIN_MS: u64 = 12_000;
+/// A time without entries that ends with the current one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Silence {
+    pub clock: SlotClock,
+    pub since_ms: u64,
+    pub until_ms: u64,
+    /// The last epoch that its floor covers, if records may have been lost.
+    pub floor_target: Option<Epoch>,
+    /// Whether its floor and that of the gap before cover successive epochs, as in a crash loop. A key
+    /// whose duties came late in those has not voted in between.
+    pub prolongs_floor: bool,
+}
 
-/// A time in which no key can sign. It is kept in the log, so that it outlasts a change of leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// The last time in which no key could sign. It is kept in the log, so that it outlasts a change of leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outage {
     pub since_ms: u64,
-    /// The last epoch in which it has held the keys.
+    /// When keys can vote again; `None` while the leaders report that no key can sign.
+    pub until_ms: Option<u64>,
+    /// The last epoch in which a report has held the keys.
     pub held_in: Option<Epoch>,
 }
 
 impl Outage {
-    pub const fn beginning(now_ms: u64) -> Self {
-        Self {
-            since_ms: now_ms,
+    /// The outage to which a part belongs that begins at `since_ms`. Keys that could vote for only a few
+    /// slots after the `last` one may all have had their duties at other times.
+    fn with_part(last: Option<Self>, clock: SlotClock, since_ms: u64) -> Self {
+        let is_continued = |last: &Self| {
+            last.until_ms
+                .is_none_or(|until_ms| since_ms.saturating_sub(until_ms) <= limit_ms(clock) / 2)
+        };
+        last.filter(is_continued).unwrap_or(Self {
+            since_ms,
+            until_ms: Some(since_ms),
             held_in: None,
+        })
+    }
+
+    /// The outage after a silence of the log, and whether to hold the keys now.
+    pub fn after_silence(last: Option<Self>, silence: Silence) -> (Self, bool) {
+        let clock = silence.clock;
+        let mut outage = Self::with_part(last, clock, silence.since_ms);
+
+        let first_vote_ms = first_vote_ms(silence.floor_target, clock, silence.until_ms);
+        outage.until_ms = outage.until_ms.map(|until_ms| until_ms.max(first_vote_ms));
+
+        let holds = silence.prolongs_floor || outage.is_long(clock, silence.until_ms);
+        (outage, holds)
+    }
+
+    /// The outage after a report that no key can sign, and whether to hold the keys now. That is due anew
+    /// in every epoch, because a key that cannot sign could not show itself at the end of its hold.
+    pub fn after_report(last: Option<Self>, clock: SlotClock, now_ms: u64) -> (Self, bool) {
+        let mut outage = Self::with_part(last, clock, now_ms);
+        outage.until_ms = None;
+
+        let epoch = clock.epoch_at(now_ms);
+        let holds = outage.is_long(clock, now_ms) && outage.held_in.replace(epoch) != Some(epoch);
+        (outage, holds)
+    }
+
+    /// The outage after a report that keys can sign again, or after a correction of the floor. They vote once
+    /// that has passed. Later times than these come from a clock that was ahead.
+    #[must_use]
+    pub fn ended(self, floor_target: Option<Epoch>, clock: SlotClock, now_ms: u64) -> Self {
+        let first_vote_ms = first_vote_ms(floor_target, clock, now_ms);
+        Self {
+            since_ms: self.since_ms.min(now_ms),
+            until_ms: Some(self.until_ms.unwrap_or(u64::MAX).min(first_vote_ms)),
+            ..self
         }
     }
 
-    /// Records that it still lasts, and returns whether to hold the keys now. That is due anew in every
-    /// epoch, because a key that cannot sign could not show itself at the end of its hold.
-    pub fn extend(&mut self, clock: SlotClock, now_ms: u64) -> bool {
-        if now_ms.saturating_sub(self.since_ms) <= clock.epoch_duration_ms().max(OUTAGE_MIN_MS) {
-            return false;
-        }
-        let epoch = clock.epoch_at(now_ms);
-        self.held_in.replace(epoch) != Some(epoch)
+    /// Whether the leaders have reported it, and not its end.
+    pub const fn is_reported(self) -> bool {
+        self.until_ms.is_none()
     }
+
+    fn is_long(self, clock: SlotClock, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.since_ms) > limit_ms(clock)
+    }
+}
+
+/// An epoch, unless that is shorter than a restart of all nodes may take.
+fn limit_ms(clock: SlotClock) -> u64 {
+    clock.epoch_duration_ms().max(GAP_MS)
+}
+
+fn first_vote_ms(floor_target: Option<Epoch>, clock: SlotClock, now_ms: u64) -> u64 {
+    floor_target.map_or(now_ms, |target| {
+        now_ms.max(clock.epoch_start_ms(target.saturating_add(1)))
+    })
 }

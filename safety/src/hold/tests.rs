@@ -183,13 +183,18 @@ fn a_signing_cluster_waits_for_a_beacon_node_and_one_member_turns_nothing_off() 
 fn keys_that_cannot_sign_for_over_an_epoch_are_held_once_in_each_epoch() {
     for (slot_ms, limit_ms) in [(12_000, 384_000), (100, 12_000)] {
         let clock = SlotClock::new(0, slot_ms, 32).unwrap();
-        let mut outage = outage::Outage::beginning(1_000);
-        assert!(!outage.extend(clock, 1_000));
-        assert!(!outage.extend(clock, 1_000 + limit_ms));
+        let mut last = None;
+        let mut report = |now_ms| {
+            let (outage, holds) = outage::Outage::after_report(last, clock, now_ms);
+            last = Some(outage);
+            holds
+        };
+        assert!(!report(1_000));
+        assert!(!report(1_000 + limit_ms));
 
         let due_ms = 1_001 + limit_ms;
-        assert!(outage.extend(clock, due_ms));
-        assert!(!outage.extend(clock, due_ms));
-        assert!(outage.extend(clock, due_ms + clock.epoch_duration_ms()));
+        assert!(report(due_ms));
+        assert!(!report(due_ms));
+        assert!(report(due_ms + clock.epoch_duration_ms()));
     }
 }

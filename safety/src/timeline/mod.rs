@@ -12,6 +12,7 @@ mod tests;
 
 use crate::clock::SlotClock;
 use crate::hold::Hold;
+use crate::hold::outage::Silence;
 use crate::lineage::Lineage;
 use crate::primitives::{Epoch, Root};
 use crate::slashing::{
@@ -176,27 +177,26 @@ impl Timeline {
         })
     }
 
-    /// Whether an entry with this time ends a silence in which a watching signer may have started with
-    /// the keys. A proof that no record was lost does not disprove that.
-    ///
-    /// Short gaps add up to such a silence, as in a crash loop, if their floors cover successive
-    /// epochs: a key whose duties came late in those has not voted in between.
-    pub fn is_long_silence(&self, now_ms: u64, note: Option<TimeNote>) -> bool {
-        let (Some(TimeRules { clock, .. }), Some(newest_ms)) = (self.rules, self.newest_ms) else {
-            return false;
-        };
-        if now_ms.saturating_sub(newest_ms) > GAP_MS.max(clock.epoch_duration_ms()) {
-            return true;
-        }
+    /// The silence that an entry with this time ends, if any. A proof that no record was lost saves the
+    /// floor, but does not show that the keys have stayed here.
+    pub fn silence(&self, now_ms: u64, note: Option<TimeNote>) -> Option<Silence> {
+        let clock = self.rules?.clock;
+        let since_ms = self.newest_ms.filter(|_| self.is_gap(now_ms, None))?;
 
-        let is_prolonged = |floor: ActiveFloor| {
+        let may_have_lost = self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms));
+        let next_floor = Floor::covering(clock, now_ms).filter(|_| may_have_lost);
+        let prolongs_floor = self.floor.zip(next_floor).is_some_and(|(floor, next)| {
             floor.cause == FloorCause::Gap
-                && floor.marks.target.saturating_add(1) >= clock.epoch_at(newest_ms)
-                && Floor::covering(clock, now_ms)
-                    .is_some_and(|next| next.target > floor.marks.target)
-        };
-        self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms))
-            && self.floor.is_some_and(is_prolonged)
+                && floor.marks.target.saturating_add(1) >= clock.epoch_at(since_ms)
+                && next.target > floor.marks.target
+        });
+        Some(Silence {
+            clock,
+            since_ms,
+            until_ms: now_ms,
+            floor_target: next_floor.map(|floor| floor.target),
+            prolongs_floor,
+        })
     }
 
     /// Signs nothing more until the operator resumes the cluster.

@@ -6,21 +6,21 @@ use consigner_base::time::Ticker;
 use consigner_raft::Leadership;
 use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
+use consigner_rules::hold::outage::Outage;
 use consigner_signer::Signer;
 use std::time::Duration;
 
 /// Never returns.
 pub(super) async fn report_outages(signer: &Signer, clock: SlotClock) {
     let mut slots = Ticker::new(Duration::from_millis(clock.slot_duration_ms()));
-    let held_in = || signer.cluster().read(|state| state.outage()?.held_in);
+    let outage = || signer.cluster().read(State::outage);
+    let held_in = || outage()?.held_in;
     loop {
         slots.tick().await;
         let held_before = held_in();
         let result = match signs_nothing(signer).await {
             Some(true) => signer.report_outage().await,
-            Some(false) if signer.cluster().read(State::outage).is_some() => {
-                signer.end_outage().await
-            }
+            Some(false) if outage().is_some_and(Outage::is_reported) => signer.end_outage().await,
             Some(false) | None => continue,
         };
 

@@ -4,6 +4,7 @@
 
 use crate::clock::SlotClock;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent};
+use crate::hold::outage::Outage;
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 use crate::key_sources::{Finding, Source, SourceKind};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
@@ -270,6 +271,96 @@ fn an_outage_of_the_keys_outlasts_a_restart_but_two_short_ones_do_not_add_up() {
         log.change(HoldChange::Outage);
         assert_eq!(log.standing(KEY).is_none(), has_ended);
     }
+}
+
+/// A number of slots in the life of a cluster.
+#[derive(Debug, Clone, Copy)]
+enum Part {
+    Signing(u64),
+    /// The leader reports in each that no key can sign.
+    WithoutKeys(u64),
+    /// No entry is written, and a floor follows.
+    Down(u64),
+    /// No entry is written, but a voter proves that none was lost.
+    WithoutQuorum(u64),
+}
+
+impl Log {
+    fn live_through(&mut self, part: Part) {
+        match part {
+            Part::Signing(slots) => {
+                if self.state.outage().is_some_and(Outage::is_reported) {
+                    self.change(HoldChange::OutageEnded);
+                }
+                for _ in 0..slots {
+                    self.now_ms += 12_000;
+                    self.apply(note_time(None));
+                }
+            }
+            Part::WithoutKeys(slots) => {
+                self.change(HoldChange::Outage);
+                for _ in 0..slots {
+                    self.now_ms += 12_000;
+                    self.change(HoldChange::Outage);
+                }
+            }
+            Part::Down(slots) => {
+                self.now_ms += slots * 12_000;
+                self.apply(note_time(None));
+            }
+            Part::WithoutQuorum(slots) => {
+                self.now_ms += slots * 12_000;
+                self.apply(note_time(Some(0)));
+            }
+        }
+    }
+}
+
+#[test]
+fn the_parts_of_an_outage_add_up_until_keys_could_vote_for_over_half_an_epoch() {
+    use Part::*;
+    let cases: [(&[Part], bool); 14] = [
+        (&[WithoutKeys(16), Down(16)], false),
+        (&[WithoutKeys(16), Down(17)], true),
+        (&[WithoutKeys(16), WithoutQuorum(17)], true),
+        (&[Down(16), WithoutKeys(16)], false),
+        (&[Down(16), WithoutKeys(17)], true),
+        (&[WithoutQuorum(16), WithoutKeys(17)], true),
+        (&[WithoutQuorum(16), WithoutQuorum(17)], true),
+        (&[WithoutKeys(11), WithoutQuorum(11), WithoutKeys(11)], true),
+        (&[WithoutKeys(20), Signing(16), WithoutKeys(20)], true),
+        (&[WithoutKeys(20), Signing(17), WithoutKeys(20)], false),
+        // The floor keeps the keys from voting until slot 32.
+        (&[Down(2), Signing(46), WithoutKeys(1)], true),
+        (&[Down(2), Signing(47), WithoutKeys(1)], false),
+        (
+            &[Down(2), WithoutKeys(1), Signing(45), WithoutKeys(1)],
+            true,
+        ),
+        (&[WithoutQuorum(2), Signing(46), WithoutKeys(1)], false),
+    ];
+    for (parts, is_held) in cases {
+        let mut log = Log::new();
+        for part in parts {
+            log.live_through(*part);
+        }
+        assert_eq!(log.standing(KEY).is_some(), is_held, "{parts:?}");
+    }
+}
+
+#[test]
+fn the_outage_of_a_clock_that_was_ahead_ends_with_the_correction_of_its_floor() {
+    let mut log = Log::new();
+    log.live_through(Part::Down(5 * 32));
+    log.now_ms = 100 * EPOCH_MS;
+    log.resume(101);
+    log.change(HoldChange::Override);
+
+    log.run_until(103);
+    log.live_through(Part::WithoutKeys(32));
+    assert_eq!(log.standing(KEY), None);
+    log.live_through(Part::WithoutKeys(1));
+    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
 }
 
 #[test]
