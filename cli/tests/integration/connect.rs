@@ -349,6 +349,7 @@ async fn each_vote_of_a_burst_gets_the_answer_that_it_gets_alone() {
     let pid = cluster.nodes[0].pid;
     signal_pid(pid, Signal::STOP);
     let thaw = async {
+        // Not synchronisation: its length is part of the fault.
         tokio::time::sleep(Duration::from_millis(300)).await;
         signal_pid(pid, Signal::CONT);
     };
