@@ -17,6 +17,11 @@ use std::time::{Duration, Instant};
 /// The time that Nimbus, the least patient client, gives a request.
 const DUTY_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A payload is due this long after the start of its slot.
+const PAYLOAD_TIMEOUT: Duration = Duration::from_secs(6);
+
+pub(super) const PAYLOAD_BYTES: usize = 2_000_000;
+
 /// The time that Grandine gives a request. It is the client that sends the largest storms.
 const STORM_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -46,6 +51,8 @@ pub(super) struct Client {
     pub chain: Chain,
     /// The validators that have duties in each slot. No other client has them.
     pub committee: Vec<PublicKey>,
+    /// The payload that it has in each slot, if any. It is made once, because that takes long.
+    pub payload: Option<Message>,
     /// Where its requests and their answers are recorded, if they are.
     pub history: Option<Arc<History>>,
 }
@@ -54,7 +61,7 @@ pub(super) struct Client {
 pub(super) type Duty = Vec<Message>;
 
 impl Client {
-    /// A proposal, the committee's votes, a sync committee message and an aggregate.
+    /// A proposal, the committee's votes, a sync committee message, an aggregate and the payload.
     pub fn slot(&self) -> Result<Vec<Duty>, Error> {
         let vote = vote_for(self.chain.epoch());
         let votes = self.committee.iter().map(|key| (*key, vote));
@@ -68,6 +75,7 @@ impl Client {
         for (key, content) in votes.chain(others) {
             duties.push(vec![self.chain.message(key, content, 0)?]);
         }
+        duties.extend(self.payload.clone().map(|payload| vec![payload]));
         Ok(duties)
     }
 
@@ -89,9 +97,17 @@ impl Client {
 
     /// The messages of a duty share one timeout.
     pub async fn perform(&self, duty: &Duty) -> Outcome {
+        let timeout = match duty[0].content {
+            Content::Unslashable {
+                kind: SigningType::ExecutionPayloadEnvelope,
+            } => PAYLOAD_TIMEOUT,
+            Content::Block { .. } | Content::Attestation { .. } | Content::Unslashable { .. } => {
+                DUTY_TIMEOUT
+            }
+        };
         let began = Instant::now();
         for message in duty {
-            self.sign(message, DUTY_TIMEOUT.saturating_sub(began.elapsed()))
+            self.sign(message, timeout.saturating_sub(began.elapsed()))
                 .await?;
         }
         Ok(began.elapsed())

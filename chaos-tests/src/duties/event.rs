@@ -56,17 +56,6 @@ pub enum Victim {
     Follower,
 }
 
-impl Victim {
-    /// Of the followers, it is the one that a sidecar asks first.
-    pub(super) const fn node(victim: Option<Self>, leader: u64) -> u64 {
-        match (victim, leader) {
-            (Some(Self::Follower), 1) => 2,
-            (Some(Self::Follower), _) => 1,
-            (Some(Self::Leader) | None, _) => leader,
-        }
-    }
-}
-
 impl Event {
     /// One for each row of this event.
     pub(super) fn victims(self, chosen: &[Victim]) -> Vec<Option<Victim>> {

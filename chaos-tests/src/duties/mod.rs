@@ -65,11 +65,17 @@ pub struct Options {
     #[arg(long, value_enum, value_name = "ROUTE,..", value_delimiter = ',')]
     #[arg(default_value_if("soak", ArgPredicate::IsPresent, "sidecar"))]
     #[arg(default_value_if("sites", "true", "sidecar"))]
+    #[arg(default_value_if("payloads", "true", "sidecar"))]
     routes: Vec<Route>,
-    /// Give each node a site of its own, 15, 80 and 150 ms apart, with the clients beside the first.
-    /// Another node leads in each round, and the default route is the sidecar
+    /// Give each node a site of its own, 15, 80 and 150 ms apart. In three rounds each node leads, with the
+    /// clients beside the first; in three more, the clients move so that each succeeds each. The default
+    /// route is the sidecar
     #[arg(long)]
     sites: bool,
+    /// Add a payload of 2 MB to the duties of each slot, and limit the clients' uplink to 20 Mbit/s. The
+    /// default route is the sidecar
+    #[arg(long)]
+    payloads: bool,
     /// The kinds of key [default: both in turn]
     #[arg(long, value_enum, value_name = "KIND,..", value_delimiter = ',')]
     keys: Vec<Keys>,
@@ -89,7 +95,7 @@ pub struct Options {
     /// For this many minutes, run real slots through the sidecar with a random fault in each minute
     /// and an archive in Postgres. The default is then 10000 validators
     #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u8).range(1..=soak::MINUTES_MAX))]
-    #[arg(conflicts_with_all = ["routes", "registrations", "rounds"])]
+    #[arg(conflicts_with_all = ["routes", "payloads", "registrations", "rounds"])]
     soak: Option<u8>,
 }
 
@@ -131,7 +137,7 @@ pub async fn run(
 ) -> Result<Report, Error> {
     namespaces::check_inside().map_err(Error::Failed)?;
     raise_open_file_limit();
-    let machines = Machines::new(dir, options.sites).await?;
+    let machines = Machines::new(dir, options).await?;
 
     let soak = options
         .soak

@@ -29,6 +29,9 @@ const DUTIES_AT: Duration = ms(3_000);
 /// When the fault comes, by round: just before the duties, among them, and well before them.
 const FAULT_AT: [Duration; 3] = [ms(2_998), ms(3_015), ms(2_600)];
 
+/// The same with payloads. The first fault comes when a payload is nearly uploaded, which wastes the most.
+const PAYLOAD_FAULT_AT: [Duration; 3] = [ms(4_500), ms(3_015), ms(2_600)];
+
 /// A round with an election lasts this long, because nodes hurry only one in ten seconds.
 const AFTER_ELECTION: Duration = ms(11_000);
 
@@ -65,7 +68,12 @@ async fn row(
     victim: Option<Victim>,
 ) -> Result<Row, Error> {
     let mut cells = Vec::from_iter(site.clients.iter().map(|client| Cell::new(client.route)));
-    let mut new_leaders = 0;
+    let mut successions = Vec::new();
+    let fault_at = if options.payloads {
+        PAYLOAD_FAULT_AT
+    } else {
+        FAULT_AT
+    };
     for round in 0..usize::from(options.rounds) {
         let id = site.prepare(event, victim, round).await?;
         sleep(BALANCER_CHECK).await;
@@ -101,18 +109,19 @@ async fn row(
                 site,
                 (event, id),
                 began,
-                FAULT_AT[round % FAULT_AT.len()],
+                fault_at[round % fault_at.len()],
                 &mut cells,
             )
             .await?;
-            if site.leader().await? != leader {
-                new_leaders += 1;
+            let successor = site.leader().await?;
+            if successor != leader {
+                successions.push((leader, successor));
                 sleep_until(began + AFTER_ELECTION).await;
             }
         }
     }
     Ok(Row {
-        new_leaders,
+        successions,
         keys: site.keys,
         event,
         victim,

@@ -24,8 +24,8 @@ pub(super) struct Row {
     pub event: Event,
     pub victim: Option<Victim>,
     pub cells: Vec<Cell>,
-    /// In how many rounds a fault has cost the leader its office. A soak does not count that.
-    pub new_leaders: usize,
+    /// Each leader whose office a fault has cost, and its successor. A soak does not record that.
+    pub successions: Vec<(u64, u64)>,
 }
 
 /// What one client has seen of them.
@@ -158,8 +158,8 @@ impl fmt::Display for Cell {
 impl fmt::Display for Row {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}", self.label())?;
-        if self.new_leaders > 0 {
-            write!(out, " (a new leader in {} rounds)", self.new_leaders)?;
+        for (leader, successor) in &self.successions {
+            write!(out, ", {successor} succeeds {leader}")?;
         }
         for cell in &self.cells {
             write!(out, " | {}: {cell}", self.column(cell))?;
@@ -229,7 +229,7 @@ mod tests {
                 event: Event::Frozen,
                 victim: Some(Victim::Leader),
                 cells: vec![cell],
-                new_leaders: 0,
+                successions: Vec::new(),
             };
             let report = Report {
                 rows: vec![row],

@@ -1,8 +1,8 @@
 //! The cluster, what stands between it and the clients, and the faults of both.
 
-use super::client::{Client, Route};
+use super::client::{Client, PAYLOAD_BYTES, Route};
 use super::event::{Event, Victim};
-use super::machines::{HOSTS, Machines, NEAREST, all_hosts};
+use super::machines::{HOSTS, Machines, all_hosts};
 use super::sidecar::Sidecar;
 use super::{Error, Keys, Options, haproxy, or_all};
 use crate::archive::ConnectionMode;
@@ -33,8 +33,9 @@ const SLOW_MS: u32 = 280;
 const THIN_KILOBITS_PER_SECOND: u32 = 1_000;
 const LOSS_PERCENT: u64 = 5;
 
-/// Who leads across sites, by round: near the clients, far from them, and beside them.
-const LEADERS: [u64; 3] = [2, 3, NEAREST];
+/// Across sites, by round: who leads, and beside which node the clients run. A failed leader's successor is
+/// the node that gets the duties, which is the nearest of the others.
+const ROLES: [(u64, u64); 6] = [(2, 1), (3, 1), (1, 1), (1, 3), (2, 3), (3, 2)];
 
 /// Those of mainnet. Outside of a soak the chain has short epochs, so that no run waits for a floor.
 pub(super) const SLOTS_PER_EPOCH: usize = 32;
@@ -48,7 +49,7 @@ pub(super) struct Site<'m> {
     pub bystanders: Vec<Client>,
     /// Only a soak has one.
     pub database: Option<Database>,
-    machines: &'m Machines,
+    pub machines: &'m Machines,
     balancer: Child,
     sidecars: Vec<Sidecar>,
 }
@@ -103,10 +104,10 @@ impl<'m> Site<'m> {
             sidecars: Vec::new(),
         };
         for route in or_all(&options.routes) {
-            let client = site.connect(*route)?;
+            let client = site.connect(*route, options.payloads)?;
             site.clients.push(client);
             if *route != Route::Haproxy {
-                let bystander = site.connect(*route)?;
+                let bystander = site.connect(*route, false)?;
                 site.bystanders.push(bystander);
             }
         }
@@ -114,7 +115,7 @@ impl<'m> Site<'m> {
         Ok(site)
     }
 
-    fn connect(&mut self, route: Route) -> Result<Client, Error> {
+    fn connect(&mut self, route: Route, has_payloads: bool) -> Result<Client, Error> {
         let nodes = self.fleet.founders().into_iter();
         let nodes = Vec::from_iter(nodes.map(|id| self.fleet.node_config(id).api_url()));
         let url = match route {
@@ -128,12 +129,15 @@ impl<'m> Site<'m> {
             .iter()
             .skip(route as usize)
             .step_by(SLOTS_PER_EPOCH);
+        let chain = self.fleet.chain();
+        let payload = has_payloads.then(|| chain.payload(self.validators[0], PAYLOAD_BYTES));
         Ok(Client {
             route,
             url,
             http: self.new_pool()?,
-            chain: self.fleet.chain().clone(),
+            chain: chain.clone(),
             committee: committee.copied().collect(),
+            payload: payload.transpose()?,
             history: None,
         })
     }
@@ -148,7 +152,7 @@ impl<'m> Site<'m> {
     /// The client of this route, if it asked the node beside it.
     pub fn at_nearest_node(&self, client: &Client) -> Client {
         Client {
-            url: self.fleet.node_config(NEAREST).api_url(),
+            url: self.fleet.node_config(self.machines.nearest()).api_url(),
             ..client.clone()
         }
     }
@@ -189,11 +193,13 @@ impl<'m> Site<'m> {
         round: usize,
     ) -> Result<u64, Error> {
         let leader = if self.machines.has_sites {
-            LEADERS[round % LEADERS.len()]
+            let (leader, nearest) = ROLES[round % ROLES.len()];
+            self.machines.move_clients(nearest);
+            leader
         } else {
             self.leader().await?
         };
-        let id = Victim::node(victim, leader);
+        let id = self.machines.victim(victim, leader);
         if event == Event::Refuses {
             self.restart(
                 &self

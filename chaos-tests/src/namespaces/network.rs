@@ -44,6 +44,8 @@ pub(crate) struct Link {
     /// Each packet takes between 90 and 110 % of it.
     pub delay: Duration,
     pub kilobits_per_second: Option<u32>,
+    /// The rate of the sender's uplink, which all of its links share.
+    pub uplink_kilobits_per_second: Option<u32>,
 }
 
 /// The disturbed links, by sender and receiver.
@@ -165,6 +167,7 @@ fn route(
     let started_at = Instant::now();
     let mut queue: BTreeMap<(Duration, u64), Packet> = BTreeMap::new();
     let mut wires: BTreeMap<(u64, u64), Wire> = BTreeMap::new();
+    let mut uplinks: BTreeMap<u64, Wire> = BTreeMap::new();
 
     for number in 0.. {
         while let Some(first) = queue
@@ -190,9 +193,13 @@ fn route(
         let now = started_at.elapsed();
         let link = links.lock().get(&ends).copied().unwrap_or_default();
         let wire = wires.entry(ends).or_default();
+        let uplink = uplinks.entry(packet.from).or_default();
+        let bytes = packet.bytes.len();
         if queue.len() < QUEUE_MAX
+            && let Some(sent) =
+                uplink.send(link.uplink_kilobits_per_second, bytes, now, Duration::ZERO)
             && let Some(delay) = link.carry(packet.port, now, &mut rng)
-            && let Some(due) = wire.send(link, packet.bytes.len(), now, delay)
+            && let Some(due) = wire.send(link.kilobits_per_second, bytes, sent, delay)
         {
             queue.insert((due, number), packet);
         }
@@ -210,7 +217,7 @@ impl Wire {
     /// When a packet arrives; `None` if too many wait before it.
     fn send(
         &mut self,
-        link: Link,
+        kilobits_per_second: Option<u32>,
         bytes: usize,
         now: Duration,
         delay: Duration,
@@ -220,7 +227,7 @@ impl Wire {
         }
         let sending = |rate| Duration::from_millis(8 * bytes as u64) / rate;
         self.busy_until =
-            self.busy_until.max(now) + link.kilobits_per_second.map_or(Duration::ZERO, sending);
+            self.busy_until.max(now) + kilobits_per_second.map_or(Duration::ZERO, sending);
 
         // Jitter does not reorder: TCP would take that for loss.
         self.last_due = self.last_due.max(self.busy_until + delay);
@@ -253,15 +260,12 @@ mod tests {
     #[test]
     fn a_thin_link_spaces_its_packets_and_drops_a_long_backlog() {
         let ms = Duration::from_millis;
-        let link = Link {
-            kilobits_per_second: Some(1_000),
-            ..Link::default()
-        };
+        let rate = Some(1_000);
         let mut wire = Wire::default();
         let arrivals =
-            Vec::from_iter((0..100).filter_map(|_| wire.send(link, 1_250, ms(0), ms(40))));
+            Vec::from_iter((0..100).filter_map(|_| wire.send(rate, 1_250, ms(0), ms(40))));
         assert_eq!(arrivals, Vec::from_iter((5..26).map(|it| ms(10 * it))));
-        assert_eq!(wire.send(link, 1_250, ms(1_000), ms(40)), Some(ms(1_050)));
+        assert_eq!(wire.send(rate, 1_250, ms(1_000), ms(40)), Some(ms(1_050)));
     }
 
     #[test]

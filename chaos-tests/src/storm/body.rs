@@ -3,10 +3,12 @@
 
 use crate::oracle::message::MessageError;
 use crate::oracle::{Content, Message};
+use crate::rng::Rng;
 use bytes::Bytes;
 use consigner_base::time::now_ms;
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, Signature, SigningType};
+use serde_json::json;
 use std::time::Duration;
 
 /// Every non-slashable signing type of mainnet's scheduled forks.
@@ -26,6 +28,8 @@ pub const UNSLASHABLE: [SigningType; 10] = [
 /// How many epochs a load may run ahead of the clock. On a fleet's chain that is half of what the
 /// ceiling allows.
 const LEAD_MAX: u64 = 100;
+
+const FEE_RECIPIENT: &str = "0x12de2496781293fe205125dcea91f49a274d217d";
 
 /// A chain to sign for.
 #[derive(Debug, Clone)]
@@ -121,6 +125,43 @@ impl Chain {
         Message::new(validator, content, body, &self.network)
     }
 
+    /// The envelope of a Gloas payload whose transactions have this many bytes, none of them compressible.
+    pub fn payload(&self, validator: PublicKey, bytes: usize) -> Result<Message, MessageError> {
+        let epoch = self.modern_epoch();
+        let mut rng = Rng::new(self.epoch());
+        let words = (0..bytes / 8).map(|_| format!("{:016x}", rng.next()));
+        let hash = root(b'e', epoch);
+        let envelope = json!({"version": "GLOAS", "data": {
+            "payload": {
+                "parent_hash": hash, "state_root": hash, "receipts_root": hash, "prev_randao": hash,
+                "block_hash": hash, "fee_recipient": FEE_RECIPIENT,
+                "logs_bloom": format!("0x{}", "00".repeat(256)), "extra_data": "0x",
+                "block_number": "1", "gas_limit": "1", "gas_used": "1", "timestamp": "1",
+                "base_fee_per_gas": "1", "blob_gas_used": "0", "excess_blob_gas": "0",
+                "transactions": [format!("0x{}", words.collect::<String>())],
+                "withdrawals": [], "block_access_list": "0x",
+                "slot_number": (epoch * self.slots_per_epoch()).to_string(),
+            },
+            "execution_requests": {
+                "deposits": [], "withdrawals": [], "consolidations": [],
+                "builder_deposits": [], "builder_exits": [],
+            },
+            "builder_index": u64::MAX.to_string(),
+            "beacon_block_root": hash,
+            "parent_beacon_block_root": hash,
+        }});
+
+        let kind = SigningType::ExecutionPayloadEnvelope;
+        let field = format!(r#""execution_payload_envelope":{envelope}"#);
+        let body = self.body(kind.name(), epoch, &field);
+        Message::new(
+            validator,
+            Content::Unslashable { kind },
+            body,
+            &self.network,
+        )
+    }
+
     fn attestation(&self, source: Epoch, target: Epoch, head: u64) -> Bytes {
         let slot = target * self.slots_per_epoch();
         let payload = format!(
@@ -188,7 +229,7 @@ impl Chain {
                 self.network.genesis_fork_version()
             ),
             "VALIDATOR_REGISTRATION" => format!(
-                r#""validator_registration":{{"fee_recipient":"0x12de2496781293fe205125dcea91f49a274d217d","gas_limit":"30000000","timestamp":"{}","pubkey":"{validator}"}}"#,
+                r#""validator_registration":{{"fee_recipient":"{FEE_RECIPIENT}","gas_limit":"30000000","timestamp":"{}","pubkey":"{validator}"}}"#,
                 1_700_000_000 + number
             ),
             _ => return Bytes::new(),

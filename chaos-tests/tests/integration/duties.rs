@@ -55,6 +55,17 @@ async fn across_sites_neither_a_refusing_node_nor_a_restart_of_the_sidecar_costs
 async fn a_leader_steps_aside_only_for_a_voter_with_a_quicker_disk() {
     let flags = "--validators 64 --routes sidecar --victims leader --lease 560";
     let rows = play(&format!("{flags} --events slow-disk,slow-storage")).await;
-    let new_leaders: Vec<_> = rows.iter().map(|row| &row["new_leaders"]).collect();
+    let new_leaders: Vec<_> = rows
+        .iter()
+        .map(|row| row["successions"].as_array().unwrap().len())
+        .collect();
     assert_eq!(new_leaders, [1, 0], "{rows:?}");
+}
+
+#[tokio::test]
+#[ignore = "needs root, iproute2 and HAProxy"]
+async fn a_leader_that_freezes_during_an_upload_costs_no_payload() {
+    let rows = play("--payloads --validators 64 --events frozen --victims leader").await;
+    let cell = &rows[0]["cells"][0];
+    assert_eq!([&cell["duties"], &cell["lost"]], [18, 0], "{rows:?}");
 }

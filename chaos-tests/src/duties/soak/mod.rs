@@ -12,7 +12,6 @@ pub(super) use plan::Plan;
 
 use super::Error;
 use super::client::Client;
-use super::event::Victim;
 use super::play::THIRD_OF_A_SLOT;
 use super::report::{Cell, Report, Row};
 use super::site::Site;
@@ -123,7 +122,7 @@ impl Soak<'_> {
         let keys = self.site.keys;
         let route = self.client.route;
         let empty_row = |(event, victim)| Row {
-            new_leaders: 0,
+            successions: Vec::new(),
             keys,
             event,
             victim,
@@ -168,7 +167,7 @@ async fn inject_faults(site: &Site<'_>, plan: &Plan, start: Instant) -> Result<(
         let (event, victim) = plan.kinds[fault.kind];
         sleep_until(start + MINUTE * minute + fault.begins).await;
 
-        let id = Victim::node(victim, site.leader().await?);
+        let id = site.machines.victim(victim, site.leader().await?);
         site.strike(event, id).await?;
         // Not synchronisation: its length is part of the fault.
         sleep(fault.lasts).await;
