@@ -901,7 +901,7 @@ components:
           type: [string, "null"]
           description: "Why the process does not serve although its cluster does: keys are imported or not open, it is stopping."
         sealers: {type: array, items: {$ref: "#/components/schemas/SealerHealth"}, description: The sealers that are set up.}
-        keys_open: {type: integer, description: Keys of the cluster that are open here.}
+        keys_open: {type: integer, description: Keys of the cluster that are open here. None is while the keyholder does not respond.}
         keys_waiting: {type: integer, description: Keys of the cluster that are not.}
         certificate:
           anyOf: [{$ref: "#/components/schemas/CertificateEnd"}, {type: "null"}]

@@ -22,7 +22,7 @@ pub struct Description {
     /// The sealers that are set up.
     #[serde(default)]
     pub sealers: Vec<SealerHealth>,
-    /// How many of the cluster's keys this node has decrypted.
+    /// How many of the cluster's keys this node has decrypted; none while its keyholder does not respond.
     #[serde(default)]
     pub keys_open: u64,
     /// How many of the cluster's keys this node has not decrypted yet.

@@ -25,16 +25,23 @@ pub(crate) fn describe_keys(key_loader: &KeyLoader) -> Description {
         });
     }
 
+    // A keyholder that hangs keeps its keys, but they must not hide an outage. Shares count alike.
+    let keyholder_error = key_loader.keyholder_unavailable_reason();
+    let whole_keys_open = match keyholder_error {
+        Some(_) => 0,
+        None => key_loader.keyring().len() as u64,
+    };
+
     let shares = key_loader.share_counts().unwrap_or_default();
     Description {
         sealers,
-        keys_open: key_loader.keyring().len() as u64 + shares.open,
+        keys_open: whole_keys_open + shares.open,
         keys_waiting: status.closed_keys() as u64 + shares.sealed,
         sealing: Some(Sealing {
             in_use: in_use.kind().to_owned(),
             master: in_use.master_id(),
             error: key_loader.sealer_error(),
-            keyholder_error: key_loader.keyholder_unavailable_reason(),
+            keyholder_error,
             data_keys: status
                 .data_keys
                 .iter()

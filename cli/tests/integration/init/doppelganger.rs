@@ -342,6 +342,32 @@ async fn keys_that_have_long_lacked_holders_are_held_when_one_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn keys_are_held_while_all_keyholders_hang_but_not_while_one_responds() {
+    let watched = Watched::formed(3, "");
+    let [key, ..] = watched.cluster.keys();
+    start_running(&watched, key).await;
+    let freeze_keyholder = |node: &str| {
+        let [_, keyholder] = watched.cluster.pids(node);
+        Frozen::new(keyholder)
+    };
+
+    let mut frozen = vec![freeze_keyholder("node1"), freeze_keyholder("node2")];
+    watched.until_epoch(watched.cluster.epoch() + 6).await;
+    assert_eq!(watched.holds("cluster").unwrap().held(), 0);
+
+    frozen.push(freeze_keyholder("node3"));
+    watched
+        .until_holds("the hold", |holds| holds.held() == 1)
+        .await;
+    watched.beacon.other_signer.lock().unwrap().insert(key);
+    drop(frozen);
+    watched
+        .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn followers_watch_for_a_leader_without_a_beacon_node_and_a_key_without_a_deposit_passes() {
     let mut watched = Watched::unprotected(3, "");
     let [known, unknown, _] = watched.cluster.keys();
