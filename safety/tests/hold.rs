@@ -44,6 +44,8 @@ enum Rule {
     NoStreak,
     /// Forgets an outage when its kind changes.
     NoSum,
+    /// Takes the hold after an outage for a time in which the keys could vote.
+    NoHeldTime,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -110,7 +112,7 @@ impl Signer {
         if self.condition == Condition::WithoutKeys {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
             self.outage = Some(outage);
-            if holds {
+            if holds && self.hold.is_none() {
                 self.begin_hold(rule, HoldCause::Outage, now_ms);
             }
         } else if let Some(outage) = self.outage.filter(|outage| outage.is_reported()) {
@@ -123,12 +125,12 @@ impl Signer {
         let cause = match rule {
             Rule::NoHold => return,
             Rule::NoTurns => HoldCause::Import,
-            Rule::Real | Rule::NoStreak | Rule::NoSum => cause,
+            Rule::Real | Rule::NoStreak | Rule::NoSum | Rule::NoHeldTime => cause,
         };
         self.hold = Some(Hold::renewed(self.hold, clock().epoch_at(now_ms), cause));
     }
 
-    fn watch(&mut self, slot: Slot) {
+    fn watch(&mut self, rule: Rule, slot: Slot) {
         let Some(hold) = self.hold.filter(|hold| !hold.is_blocked()) else {
             return self.forget();
         };
@@ -150,8 +152,15 @@ impl Signer {
                 self.hold = Some(Hold { standing, ..hold });
             }
             Conclusion::End(epoch) => {
-                self.hold
-                    .take_if(|_| hold.group.may_start(epoch, floor_target, clock(), now_ms));
+                if self.outage.is_some_and(Outage::is_reported)
+                    || !hold.group.may_start(epoch, floor_target, clock(), now_ms)
+                {
+                    return;
+                }
+                self.hold = None;
+                if rule != Rule::NoHeldTime {
+                    self.outage = Outage::after_start(hold.group, clock(), now_ms).or(self.outage);
+                }
             }
         }
     }
@@ -209,7 +218,7 @@ impl World {
                 continue;
             }
             signer.write_entry(rule, slot * SLOT_MS);
-            signer.watch(slot);
+            signer.watch(rule, slot);
 
             if slot % SLOTS == DUTY && signer.votes(slot) {
                 signer.last_vote = Some(epoch);
@@ -244,17 +253,20 @@ impl World {
 
     /// The first signer has one outage, of one or two parts. To keep the model small, one with a loss of
     /// the keys begins in the first four epochs, has its second part soon, and meets no other fault.
+    /// After a long one, it may lose power again before its first vote.
     fn next_conditions(&self) -> Vec<Condition> {
         let may_lose_keys = self.other_faults == 0
             && self.slots_lost <= SLOTS + 1
             && self.slot - self.slots_lost < FIRST_SLOT + 4 * SLOTS;
-        match (
-            self.changes_of_condition,
-            self.signers[0].condition,
-            may_lose_keys,
-        ) {
+        let first = &self.signers[0];
+        let is_about_to_vote = self.other_faults == 0
+            && self.slots_lost > SLOTS + 1
+            && first.hold.is_none()
+            && first.last_vote < Some(self.slot / SLOTS - 1);
+        match (self.changes_of_condition, first.condition, may_lose_keys) {
             (0, _, true) => vec![Condition::Off, Condition::WithoutKeys],
             (0, _, false) => vec![Condition::Off],
+            (2, Condition::Healthy, _) if is_about_to_vote => vec![Condition::Off],
             (_, Condition::Healthy, _) => Vec::new(),
             (1, Condition::Off, true) => vec![Condition::WithoutKeys, Condition::Healthy],
             (1, Condition::WithoutKeys, true) => vec![Condition::Off, Condition::Healthy],
@@ -373,7 +385,13 @@ fn a_hold_leaves_one_signer_and_stops_no_running_key() {
 
 #[test]
 fn each_weaker_rule_gives_two_signers() {
-    for rule in [Rule::NoHold, Rule::NoTurns, Rule::NoStreak, Rule::NoSum] {
+    for rule in [
+        Rule::NoHold,
+        Rule::NoTurns,
+        Rule::NoStreak,
+        Rule::NoSum,
+        Rule::NoHeldTime,
+    ] {
         let checker = rule.checker().spawn_dfs().join();
         assert!(checker.discovery(ONE_SIGNER).is_some(), "{rule:?}");
     }

@@ -158,7 +158,6 @@ impl BatchApplier<'_> {
         }
     }
 
-    /// A key that is held already keeps its hold, because it has signed nothing since that began.
     pub(super) fn record_silence(&mut self, silence: Silence) {
         // Older rules have no record of an outage, and no protection.
         if !self.state.is_protected {
@@ -166,10 +165,14 @@ impl BatchApplier<'_> {
         }
         let (outage, holds) = Outage::after_silence(self.state.outage, silence);
         self.state.set_outage(outage);
-        if !holds {
-            return;
+        if holds {
+            self.hold_running_keys();
         }
+    }
 
+    /// A key that is held already keeps its hold: it has signed nothing since that began, so any later
+    /// sighting shows another signer.
+    fn hold_running_keys(&mut self) {
         let validators = self.state.validators();
         let running = validators.filter(|(_, validator)| validator.hold.is_none());
         let keys: Vec<_> = running.map(|(key, _)| *key).collect();
@@ -247,7 +250,7 @@ impl BatchApplier<'_> {
         let (outage, holds) = Outage::after_report(self.state.outage, rules.clock, self.now_ms);
         self.state.set_outage(outage);
         if holds {
-            self.hold_all(HoldCause::Outage, None);
+            self.hold_running_keys();
         }
     }
 
@@ -265,10 +268,17 @@ impl BatchApplier<'_> {
         let Some(rules) = self.state.timeline.rules() else {
             return;
         };
-        if self.state.awaiting_floor() {
+        if self.state.awaiting_floor() || self.state.outage.is_some_and(Outage::is_reported) {
             return;
         }
 
+        let waiting = |state: &State| {
+            state
+                .held_keys
+                .get(&Hold::waiting(group))
+                .map(BTreeSet::len)
+        };
+        let waiting_before = waiting(self.state);
         let now_ms = self.now_ms;
         let signed_source = self.state.highest_signed_source(rules.clock, now_ms);
         self.state.replace_holds(
@@ -281,6 +291,12 @@ impl BatchApplier<'_> {
                 (!starts).then_some(hold)
             },
         );
+
+        if waiting(self.state) != waiting_before
+            && let Some(outage) = Outage::after_start(group, rules.clock, now_ms)
+        {
+            self.state.set_outage(outage);
+        }
     }
 
     /// Affects only keys that are still held in this group, so a late report stops no running key.

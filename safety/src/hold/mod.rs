@@ -203,7 +203,7 @@ pub enum HoldChange {
     Unblock,
     /// The operator vouches for every key that is not blocked.
     Override,
-    /// No key can sign. If that has lasted for [over an epoch](outage), all are held anew.
+    /// No key can sign. If that has lasted for [over an epoch](outage), all are held.
     Outage,
     /// Keys can sign again.
     OutageEnded,

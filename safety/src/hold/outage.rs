@@ -4,6 +4,7 @@
 //! The log may have been silent, or have run on while no node could open the keys or too few holders had
 //! shares. Nodes return one by one, so an outage often has parts of both kinds.
 
+use super::{Group, HoldCause};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
 use crate::timeline::GAP_MS;
@@ -59,8 +60,8 @@ impl Outage {
         (outage, holds)
     }
 
-    /// The outage after a report that no key can sign, and whether to hold the keys now. That is due anew
-    /// in every epoch, because a key that cannot sign could not show itself at the end of its hold.
+    /// The outage after a report that no key can sign, and whether to hold the keys now. That is due once
+    /// in every epoch, because the operator may move keys after an override.
     pub fn after_report(last: Option<Self>, clock: SlotClock, now_ms: u64) -> (Self, bool) {
         let mut outage = Self::with_part(last, clock, now_ms);
         outage.until_ms = None;
@@ -82,7 +83,18 @@ impl Outage {
         }
     }
 
-    /// Whether the leaders have reported it, and not its end.
+    /// The outage after this group has started. Keys that return from an outage cannot vote while they are
+    /// held, so it has lasted until now. New keys may have waited beside running ones.
+    pub fn after_start(group: Group, clock: SlotClock, now_ms: u64) -> Option<Self> {
+        (group.cause == HoldCause::Outage).then(|| Self {
+            since_ms: clock.epoch_start_ms(group.since),
+            until_ms: Some(now_ms),
+            held_in: None,
+        })
+    }
+
+    /// Whether the leaders have reported it, and not its end. No watch ends a hold meanwhile, because a key
+    /// that cannot sign could not show itself.
     pub const fn is_reported(self) -> bool {
         self.until_ms.is_none()
     }

@@ -233,28 +233,52 @@ fn only_a_silence_of_over_an_epoch_holds_running_keys_even_if_no_record_was_lost
     }
 }
 
-#[test]
-fn an_outage_of_the_keys_holds_them_anew_for_as_long_as_it_is_reported() {
-    let mut log = Log::new();
-    let returning = |since| Group {
-        since,
-        cause: HoldCause::Outage,
-    };
-    log.change(HoldChange::Outage);
-    log.run_until(101);
-    log.now_ms += 1;
-    log.change(HoldChange::Outage);
-    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(returning(101))));
-    log.run_until(102);
-    log.change(HoldChange::Outage);
-    log.change(HoldChange::OutageEnded);
+const RETURNING: Group = Group {
+    since: 101,
+    cause: HoldCause::Outage,
+};
 
-    log.run_until(103);
-    log.watched(returning(101), 102);
-    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(returning(102))));
-    log.run_until(105);
-    log.watched(returning(102), 104);
+#[test]
+fn an_outage_of_the_keys_keeps_their_hold_for_as_long_as_it_is_reported() {
+    let mut log = Log::new();
+    log.live_through(Part::WithoutKeys(3 * 32));
+    log.watched(RETURNING, 102);
+    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(RETURNING)));
+
+    log.live_through(Part::Signing(1));
+    log.watched(RETURNING, 102);
     assert_eq!(log.vote(KEY), Ruling::Safe);
+}
+
+#[test]
+fn the_hold_after_an_outage_is_part_of_it_but_that_of_new_keys_is_not() {
+    use Part::*;
+    let cases: [(&[Part], bool); 4] = [
+        (&[Down(2)], true),
+        (&[WithoutKeys(1)], true),
+        (&[Signing(16), WithoutQuorum(2)], true),
+        (&[Signing(17), Down(2)], false),
+    ];
+    for (parts, is_held) in cases {
+        let mut log = Log::new();
+        log.live_through(Down(33));
+        log.run_until(103);
+        log.watched(RETURNING, 102);
+        assert_eq!(log.standing(KEY), None);
+        for part in parts {
+            log.live_through(*part);
+            // A repeated report starts no key, so it must not prolong the outage.
+            log.watched(RETURNING, 102);
+        }
+        assert_eq!(log.standing(KEY).is_some(), is_held, "{parts:?}");
+    }
+
+    let mut log = Log::new();
+    log.import(sealed(OTHER, 2));
+    log.run_until(102);
+    log.watched(IMPORTED, 101);
+    log.live_through(Down(2));
+    assert_eq!([log.standing(KEY), log.standing(OTHER)], [None, None]);
 }
 
 #[test]
