@@ -26,6 +26,7 @@ pub struct Silence {
 /// The last time in which no key could sign. It is kept in the log, so that it outlasts a change of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outage {
+    /// Its start, postponed by the times between its parts.
     pub since_ms: u64,
     /// When keys can vote again; `None` while the leaders report that no key can sign.
     pub until_ms: Option<u64>,
@@ -35,17 +36,22 @@ pub struct Outage {
 
 impl Outage {
     /// The outage to which a part belongs that begins at `since_ms`. Keys that could vote for only a few
-    /// slots after the `last` one may all have had their duties at other times.
+    /// slots after the `last` one may all have had their duties at other times, so the parts add up. Those
+    /// slots do not count, or a few restarts in a row would hold keys that have mostly voted.
     fn with_part(last: Option<Self>, clock: SlotClock, since_ms: u64) -> Self {
-        let is_continued = |last: &Self| {
-            last.until_ms
-                .is_none_or(|until_ms| since_ms.saturating_sub(until_ms) <= limit_ms(clock) / 2)
-        };
-        last.filter(is_continued).unwrap_or(Self {
-            since_ms,
-            until_ms: Some(since_ms),
-            held_in: None,
-        })
+        let until_ms = last.and_then(|last| last.until_ms);
+        let voting_ms = until_ms.map_or(0, |until_ms| since_ms.saturating_sub(until_ms));
+        match last {
+            Some(last) if voting_ms <= limit_ms(clock) / 2 => Self {
+                since_ms: last.since_ms.saturating_add(voting_ms),
+                ..last
+            },
+            Some(_) | None => Self {
+                since_ms,
+                until_ms: Some(since_ms),
+                held_in: None,
+            },
+        }
     }
 
     /// The outage after a silence of the log, and whether to hold the keys now.

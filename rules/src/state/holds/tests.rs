@@ -373,6 +373,19 @@ fn the_parts_of_an_outage_add_up_until_keys_could_vote_for_over_half_an_epoch() 
 }
 
 #[test]
+fn restarts_without_a_spare_holder_count_only_while_no_key_can_sign() {
+    let mut log = Log::new();
+    for _ in 0..5 {
+        log.live_through(Part::WithoutKeys(6));
+        log.live_through(Part::Signing(12));
+    }
+    assert_eq!(log.vote(KEY), Ruling::Safe);
+
+    log.live_through(Part::WithoutKeys(3));
+    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+}
+
+#[test]
 fn the_outage_of_a_clock_that_was_ahead_ends_with_the_correction_of_its_floor() {
     let mut log = Log::new();
     log.live_through(Part::Down(5 * 32));
