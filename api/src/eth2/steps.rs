@@ -227,12 +227,14 @@ fn with_advice(mut error: ApiError, key: &PublicKey, app: &App) -> ApiError {
         let floor = app
             .cluster
             .read(|state| state.floor_of(state.validator(key)?));
-        let floor_target = floor.map(|floor| floor.marks.target);
+        let barred_through = app
+            .cluster
+            .read(|state| state.barred_through(key, clock, now_ms));
         // A clock was ahead, and the floor's correction brings the hold back too.
         *advice = if hold.group.since > clock.epoch_at(now_ms) {
             floor.and_then(floor_cure)
         } else {
-            Some(GroupStatus::waiting(hold.group, 1, floor_target, clock, now_ms).cure)
+            Some(GroupStatus::waiting(hold.group, 1, barred_through, clock, now_ms).cure)
         };
     }
     error

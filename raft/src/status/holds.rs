@@ -90,7 +90,7 @@ impl BeaconStatus {
 struct Members {
     count: u64,
     /// Of the first key. Keys that were imported in one epoch have nearly the same floor.
-    floor_target: Option<Epoch>,
+    barred_through: Option<Epoch>,
     seen_count: u64,
     seen: Vec<(PublicKey, Epoch)>,
 }
@@ -115,7 +115,9 @@ impl HoldsStatus {
             }
             let members = groups.entry((hold.group, hold.is_blocked())).or_default();
             members.count += keys.len() as u64;
-            members.floor_target = keys.first().and_then(|key| state.floor_target_of(key));
+            members.barred_through = keys
+                .first()
+                .and_then(|key| state.barred_through(key, clock, now_ms));
             if let Standing::Seen(epoch) = hold.standing {
                 members.seen_count += keys.len() as u64;
                 let room = SEEN_KEYS_MAX - members.seen.len();
@@ -129,7 +131,7 @@ impl HoldsStatus {
             let group = if is_blocked {
                 GroupStatus::blocked(group, &members, status.is_on)
             } else {
-                GroupStatus::waiting(group, members.count, members.floor_target, clock, now_ms)
+                GroupStatus::waiting(group, members.count, members.barred_through, clock, now_ms)
             };
             *match group.state {
                 GroupState::Waiting => &mut status.waiting,
@@ -156,19 +158,19 @@ impl HoldsStatus {
 }
 
 impl GroupStatus {
-    /// For so many keys that are not blocked, and whose floor covers `floor_target`.
+    /// For so many keys that are not blocked, given their [`State::barred_through`].
     #[must_use]
     pub fn waiting(
         group: Group,
         keys: u64,
-        floor_target: Option<Epoch>,
+        barred_through: Option<Epoch>,
         clock: SlotClock,
         now_ms: u64,
     ) -> Self {
-        let epoch = group.earliest_start(floor_target, clock, now_ms);
+        let epoch = group.earliest_start(barred_through, clock, now_ms);
         let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
         let until = format!("{start} (epoch {epoch})");
-        let (state, cure) = if group.is_overdue(floor_target, clock.epoch_at(now_ms)) {
+        let (state, cure) = if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
             (GroupState::Overdue, MEND_OR_OVERRIDE.to_owned())
         } else {
             let cure = format!(

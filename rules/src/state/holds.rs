@@ -5,6 +5,7 @@
 
 use super::apply::BatchApplier;
 use super::{State, records};
+use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
 use crate::hold::outage::{Outage, Silence};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
@@ -56,10 +57,18 @@ impl State {
         blocked.map(|(_, keys)| keys.len() as u64).sum()
     }
 
-    /// The last epoch that a floor covers for this key.
+    /// The last epoch in which no watch could start this key, because of a floor or an outage.
     #[must_use]
-    pub fn floor_target_of(&self, public_key: &PublicKey) -> Option<Epoch> {
-        Some(self.floor_of(self.validator(public_key)?)?.marks.target)
+    pub fn barred_through(
+        &self,
+        public_key: &PublicKey,
+        clock: SlotClock,
+        now_ms: u64,
+    ) -> Option<Epoch> {
+        let floor = self.floor_of(self.validator(public_key)?);
+        let outage_end_ms = self.outage.map(|outage| outage.until_ms.unwrap_or(now_ms));
+        let by_outage = outage_end_ms.and_then(|end_ms| clock.epoch_at(end_ms).checked_sub(1));
+        by_outage.max(floor.map(|floor| floor.marks.target))
     }
 
     pub(super) fn set_hold(&mut self, public_key: &PublicKey, hold: Option<Hold>) {

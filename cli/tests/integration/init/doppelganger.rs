@@ -332,7 +332,8 @@ async fn keys_that_have_long_lacked_holders_are_held_when_one_returns() {
         .until_holds("the hold", |holds| holds.held() == 1)
         .await;
     // Nobody is seen for longer than a hold lasts, and the key cannot show itself either.
-    watched.until_epoch(watched.cluster.epoch() + 4).await;
+    watched.until_epoch(watched.cluster.epoch() + 6).await;
+    assert_eq!(watched.holds("cluster").unwrap().waiting, 1);
     watched.beacon.other_signer.lock().unwrap().insert(key);
     watched.cluster.site.start("node4");
     watched

@@ -4,6 +4,7 @@ use super::observer::{Look, Observer};
 use consigner_base::time::now_ms;
 use consigner_raft::Leadership;
 use consigner_rules::clock::SlotClock;
+use consigner_rules::hold::outage::Outage;
 use consigner_rules::hold::watch::{Conclusion, Evidence, has_no_deposit};
 use consigner_rules::hold::{Group, Hold, Standing};
 use consigner_rules::{Epoch, PublicKey, State};
@@ -31,6 +32,8 @@ struct Occasion {
     part_of_epoch: u64,
     head_epochs: Vec<Option<Epoch>>,
     group_sizes: Vec<(Hold, usize)>,
+    /// No hold ends during an outage, so its end is worth a look.
+    outage: Option<Outage>,
 }
 
 /// The last epoch in which any beacon node saw each key.
@@ -141,6 +144,7 @@ impl<'a> Watcher<'a> {
                 let groups = state.held_keys().iter();
                 groups.map(|(hold, keys)| (*hold, keys.len())).collect()
             }),
+            outage: self.signer.cluster().read(State::outage),
         }
     }
 

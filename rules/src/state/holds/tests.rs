@@ -251,6 +251,21 @@ fn an_outage_of_the_keys_keeps_their_hold_for_as_long_as_it_is_reported() {
 }
 
 #[test]
+fn a_hold_is_overdue_only_long_after_an_outage_of_the_keys_has_ended() {
+    let mut log = Log::new();
+    let is_overdue = |log: &Log| {
+        let barred_through = log.state.barred_through(&KEY, clock(), log.now_ms);
+        RETURNING.is_overdue(barred_through, clock().epoch_at(log.now_ms))
+    };
+    log.live_through(Part::WithoutKeys(10 * 32));
+    assert!(!is_overdue(&log));
+    log.live_through(Part::Signing(3 * 32));
+    assert!(!is_overdue(&log));
+    log.live_through(Part::Signing(32));
+    assert!(is_overdue(&log));
+}
+
+#[test]
 fn the_hold_after_an_outage_is_part_of_it_but_that_of_new_keys_is_not() {
     use Part::*;
     let cases: [(&[Part], bool); 4] = [
