@@ -7,9 +7,10 @@ use super::apply::BatchApplier;
 use super::{State, records};
 use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
-use crate::hold::outage::{Outage, Silence};
+use crate::hold::outage::Outage;
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 use crate::primitives::{Epoch, PublicKey};
+use crate::timeline::Silence;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The held keys, by their holds.

@@ -7,21 +7,8 @@
 use super::{Group, HoldCause};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
-use crate::timeline::GAP_MS;
+use crate::timeline::{GAP_MS, Silence};
 use serde::{Deserialize, Serialize};
-
-/// A time without entries that ends with the current one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Silence {
-    pub clock: SlotClock,
-    pub since_ms: u64,
-    pub until_ms: u64,
-    /// The last epoch that its floor covers, if records may have been lost.
-    pub floor_target: Option<Epoch>,
-    /// Whether its floor and that of the gap before cover successive epochs, as in a crash loop. A key
-    /// whose duties came late in those has not voted in between.
-    pub prolongs_floor: bool,
-}
 
 /// The last time in which no key could sign. It is kept in the log, so that it outlasts a change of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -12,7 +12,6 @@ mod tests;
 
 use crate::clock::SlotClock;
 use crate::hold::Hold;
-use crate::hold::outage::Silence;
 use crate::lineage::Lineage;
 use crate::primitives::{Epoch, Root};
 use crate::slashing::{
@@ -55,6 +54,19 @@ pub struct TimeRules {
     pub clock: SlotClock,
     /// Whether the cluster waits for its operator after over [`LONG_GAP_MS`] without an entry.
     pub pauses: bool,
+}
+
+/// A time without entries that ends with the current one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Silence {
+    pub clock: SlotClock,
+    pub since_ms: u64,
+    pub until_ms: u64,
+    /// The last epoch that its floor covers, if records may have been lost.
+    pub floor_target: Option<Epoch>,
+    /// Whether its floor and that of the gap before cover successive epochs, as in a crash loop. A key
+    /// whose duties came late in those has not voted in between.
+    pub prolongs_floor: bool,
 }
 
 /// What a leader adds to an entry when its timestamp alone is not enough.
