@@ -262,6 +262,7 @@ impl World {
         let is_about_to_vote = self.other_faults == 0
             && self.slots_lost > SLOTS + 1
             && first.hold.is_none()
+            && first.outage.is_some()
             && first.last_vote < Some(self.slot / SLOTS - 1);
         match (self.changes_of_condition, first.condition, may_lose_keys) {
             (0, _, true) => vec![Condition::Off, Condition::WithoutKeys],
@@ -312,7 +313,8 @@ impl Model for Rule {
         actions.push(Action::NextSlot);
         actions.extend((world.signers.len() == 1).then_some(Action::Import));
         actions.extend(world.next_conditions().into_iter().map(Action::Enter));
-        let may_fail = world.other_faults == 0 && !world.has_lost_keys;
+        let may_fail =
+            world.other_faults == 0 && !world.has_lost_keys && world.changes_of_condition <= 2;
         for (index, signer) in world.signers.iter().enumerate() {
             if may_fail && signer.has_power() && signer.hold.is_some() {
                 actions.extend([Action::Failover(index), Action::RestartBeaconNode(index)]);
