@@ -9,8 +9,14 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// When each route last brought an answer.
-pub(crate) type Answers = BTreeMap<Route, Instant>;
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AnswerTiming {
+    pub(crate) at: Instant,
+    pub(crate) took: Duration,
+}
+
+/// The last answer that each route has brought.
+pub(crate) type Answers = BTreeMap<Route, AnswerTiming>;
 
 /// The scouts of one class of requests.
 pub(crate) struct Scouts {
@@ -29,9 +35,11 @@ impl Scouts {
         }
     }
 
-    pub(crate) fn record_answer(&self, route: Route) {
+    pub(crate) fn record_answer(&self, route: Route, asked_at: Instant) {
+        let at = Instant::now();
+        let took = at - asked_at;
         self.answers.send_modify(|answers| {
-            answers.insert(route, Instant::now());
+            answers.insert(route, AnswerTiming { at, took });
         });
     }
 

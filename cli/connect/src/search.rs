@@ -11,7 +11,7 @@
 //! first answer wins.
 
 use super::connections::{CONNECTIONS_PER_LANE, Route};
-use super::scouts::{Answers, Scouts};
+use super::scouts::{AnswerTiming, Answers, Scouts};
 use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -160,11 +160,14 @@ impl<T: Transport> Search<'_, T> {
 
     fn record_reply(&mut self, index: usize, reply: Reply<T::Answer>) -> Option<Found<T::Answer>> {
         let Attempt {
-            route, is_hedge, ..
+            route,
+            began,
+            is_hedge,
+            ..
         } = self.attempts[index];
         self.attempts[index].progress = match reply {
             Reply::Answered(answer) => {
-                self.scouts.record_answer(route);
+                self.scouts.record_answer(route, began);
                 let earlier = self.attempts[..index].iter().map(|other| other.route.node);
                 return Some(Found {
                     answer,
@@ -289,12 +292,12 @@ impl<T: Transport> Search<'_, T> {
     async fn send_samples(&self) {
         let patience = self.terms.patience;
         for route in self.candidates().into_iter().cycle() {
-            let next_at = Instant::now() + patience;
+            let asked_at = Instant::now();
             if timeout(patience * 2, self.transport.ask_sample(route)).await == Ok(true) {
-                self.scouts.record_answer(route);
+                self.scouts.record_answer(route, asked_at);
             }
             // A node that fails at once must not get samples faster than scouts.
-            sleep_until(next_at).await;
+            sleep_until(asked_at + patience).await;
         }
         pending().await
     }
@@ -303,14 +306,22 @@ impl<T: Transport> Search<'_, T> {
     /// slow.
     fn route_that_answers(&self, answers: &Answers, last: Attempt) -> Option<Route> {
         let still_answers = |route: Route| {
-            let answered_at = answers.get(&route);
-            answered_at.is_some_and(|at| at.elapsed() < self.terms.patience)
+            let answer = answers.get(&route);
+            answer.is_some_and(|answer| answer.at.elapsed() < self.terms.patience)
         };
         if self.running().any(still_answers) {
             return None;
         }
 
-        let has_answered = |route: &Route| answers.get(route).is_some_and(|at| *at > last.began);
+        // Bulk work is spread, so one of several equally slow nodes is always the first to answer.
+        let is_quicker = |answer: &AnswerTiming| {
+            last.progress != Progress::Running
+                || answer.took + self.terms.silence < last.began.elapsed()
+        };
+        let has_answered = |route: &Route| {
+            let answer = answers.get(route);
+            answer.is_some_and(|answer| answer.at > last.began && is_quicker(answer))
+        };
         self.candidates().into_iter().find(has_answered)
     }
 

@@ -194,10 +194,23 @@ async fn a_node_that_hangs_in_the_middle_of_a_burst_loses_the_rest_after_one_sco
     let nodes = Nodes::on_three_sites([Hangs, QUICK, QUICK]);
     let last_answer = async {
         sleep(ms(50)).await;
-        nodes.scouts.record_answer(present(0));
+        nodes.scouts.record_answer(present(0), nodes.began);
     };
     assert_eq!(tokio::join!(nodes.burst(), last_answer).0, BURST);
     nodes.assert_took(PATIENCE + 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_does_not_follow_an_answer_that_was_hardly_quicker() {
+    let nodes = Nodes::on_three_sites([SignsAfter(1_000); 3]);
+    let spread_request = async {
+        // Not synchronisation: this is how long the other node takes.
+        sleep(ms(950)).await;
+        nodes.scouts.record_answer(present(1), nodes.began);
+    };
+    assert_eq!(tokio::join!(nodes.burst(), spread_request).0, BURST);
+    let copies = nodes.asked_nodes().len() - BURST;
+    assert!(copies <= 4, "only two scouts: {copies}");
 }
 
 #[tokio::test(start_paused = true)]
