@@ -1,7 +1,5 @@
 """Reads tiers.toml, and finds where it disagrees with the checkout."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -54,8 +54,8 @@ jobs:
         run: >-
           docker run --rm --init --privileged --cgroupns=host --volume /dev:/dev --volume /tmp
           --env CONSIGNER_CI_BASE
-          --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
-          sh -c 'git config --global safe.directory /source && .ci/install vectors && .ci/${{ matrix.script }}'
+          --volume "$PWD:/source" "$(docker build --quiet - <.ci/Dockerfile)"
+          sh -c '.ci/install vectors && .ci/${{ matrix.script }}'
 
   # The README's two commands, as an ordinary user with nothing installed.
   aarch64:

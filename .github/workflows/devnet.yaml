@@ -51,7 +51,7 @@ jobs:
         run: >-
           docker run --rm --init --privileged --volume /tmp --volume "$RUNNER_TEMP/clients:/opt/clients:ro"
           --env CI --env CONSIGNER_BIN=/source/target/release/consigner
-          --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
-          sh -c 'git config --global safe.directory /source && export PATH="$PATH:/opt/clients"
+          --volume "$PWD:/source" "$(docker build --quiet - <.ci/Dockerfile)"
+          sh -c 'export PATH="$PATH:/opt/clients"
           && .ci/install cargo-nextest haproxy iproute2 jq postgres prometheus
           && cargo build --release --locked && ${{ matrix.run }}'

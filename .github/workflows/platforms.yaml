@@ -24,8 +24,8 @@ jobs:
       - name: Run the package under systemd
         run: >-
           docker run --rm --init --privileged --cgroupns=host --volume /tmp
-          --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
-          sh -c 'git config --global safe.directory /source && .ci/scheduled systemd'
+          --volume "$PWD:/source" "$(docker build --quiet - <.ci/Dockerfile)"
+          .ci/scheduled systemd
 
   kubernetes:
     runs-on: ubuntu-24.04

@@ -1,13 +1,6 @@
-// Starts Lodestar's command line, with two adjustments.
+// Starts Lodestar's command line, with one adjustment.
 
 import process from "node:process";
-
-// Node.js 20 lacks this, and libp2p needs it.
-Promise.withResolvers ??= () => {
-  const resolvers = {};
-  resolvers.promise = new Promise((resolve, reject) => Object.assign(resolvers, { resolve, reject }));
-  return resolvers;
-};
 
 // After an epoch without blocks, a beacon node waits for peers to bring them, and serves no duties. This one has no
 // peers and misses nothing. Later versions have the flag `--sync.slotImportTolerance` for that.

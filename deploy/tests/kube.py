@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 NAMESPACE = "staking"
 # Named explicitly, so that the tests never run on somebody's default cluster.
@@ -17,10 +17,9 @@ KUBECTL = ["kubectl", "--kubeconfig", os.environ["KUBECONFIG"], "--namespace", N
 DEADLINE_S = 480
 
 Object = dict[str, Any]
-T = TypeVar("T")
 
 
-def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None]) -> T:
     """Polls until the condition yields something, and returns that."""
     deadline = time.monotonic() + DEADLINE_S
     while not (found := condition()):
