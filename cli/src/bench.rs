@@ -26,12 +26,14 @@ pub struct BenchArgs {
     validators: Option<usize>,
     /// Slots to simulate, back to back; in a comparison the default is 48
     #[arg(long, value_name = "N", default_value_t = 8)]
-    #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
-    #[arg(default_value_if("compare_keyholder", "true", COMPARED_SLOTS))]
-    #[arg(default_value_if("compare_sidecar", "true", COMPARED_SLOTS))]
-    #[arg(default_value_if("threshold", "true", COMPARED_SLOTS))]
-    #[arg(default_value_if("against", ArgPredicate::IsPresent, COMPARED_SLOTS))]
-    #[arg(default_value_if("real_slots", ArgPredicate::IsPresent, COMPARED_SLOTS))]
+    #[arg(default_value_ifs = [
+        ("compare_postgres", ArgPredicate::from("true"), COMPARED_SLOTS),
+        ("compare_keyholder", ArgPredicate::from("true"), COMPARED_SLOTS),
+        ("compare_sidecar", ArgPredicate::from("true"), COMPARED_SLOTS),
+        ("threshold", ArgPredicate::from("true"), COMPARED_SLOTS),
+        ("against", ArgPredicate::IsPresent, COMPARED_SLOTS),
+        ("real_slots", ArgPredicate::IsPresent, COMPARED_SLOTS),
+    ])]
     slots: u64,
     /// Give every attester a different head: the worst case for the signer
     #[arg(long)]

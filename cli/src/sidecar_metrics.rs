@@ -34,8 +34,9 @@ fn parse(text: &str) -> Result<Option<MetricsOptions>> {
     let listen = settings
         .text("metrics.listen")
         .and_then(|it| values::listen(&it));
-    let callers = Some(settings.texts("metrics.ip-allowlist"))
-        .filter(|_| settings.is_set("metrics.ip-allowlist"));
+    let callers = settings
+        .is_set("metrics.ip-allowlist")
+        .then(|| settings.texts("metrics.ip-allowlist"));
     Ok(Some(MetricsOptions {
         listen: listen.context("metrics.listen is not IP:PORT")?,
         hosts: HostAllowlist::parse(&settings.texts("metrics.host-allowlist"))?,

@@ -4,7 +4,7 @@
 # deploy/package writes the last stage as an archive, without Docker: make-image reads it from here.
 
 # A binary built on Debian 12 needs glibc 2.34, which Ubuntu 22.04 and RHEL 9 have, too.
-FROM rust:1.95.0-bookworm AS tools
+FROM rust:1.100.1-bookworm AS tools
 # An upgrade would make the files depend on the day of the build.
 RUN apt-get update && apt-get install -y --no-install-recommends --no-upgrade ca-certificates dpkg-dev git python3 xz-utils
 # For deploy/reproduce, in a checkout that is mounted here and belongs to a user of the host.

@@ -102,8 +102,10 @@ impl Node {
         loop {
             let (event, at) = reader.next_event()?;
             match event {
-                Event::StreamEnd => break,
-                Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
+                Event::StreamEnd { .. } => break,
+                Event::StreamStart { .. }
+                | Event::DocumentStart { .. }
+                | Event::DocumentEnd { .. } => {}
                 _ if root.is_some() => {
                     return Err(at.error("a second document starts here; only one is allowed"));
                 }
@@ -127,8 +129,8 @@ impl<'t> Reader<'t> {
     fn next_event(&mut self) -> Result<(Event<'t>, Position), YamlError> {
         loop {
             match self.parser.next_event() {
-                None => return Ok((Event::StreamEnd, Position::TOP)),
-                Some(Ok((Event::Comment(..), _))) => {}
+                None => return Err(Position::TOP.error("not YAML: the text ends too early")),
+                Some(Ok((Event::Comment { .. }, _))) => {}
                 Some(Ok((event, span))) => return Ok((event, Position::of(&span))),
                 Some(Err(error)) => return Err(scan_error(&error)),
             }
@@ -146,10 +148,24 @@ impl<'t> Reader<'t> {
         }
 
         let value = match event {
-            Event::Scalar(text, style, 0, None) => scalar_value(&text, style),
-            Event::SequenceStart(_, 0, None) => self.read_list(depth)?,
-            Event::MappingStart(_, 0, None) => self.read_mapping(depth)?,
-            Event::Alias(..) => {
+            Event::Scalar {
+                value,
+                style,
+                anchor_id: 0,
+                tag: None,
+                ..
+            } => scalar_value(&value, style),
+            Event::SequenceStart {
+                anchor_id: 0,
+                tag: None,
+                ..
+            } => self.read_list(depth)?,
+            Event::MappingStart {
+                anchor_id: 0,
+                tag: None,
+                ..
+            } => self.read_mapping(depth)?,
+            Event::Alias { .. } => {
                 return Err(at.error("aliases are not accepted; write the value out"));
             }
             _ => {
@@ -164,7 +180,7 @@ impl<'t> Reader<'t> {
         let mut items = Vec::new();
         loop {
             let (event, at) = self.next_event()?;
-            if matches!(event, Event::SequenceEnd) {
+            if matches!(event, Event::SequenceEnd { .. }) {
                 return Ok(Value::List(items));
             }
             items.push(self.read_node(event, at, depth + 1)?);
@@ -177,8 +193,13 @@ impl<'t> Reader<'t> {
         loop {
             let (event, at) = self.next_event()?;
             let name = match event {
-                Event::MappingEnd => return Ok(Value::Map(entries)),
-                Event::Scalar(text, _, 0, None) => text.into_owned(),
+                Event::MappingEnd { .. } => return Ok(Value::Map(entries)),
+                Event::Scalar {
+                    value,
+                    anchor_id: 0,
+                    tag: None,
+                    ..
+                } => value.into_owned(),
                 _ => return Err(at.error("a field name must be a plain word")),
             };
             if let Some(first_line) = first_lines.insert(name.clone(), at.line) {
@@ -196,7 +217,7 @@ impl<'t> Reader<'t> {
 }
 
 fn scalar_value(text: &str, style: ScalarStyle) -> Value {
-    let is_unquoted = matches!(style, ScalarStyle::Plain);
+    let is_unquoted = matches!(style, ScalarStyle::Plain { .. });
     if is_unquoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
         Value::Null
     } else {

@@ -125,7 +125,6 @@ mod tests {
     use futures::channel::mpsc::{Sender, channel};
     use futures::{SinkExt as _, StreamExt as _};
     use http::Request;
-    use std::convert::Infallible;
     use std::future::pending;
 
     /// A body that accepts a chunk only while it is being read.
@@ -141,7 +140,7 @@ mod tests {
         }
 
         let (parts, ()) = request.body(()).unwrap().into_parts();
-        let body = Body::from_stream(receiver.map(Ok::<Bytes, Infallible>));
+        let body = Body::from_stream(receiver.map(Ok::<Bytes, !>));
         (sender, drain_on_drop(&parts, body, permits))
     }
 

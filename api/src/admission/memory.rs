@@ -174,7 +174,7 @@ impl Reservation {
     fn in_spare(total: &'static AtomicU64, bytes: u64) -> Option<Self> {
         let add = |taken| Some(taken + bytes).filter(|sum| *sum <= ANSWERS_IN_SPARE);
         total
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;
         Some(Self { bytes, total })
     }

@@ -106,7 +106,7 @@ fn share_of(slots: usize, priority: Priority) -> usize {
 fn try_take(in_use: &AtomicUsize, count: usize, limit: usize) -> Option<Slot<'_>> {
     let add_if_room = |before: usize| before.checked_add(count).filter(|after| *after <= limit);
     in_use
-        .fetch_update(Ordering::AcqRel, Ordering::Acquire, add_if_room)
+        .try_update(Ordering::AcqRel, Ordering::Acquire, add_if_room)
         .ok()
         .map(|_| Slot {
             taken: in_use,

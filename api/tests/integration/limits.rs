@@ -17,7 +17,6 @@ use consigner_rules::{Command, Outcome};
 use http::header::RETRY_AFTER;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use serde_json::{Value, json};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -366,7 +365,7 @@ impl Crowd {
 fn dripping() -> Body {
     let drops = futures::stream::unfold((), async |()| {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        Some((Ok::<_, Infallible>(Bytes::from_static(b" ")), ()))
+        Some((Ok::<_, !>(Bytes::from_static(b" ")), ()))
     });
     Body::from_stream(drops)
 }

@@ -13,7 +13,6 @@ use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt as _, StreamExt as _, stream};
 use http::header::{CACHE_CONTROL, HOST};
 use serde_json::{Value, json};
-use std::convert::Infallible;
 
 const APPLY: &str = "/admin/v1/policy/apply";
 const CHECK: &str = "/admin/v1/policy/check";
@@ -905,7 +904,7 @@ async fn on_its_way(
         head
     });
 
-    let pieces = first.chain(gate).map(Ok::<Bytes, Infallible>);
+    let pieces = first.chain(gate).map(Ok::<Bytes, !>);
     let ask = post(path, Body::from_stream(pieces))
         .by(by)
         .bearer(token)

@@ -16,7 +16,6 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
@@ -180,7 +179,7 @@ impl Route {
         let service = tower::service_fn(move |request| {
             let answer = self.clone().forward(request);
             async {
-                Ok::<_, Infallible>(
+                Ok::<_, !>(
                     answer
                         .await
                         .unwrap_or_else(|error| bad_gateway(error.to_string())),

@@ -14,7 +14,6 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde_json::json;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,7 +49,7 @@ pub(super) async fn start() -> Result<String, super::Error> {
         let answer = relay.clone().answer(request);
         async {
             let answer = answer.await;
-            Ok::<_, Infallible>(answer.unwrap_or_else(|error| bad_gateway(error.to_string())))
+            Ok::<_, !>(answer.unwrap_or_else(|error| bad_gateway(error.to_string())))
         }
     });
     tokio::spawn(listener.serve(service, CancellationToken::new()));

@@ -13,7 +13,6 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::convert::Infallible;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -68,7 +67,7 @@ impl Tap {
             // A task of its own records the answer even if the client hangs up.
             let response = tokio::spawn(proxy.clone().forward(request));
             async {
-                Ok::<_, Infallible>(
+                Ok::<_, !>(
                     response
                         .await
                         .unwrap_or_else(|error| bad_gateway(error.to_string())),

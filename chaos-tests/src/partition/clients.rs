@@ -165,7 +165,7 @@ impl Clients {
         let mut signed = epoch();
         let mut may_advance = true;
 
-        for round in 0.. {
+        for round in 0..u64::MAX {
             rounds.tick().await;
             let due = if may_advance { epoch() } else { signed };
             let source = self.justification.source_for(due);

@@ -151,7 +151,7 @@ impl Queues {
         let limit = self.capacity * class.refused_from_percent() / 100;
         let add = |count| (count < limit).then_some(count + 1);
         self.admitted
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;
         Some(Admitted(self))
     }

@@ -8,7 +8,6 @@ use consigner_base::durable::{self, PUBLIC};
 use consigner_base::{pem, time};
 use consigner_net::tls::CertificateInfo;
 use consigner_node::certs::{Authority, Key, Validity};
-use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3600);
 const CAS: [&str; 3] = ["nodes", "clients", "admins"];
 
 /// Node and sidecar load the new files by themselves.
-pub(super) async fn keep_renewing(volume: &Volume, host: &str) -> Infallible {
+pub(super) async fn keep_renewing(volume: &Volume, host: &str) -> ! {
     let mut pause = CHECK_INTERVAL;
     loop {
         // Nothing signals that the clock has changed.

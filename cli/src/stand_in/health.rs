@@ -6,7 +6,6 @@ use bytes::Bytes;
 use consigner_net::HttpsClient;
 use consigner_node::config::Config;
 use http::Method;
-use std::convert::Infallible;
 use std::time::Duration;
 
 /// The image's health check has five seconds for this and for `/ready`.
@@ -38,9 +37,9 @@ pub(crate) async fn check_floors(listener: &str) -> CommandResult<()> {
 }
 
 /// The node itself logs a pause only at its start, and only at the level `info`.
-pub(super) async fn keep_reporting(config: &Config) -> Infallible {
+pub(super) async fn keep_reporting(config: &Config) -> ! {
     let Some(metrics) = &config.metrics else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
 
     let listener = format!("http://{}", reachable(metrics.listen));

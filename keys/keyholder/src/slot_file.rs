@@ -11,7 +11,6 @@ use consigner_rules::codec;
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -193,9 +192,9 @@ impl SlotFile {
     /// Syncs written records to disk in batches. If a sync fails, it is retried; meanwhile
     /// [`Self::synced`] blocks, so the node sees an unresponsive keyholder. Exiting instead would
     /// lose the decrypted keys, and the next process would appear healthy.
-    pub(crate) async fn keep_syncing(&self) -> Infallible {
+    pub(crate) async fn keep_syncing(&self) -> ! {
         let Some(file) = &self.file else {
-            return std::future::pending().await;
+            std::future::pending().await
         };
 
         // Report only once: when the keyholder is a child process, its stderr is read only after it

@@ -10,7 +10,6 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signature};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -332,7 +331,7 @@ impl Keyholder {
     }
 
     /// Polls the keyholder's status, and counts the intervals for which it is overdue.
-    async fn poll_status_loop(&self) -> Infallible {
+    async fn poll_status_loop(&self) -> ! {
         let mut tick = Ticker::new(STATUS_INTERVAL);
         loop {
             tick.tick().await;

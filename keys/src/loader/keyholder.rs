@@ -13,7 +13,6 @@ use crate::memory::scrubbed;
 use consigner_base::error::Error;
 use consigner_rules::PublicKey;
 use consigner_rules::command::SealedKey;
-use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -54,7 +53,7 @@ impl KeyLoader {
 
     /// Logs when the keyholder stops or resumes responding, and wakes the tasks that depend on
     /// [`Self::keyholder_unavailable_reason`].
-    async fn watch_responsiveness(&self, keyholder: &Keyholder) -> Infallible {
+    async fn watch_responsiveness(&self, keyholder: &Keyholder) -> ! {
         loop {
             keyholder.until_silent_is(true).await;
             tracing::error!(why = %KeyholderError::Silent, "this node cannot sign until its keyholder responds");

@@ -12,7 +12,6 @@ use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use parking_lot::Mutex;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,9 +116,9 @@ impl KeyLoader {
     }
 
     /// Runs while the keyholder is connected, and tries until all shares are unsealed.
-    pub(super) async fn unseal_shares(&self) -> Infallible {
+    pub(super) async fn unseal_shares(&self) -> ! {
         let Some(holder) = self.holder.get() else {
-            return std::future::pending().await;
+            std::future::pending().await
         };
 
         let mut backoff = UNSEAL_BACKOFF;

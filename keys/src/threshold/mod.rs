@@ -7,5 +7,7 @@ mod tally;
 mod tests;
 
 pub use crate::bls::threshold::{Combined, PartialSignature, split};
-pub use shares::{Share, ShareSigner};
+pub use shares::Share;
+// Not in a list, where clippy would miss the ban of its `sign` within this crate.
+pub use shares::ShareSigner;
 pub use tally::{Tally, combine_all};

@@ -10,7 +10,6 @@ use consigner_api::App;
 use consigner_base::error::{Context as _, Result};
 use consigner_net::{AddressRules, HttpListener, ListenerLimits, ListenerOptions, prometheus};
 use consigner_storage::progress::{Phase, Progress};
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +32,7 @@ const PROBES_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Monitors the progress of startup until it is dropped.
 pub struct Watchdog {
-    _running: mpsc::Sender<Infallible>,
+    _running: mpsc::Sender<!>,
 }
 
 impl Watchdog {

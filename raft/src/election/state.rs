@@ -6,7 +6,6 @@ use crate::election::driver::{Driver, REPORT_INTERVAL};
 use crate::election::messages::{Action, Input, Now, PreVote, Settings};
 use crate::types::Timing;
 use parking_lot::{Mutex, MutexGuard};
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -120,7 +119,7 @@ impl Elections {
     }
 
     /// Tells the driver that a duty waits for the log, until the future is dropped.
-    pub async fn report_waiting_duty(&self) -> Infallible {
+    pub async fn report_waiting_duty(&self) -> ! {
         tokio::time::sleep(DUTY_WAIT_MIN).await;
         loop {
             self.record_input(Input::DutyWaits(self.me));

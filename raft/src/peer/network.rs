@@ -3,6 +3,7 @@
 //! openraft sends a follower one append at a time, so on a long link entries would queue for a
 //! round trip each. While an answer is pending, this module pipelines the entries written since;
 //! when openraft asks to send those, their call is already in flight.
+#![expect(clippy::result_large_err, reason = "the error is openraft's")]
 
 use crate::consensus::log_store::{self, APPEND_BYTES_MAX, Flushed};
 use crate::consensus::raft_types::{
@@ -220,7 +221,6 @@ impl Peer {
     }
 
     /// Converts the peer's reply, or the failure of the call, into openraft's result.
-    #[expect(clippy::result_large_err, reason = "the error is openraft's")]
     fn raft_result<T: From<M>, F: std::error::Error + From<E>, M, E>(
         &self,
         response: Result<Reply<M, E>, CallError>,

@@ -27,7 +27,6 @@ use hyper::body::Incoming;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -641,7 +640,7 @@ impl From<PeerService> for Handler {
         let service = Arc::new(service);
         Self::from(tower::service_fn(move |request| {
             let service = Arc::clone(&service);
-            async move { Ok::<_, Infallible>(service.answer(request).await) }
+            async move { Ok::<_, !>(service.answer(request).await) }
         }))
     }
 }

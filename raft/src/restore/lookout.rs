@@ -26,7 +26,6 @@ use consigner_storage::backup::Restored;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -88,7 +87,7 @@ impl Lookout {
         self.keep_looking(&record).await;
     }
 
-    async fn keep_looking(&self, record: &Restored) -> Infallible {
+    async fn keep_looking(&self, record: &Restored) -> ! {
         let since_ms = record.resumed_ms.unwrap_or(record.newest_ms);
         loop {
             let is_urgent = now_ms().saturating_sub(since_ms) < LOOK_OFTEN_FOR_MS

@@ -127,9 +127,9 @@ impl Ring {
             })
         };
 
-        let _always =
-            self.cell(minute)
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment);
+        let _always = self
+            .cell(minute)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, increment);
     }
 
     fn get(&self, minute: u64) -> u64 {

@@ -262,8 +262,8 @@ fn parse_uint256(text: &str) -> Option<Chunk> {
     }
 
     let mut chunk = [0_u8; CHUNK_BYTES];
-    for (bytes, limb) in chunk.chunks_exact_mut(8).zip(limbs) {
-        bytes.copy_from_slice(&limb.to_le_bytes());
+    for (bytes, limb) in chunk.as_chunks_mut().0.iter_mut().zip(limbs) {
+        *bytes = limb.to_le_bytes();
     }
     Some(chunk)
 }

@@ -38,8 +38,8 @@ impl Digest {
 
     pub(super) fn value(&self) -> Root {
         let mut bytes = [0_u8; 32];
-        for (chunk, lane) in bytes.chunks_exact_mut(8).zip(self.0) {
-            chunk.copy_from_slice(&lane.to_le_bytes());
+        for (chunk, lane) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *chunk = lane.to_le_bytes();
         }
         Root(bytes)
     }
@@ -51,10 +51,8 @@ impl Digest {
         preimage.extend_from_slice(&record.value);
 
         let hash = Sha256::digest(&preimage);
-        for (lane, chunk) in self.0.iter_mut().zip(hash.chunks_exact(8)) {
-            let mut word = [0_u8; 8];
-            word.copy_from_slice(chunk);
-            *lane = operation(*lane, u64::from_le_bytes(word));
+        for (lane, word) in self.0.iter_mut().zip(hash.as_chunks().0) {
+            *lane = operation(*lane, u64::from_le_bytes(*word));
         }
     }
 }

@@ -131,7 +131,9 @@ fn later_frame(tail: &[u8], expected: Expected) -> Option<(usize, u64)> {
 
 /// Whether some sector ends with the trailer of the expected frame.
 fn has_trailer(tail: &[u8], expected: Expected) -> bool {
-    tail.chunks_exact(SECTOR)
+    tail.as_chunks::<SECTOR>()
+        .0
+        .iter()
         .filter_map(|sector| sector.get(SECTOR - FRAME_TRAILER..))
         .any(|end| frame::is_trailer(end, expected))
 }

@@ -175,7 +175,7 @@ impl DirectoryEntry {
             .collect()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Self {
+    pub(super) fn decode(bytes: &[u8; DIRECTORY_ENTRY]) -> Self {
         let extent = Extent {
             first: u64_at(bytes, 8),
             last: u64_at(bytes, 16),

@@ -123,10 +123,8 @@ impl Segment {
             ));
         }
 
-        let entries = directory
-            .chunks_exact(DIRECTORY_ENTRY)
-            .map(DirectoryEntry::decode)
-            .collect();
+        let (entries, _) = directory.as_chunks();
+        let entries = entries.iter().map(DirectoryEntry::decode).collect();
         Ok((footer, entries))
     }
 

@@ -99,7 +99,7 @@ pub(super) fn merge(stores: &[Ranges]) -> Ranges {
 pub(super) fn read_coverage(db: &sled::Db) -> Result<Ranges, StateError> {
     let mut ranges = Ranges::default();
     let islands = db.get(keys::ISLANDS).map_err(failed("reading"))?;
-    for island in islands.as_deref().unwrap_or_default().chunks_exact(16) {
+    for island in islands.as_deref().unwrap_or_default().as_chunks::<16>().0 {
         let (after, upto) = island.split_at(8);
         let word = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_be_bytes);
         ranges.add(word(after), word(upto));

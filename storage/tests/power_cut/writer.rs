@@ -38,7 +38,7 @@ pub fn run(dir: &Path, acks: &Path, barrier: bool) {
     let snapshots = data.open_snapshots().unwrap();
     let acks = Arc::new(AckFile::open(acks));
 
-    for round in 0.. {
+    for round in 0..u64::MAX {
         append(&wal, round * GROUP, &acks);
         let index = round * GROUP + GROUP - 1;
         wal.save_committed(Some(position(index)));

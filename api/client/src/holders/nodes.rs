@@ -10,7 +10,6 @@ use consigner_rules::threshold::agreement::{Agreement, WITNESSES, confirmed};
 use futures::future::join_all;
 use http::StatusCode;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -38,7 +37,7 @@ impl Holders<'_> {
         &self,
         call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
     ) -> NodeAnswers<T> {
-        let round = || async { Err::<Infallible, _>(self.ask_nodes_once(&call).await) };
+        let round = || async { Err::<!, _>(self.ask_nodes_once(&call).await) };
         let Err(answers) = retry(ELECTION_PATIENCE, NodeAnswers::needs_leader, round).await;
         answers
     }

@@ -4,7 +4,6 @@ use crate::error::ApiError;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::stream;
-use std::convert::Infallible;
 
 const RULES: BodyLimits = BodyLimits {
     bytes_max: 4096,
@@ -15,7 +14,7 @@ const RULES: BodyLimits = BodyLimits {
 fn chunked(chunks: Vec<usize>) -> Request {
     let pieces = chunks
         .into_iter()
-        .map(|length| Ok::<_, Infallible>(Bytes::from(vec![7_u8; length])));
+        .map(|length| Ok::<_, !>(Bytes::from(vec![7_u8; length])));
     Request::new(Body::from_stream(stream::iter(pieces)))
 }
 
@@ -45,7 +44,7 @@ async fn one_byte_more_is_refused_whatever_its_framing() {
 
 #[tokio::test]
 async fn an_endless_body_is_refused_without_waiting_for_its_end() {
-    let endless = stream::repeat_with(|| Ok::<_, Infallible>(Bytes::from_static(&[7; 1024])));
+    let endless = stream::repeat_with(|| Ok::<_, !>(Bytes::from_static(&[7; 1024])));
     let refused = read(Request::new(Body::from_stream(endless)), RULES, None).await;
     assert!(
         matches!(refused, Err(BodyError::TooLarge { .. })),
@@ -58,12 +57,12 @@ async fn a_declared_length_over_the_limit_is_refused_before_anything_is_read() {
     struct Declared;
     impl http_body::Body for Declared {
         type Data = Bytes;
-        type Error = Infallible;
+        type Error = !;
 
         fn poll_frame(
             self: std::pin::Pin<&mut Self>,
             _cx: &mut std::task::Context<'_>,
-        ) -> std::task::Poll<Option<Result<http_body::Frame<Bytes>, Infallible>>> {
+        ) -> std::task::Poll<Option<Result<http_body::Frame<Bytes>, !>>> {
             panic!("the body was read")
         }
 
@@ -104,7 +103,7 @@ async fn bodies_share_their_memory_and_give_it_back() {
 
 #[tokio::test(start_paused = true)]
 async fn a_body_that_drips_is_given_up() {
-    let dripping = stream::pending::<Result<Bytes, Infallible>>();
+    let dripping = stream::pending::<Result<Bytes, !>>();
     let refused = read(Request::new(Body::from_stream(dripping)), RULES, None).await;
     assert!(matches!(refused, Err(BodyError::Slow(_))), "{refused:?}");
 }
@@ -112,9 +111,8 @@ async fn a_body_that_drips_is_given_up() {
 #[tokio::test]
 async fn a_secret_body_in_pieces_is_whole_and_bounded() {
     let pieces = |count: usize| {
-        let piece = |number: usize| {
-            Ok::<_, Infallible>(Bytes::from(vec![b'a' + (number % 26) as u8; 50_000]))
-        };
+        let piece =
+            |number: usize| Ok::<_, !>(Bytes::from(vec![b'a' + (number % 26) as u8; 50_000]));
         Request::new(Body::from_stream(stream::iter(
             (0..count).map(piece).collect::<Vec<_>>(),
         )))

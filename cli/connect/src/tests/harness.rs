@@ -14,7 +14,6 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -121,7 +120,7 @@ impl FakeNode {
                 answer
                     .headers_mut()
                     .extend(instance.map(|id| (INSTANCE_HEADER, HeaderValue::from_static(id))));
-                Ok::<_, Infallible>(answer)
+                Ok::<_, !>(answer)
             }
         });
         tokio::spawn(listener.serve(service, node.stop.clone()));

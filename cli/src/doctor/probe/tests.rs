@@ -40,7 +40,7 @@ async fn listener(
     let address = listener.local_addr().to_string();
 
     let service = tower::service_fn(async |_request| {
-        Ok::<_, std::convert::Infallible>(http::Response::new(http_body_util::Full::new(
+        Ok::<_, !>(http::Response::new(http_body_util::Full::new(
             bytes::Bytes::new(),
         )))
     });

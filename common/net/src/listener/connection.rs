@@ -1,6 +1,5 @@
 //! Serves HTTP on one established connection, until it ends, times out, or is no longer accepted.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -99,7 +98,7 @@ async fn serve_http(
         async move {
             let response = response.await;
             let response_guard = in_flight.begin_response();
-            Ok::<_, Infallible>(
+            Ok::<_, !>(
                 response.map(|body| body.inspect_frame(move |_| response_guard.record_progress())),
             )
         }

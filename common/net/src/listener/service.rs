@@ -1,6 +1,5 @@
 //! The services that a listener can run.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ pub trait HttpService:
     Service<
         Request<Incoming>,
         Response = Response<<Self as HttpService>::Body>,
-        Error = Infallible,
+        Error = !,
         Future: Send + 'static,
     > + Clone
     + Send
@@ -32,12 +31,8 @@ pub trait HttpService:
 
 impl<S, B> HttpService for S
 where
-    S: Service<
-            Request<Incoming>,
-            Response = Response<B>,
-            Error = Infallible,
-            Future: Send + 'static,
-        > + Clone
+    S: Service<Request<Incoming>, Response = Response<B>, Error = !, Future: Send + 'static>
+        + Clone
         + Send
         + Sync
         + 'static,

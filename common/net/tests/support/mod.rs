@@ -17,7 +17,6 @@ mod raw_client;
 
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::process::raise_open_file_limit;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -110,7 +109,7 @@ where
 
     let service = tower::service_fn(move |request| {
         let answer = service(request);
-        async move { Ok::<_, Infallible>(answer.await) }
+        async move { Ok::<_, !>(answer.await) }
     });
     let served = tokio::spawn(server.serve(service, shutdown.clone()));
 

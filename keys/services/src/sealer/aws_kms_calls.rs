@@ -335,6 +335,7 @@ fn into_zeroizing(plaintext: Option<Blob>) -> Zeroizing<Vec<u8>> {
 }
 
 /// Sends a `Decrypt`; `None` if the ciphertext does not belong to this key and context.
+#[expect(clippy::result_large_err, reason = "the error is the SDK's")]
 async fn send_decrypt(
     request: DecryptFluentBuilder,
 ) -> Result<Option<DecryptOutput>, SdkError<DecryptError, HttpResponse>> {

@@ -51,9 +51,7 @@ impl ToSql for Uint {
 
 impl<'a> FromSql<'a> for Uint {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn Error + Sync + Send>> {
-        let mut words = raw
-            .chunks_exact(2)
-            .map(|word| u16::from_be_bytes([word[0], word[1]]));
+        let mut words = raw.as_chunks().0.iter().copied().map(u16::from_be_bytes);
         let mut next_word = || words.next().ok_or("numeric: too short");
         let count = next_word()?;
         let weight = next_word()?.cast_signed();

@@ -14,7 +14,6 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde_json::{Value, from_value, json};
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio_util::sync::CancellationToken;
 
@@ -55,7 +54,7 @@ impl Relay {
     async fn forward(
         self: Arc<Self>,
         request: Request<Incoming>,
-    ) -> Result<Response<Full<Bytes>>, Infallible> {
+    ) -> Result<Response<Full<Bytes>>, !> {
         let (head, body) = request.into_parts();
         let body = self.record(
             body.collect().await.unwrap().to_bytes(),

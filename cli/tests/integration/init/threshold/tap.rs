@@ -14,7 +14,6 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use tokio_util::sync::CancellationToken;
@@ -80,7 +79,7 @@ impl Tap {
     async fn answer(
         self: Arc<Self>,
         request: Request<Incoming>,
-    ) -> Result<Response<Full<Bytes>>, Infallible> {
+    ) -> Result<Response<Full<Bytes>>, !> {
         let response = self.forward(request).await.unwrap_or_else(|| {
             let failure = Response::builder().status(StatusCode::SERVICE_UNAVAILABLE);
             failure.body(Bytes::new()).unwrap()
