@@ -70,18 +70,13 @@ fn existing(path: PathBuf) -> Result<PathBuf, BinaryError> {
     }
 }
 
-/// `target/<profile>`, from `target/<profile>/consigner-chaos` or `target/<profile>/deps/<test>`.
+/// The directory of `consigner-chaos`. Cargo keeps a test somewhere below that, at a depth that it does
+/// not promise.
 fn profile_dir() -> Result<PathBuf, BinaryError> {
     let executable = std::env::current_exe().map_err(BinaryError::OwnPath)?;
-    let dir = executable
-        .parent()
-        .ok_or_else(|| BinaryError::Place(executable.clone()))?;
-
-    let is_deps = dir.file_name().is_some_and(|name| name == "deps");
-    let dir = if is_deps {
-        dir.parent().unwrap_or(dir)
-    } else {
-        dir
-    };
-    Ok(Path::to_path_buf(dir))
+    executable
+        .ancestors()
+        .find(|dir| dir.join("consigner-chaos").is_file())
+        .map(Path::to_path_buf)
+        .ok_or(BinaryError::Place(executable))
 }
