@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 const ONE_SIGNER: &str = "two signers vote in one epoch only within the stated limits";
 const KEEPS_RUNNING: &str = "a signer that never lost power votes in every epoch";
 const STARTS_ALONE: &str = "a lone signer without further faults starts within four epochs";
+const STARTS_EARLY: &str = "with a prompt beacon node, a hold ends before its epoch's first duty";
 const TAKES_OVER: &str = "the second signer votes, and the first is blocked on its return";
 const SHORT_OUTAGE: &str = "an outage that is too short for a hold gives two signers";
 
@@ -26,7 +27,7 @@ const SLOTS: u64 = 4;
 const FIRST_SLOT: Slot = 100 * SLOTS;
 const LAST_SLOT: Slot = FIRST_SLOT + 10 * SLOTS;
 
-/// A hold ends in an epoch's first half, and every larger group has a duty after that.
+/// [`STARTS_EARLY`] stands for the keys whose duties come sooner.
 const DUTY: Slot = 2;
 
 fn clock() -> SlotClock {
@@ -144,7 +145,10 @@ impl Signer {
             watched: Some(last_epoch).filter(|epoch| self.streak.covers(*epoch, clock(), now_ms)),
         };
         let floor = self.timeline.floor_with(self.key_floor);
-        let floor_target = floor.map(|floor| floor.marks.target);
+        let by_outage = self
+            .outage
+            .and_then(|outage| outage.barred_through(clock(), now_ms));
+        let barred_through = by_outage.max(floor.map(|floor| floor.marks.target));
         match evidence.conclude(hold.group, clock(), now_ms) {
             Conclusion::Wait => {}
             Conclusion::Block => {
@@ -152,9 +156,7 @@ impl Signer {
                 self.hold = Some(Hold { standing, ..hold });
             }
             Conclusion::End(epoch) => {
-                if self.outage.is_some_and(Outage::is_reported)
-                    || !hold.group.may_start(epoch, floor_target, clock(), now_ms)
-                {
+                if !hold.group.may_start(epoch, barred_through, clock(), now_ms) {
                     return;
                 }
                 self.hold = None;
@@ -202,6 +204,7 @@ struct World {
     last_event: Slot,
     has_signed_twice: bool,
     has_lost_a_duty: bool,
+    has_started_late: bool,
 }
 
 impl World {
@@ -218,7 +221,10 @@ impl World {
                 continue;
             }
             signer.write_entry(rule, slot * SLOT_MS);
+            let was_held = signer.hold.is_some();
             signer.watch(rule, slot);
+            self.has_started_late |=
+                was_held && signer.hold.is_none() && !slot.is_multiple_of(SLOTS);
 
             if slot % SLOTS == DUTY && signer.votes(slot) {
                 signer.last_vote = Some(epoch);
@@ -368,6 +374,7 @@ impl Model for Rule {
         properties.extend([
             Property::<Self>::always(KEEPS_RUNNING, |_, world| !world.has_lost_a_duty),
             Property::<Self>::always(STARTS_ALONE, |_, world| !world.has_stuck_signer()),
+            Property::<Self>::always(STARTS_EARLY, |_, world| !world.has_started_late),
             Property::<Self>::sometimes(TAKES_OVER, |_, world| {
                 let [first, second] = &world.signers[..] else {
                     return false;

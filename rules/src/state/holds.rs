@@ -67,8 +67,9 @@ impl State {
         now_ms: u64,
     ) -> Option<Epoch> {
         let floor = self.floor_of(self.validator(public_key)?);
-        let outage_end_ms = self.outage.map(|outage| outage.until_ms.unwrap_or(now_ms));
-        let by_outage = outage_end_ms.and_then(|end_ms| clock.epoch_at(end_ms).checked_sub(1));
+        let by_outage = self
+            .outage
+            .and_then(|outage| outage.barred_through(clock, now_ms));
         by_outage.max(floor.map(|floor| floor.marks.target))
     }
 
@@ -278,7 +279,7 @@ impl BatchApplier<'_> {
         let Some(rules) = self.state.timeline.rules() else {
             return;
         };
-        if self.state.awaiting_floor() || self.state.outage.is_some_and(Outage::is_reported) {
+        if self.state.awaiting_floor() {
             return;
         }
 
@@ -295,8 +296,8 @@ impl BatchApplier<'_> {
             |hold| hold == Hold::waiting(group),
             |state, key, hold| {
                 let floor = state.validator(key).and_then(|known| state.floor_of(known));
-                let floor_target = floor.map(|floor| floor.marks.target);
-                let starts = group.may_start(watched, floor_target, rules.clock, now_ms)
+                let barred_through = state.barred_through(key, rules.clock, now_ms);
+                let starts = group.may_start(watched, barred_through, rules.clock, now_ms)
                     && !state.timeline.is_stuck(floor, watched, signed_source);
                 (!starts).then_some(hold)
             },

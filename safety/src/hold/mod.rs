@@ -57,33 +57,33 @@ impl Group {
         after_watch.saturating_add(u64::from((after_watch % 2 == 1) != wants_odd))
     }
 
-    /// The first epoch in which a key may still start, if its floor covers `floor_target`.
+    /// The first epoch in which a key may still start, if a floor or an outage reaches into `barred_through`.
     ///
     /// A key that starts must show itself in that same epoch, because another signer may be watching
-    /// it. So a hold ends only in an epoch's first half, and never under a floor.
+    /// it. So a hold ends only in an epoch's first half, and only if the key could vote from its start.
     pub fn earliest_start(
         self,
-        floor_target: Option<Epoch>,
+        barred_through: Option<Epoch>,
         clock: SlotClock,
         now_ms: u64,
     ) -> Epoch {
         let half_epoch_ms = clock.epoch_duration_ms() / 2;
         let by_clock = clock.epoch_at(now_ms.saturating_add(half_epoch_ms));
-        let by_floor = floor_target.map_or(0, |target| target.saturating_add(1));
-        self.next_start(by_clock.max(by_floor))
+        let after_bar = barred_through.map_or(0, |epoch| epoch.saturating_add(1));
+        self.next_start(by_clock.max(after_bar))
     }
 
     /// Whether a key starts now, given that nobody saw the group in or after the `watched` epoch.
     pub fn may_start(
         self,
         watched: Epoch,
-        floor_target: Option<Epoch>,
+        barred_through: Option<Epoch>,
         clock: SlotClock,
         now_ms: u64,
     ) -> bool {
         let current = clock.epoch_at(now_ms);
         watched.checked_add(1) == Some(current)
-            && self.earliest_start(floor_target, clock, now_ms) == current
+            && self.earliest_start(barred_through, clock, now_ms) == current
     }
 
     /// Whether a key that was live in this epoch has another signer. An earlier sighting may be the
@@ -93,8 +93,10 @@ impl Group {
     }
 
     /// Whether the keys have waited so long that evidence is unlikely to come without the operator.
-    pub fn is_overdue(self, floor_target: Option<Epoch>, current: Epoch) -> bool {
-        let waits_from = self.since.max(floor_target.unwrap_or(0).saturating_sub(1));
+    pub fn is_overdue(self, barred_through: Option<Epoch>, current: Epoch) -> bool {
+        let waits_from = self
+            .since
+            .max(barred_through.unwrap_or(0).saturating_sub(1));
         current >= waits_from.saturating_add(OVERDUE_EPOCHS)
     }
 }

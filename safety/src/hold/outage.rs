@@ -86,8 +86,18 @@ impl Outage {
         })
     }
 
-    /// Whether the leaders have reported it, and not its end. No watch ends a hold meanwhile, because a key
-    /// that cannot sign could not show itself.
+    /// The last epoch in which it keeps a watch from ending a hold. A key that starts must show itself in
+    /// that same epoch, and its duty may have fallen into the outage. An end that is still to come is that
+    /// of a floor, which has the same effect.
+    pub fn barred_through(self, clock: SlotClock, now_ms: u64) -> Option<Epoch> {
+        match self.until_ms {
+            None => Some(clock.epoch_at(now_ms)),
+            Some(until_ms) if until_ms > now_ms => None,
+            Some(until_ms) => Some(clock.epoch_at(until_ms.saturating_sub(1))),
+        }
+    }
+
+    /// Whether the leaders have reported it, and not its end.
     pub const fn is_reported(self) -> bool {
         self.until_ms.is_none()
     }

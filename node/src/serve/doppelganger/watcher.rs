@@ -4,7 +4,6 @@ use super::observer::{Look, Observer};
 use consigner_base::time::now_ms;
 use consigner_raft::Leadership;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::outage::Outage;
 use consigner_rules::hold::watch::{Conclusion, Evidence, has_no_deposit};
 use consigner_rules::hold::{Group, Hold, Standing};
 use consigner_rules::{Epoch, PublicKey, State};
@@ -32,8 +31,6 @@ struct Occasion {
     part_of_epoch: u64,
     head_epochs: Vec<Option<Epoch>>,
     group_sizes: Vec<(Hold, usize)>,
-    /// No hold ends during an outage, so its end is worth a look.
-    outage: Option<Outage>,
 }
 
 /// The last epoch in which any beacon node saw each key.
@@ -144,7 +141,6 @@ impl<'a> Watcher<'a> {
                 let groups = state.held_keys().iter();
                 groups.map(|(hold, keys)| (*hold, keys.len())).collect()
             }),
-            outage: self.signer.cluster().read(State::outage),
         }
     }
 
@@ -213,7 +209,7 @@ impl<'a> Watcher<'a> {
             }
             Conclusion::End(watched) => {
                 self.signer.end_hold(group, watched).await?;
-                tracing::info!(held = known.len(), since, %cause, watched, "no beacon node has seen the held keys; they start unless a floor or an outage lasts");
+                tracing::info!(held = known.len(), since, %cause, watched, "no beacon node has seen the held keys; they start unless a floor or an outage reaches into this epoch");
             }
         }
         Ok(())

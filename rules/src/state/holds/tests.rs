@@ -251,6 +251,19 @@ fn an_outage_of_the_keys_keeps_their_hold_for_as_long_as_it_is_reported() {
 }
 
 #[test]
+fn no_hold_ends_in_an_epoch_whose_first_duties_fell_into_an_outage() {
+    let mut log = Log::new();
+    log.live_through(Part::WithoutKeys(3 * 32 + 1));
+    log.live_through(Part::Signing(1));
+    log.watched(RETURNING, 102);
+    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+
+    log.run_until(105);
+    log.watched(RETURNING, 104);
+    assert_eq!(log.vote(KEY), Ruling::Safe);
+}
+
+#[test]
 fn a_hold_is_overdue_only_long_after_an_outage_of_the_keys_has_ended() {
     let mut log = Log::new();
     let is_overdue = |log: &Log| {
