@@ -186,8 +186,8 @@ impl GroupStatus {
             state,
             until: Some(until),
             why: format!(
-                "held since epoch {}, {}, and no beacon node has yet watched a whole epoch without \
-                 seeing another signer",
+                "held since epoch {}, {}, until no floor or outage lasts and a beacon node has watched a \
+                 whole epoch without seeing another signer",
                 group.since, group.cause
             ),
             cure,
