@@ -7,7 +7,7 @@ const [url, cert, key, ca, body] = process.argv.slice(2);
 
 // The dispatcher that ships with Node: its class is known once fetch has been used.
 await fetch("data:,").then((response) => response.text());
-const { constructor: Agent } = globalThis[Symbol.for("undici.globalDispatcher.1")];
+const { constructor: Agent } = globalThis[Symbol.for("undici.globalDispatcher.2")];
 const connect = { cert: readFileSync(cert), key: readFileSync(key), ca: readFileSync(ca) };
 
 const response = await fetch(url, {
