@@ -517,6 +517,13 @@ mod tests {
             "3 ready, 0 spare, Critical: too few holders can sign"
         );
         assert_eq!(
+            judge(|status| {
+                cut_off(status, 5);
+                holder(status, 4).refused = 4;
+            }),
+            "silent, 4 ready, 0 spare, Critical: too few holders can sign, Critical: node4 refuses attestations"
+        );
+        assert_eq!(
             judge(|status| for id in 1..=2 {
                 holder(status, id).open = 3;
                 holder(status, id).awaited = 1;

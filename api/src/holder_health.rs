@@ -3,6 +3,7 @@
 
 use crate::wire::{Finding, Level};
 use consigner_raft::{HolderStatus, NodeStatus};
+use consigner_rules::hold::outage::{KeyReport, signs_nothing};
 use consigner_rules::threshold::{HOLDERS, threshold};
 
 pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
@@ -30,7 +31,7 @@ pub struct HolderHealth {
     pub holders: usize,
     /// Whether several holders have shares of keys that the log lacks.
     pub has_strays: bool,
-    /// Whether too few holders have any share, and no key is whole.
+    /// Whether too few holders sign with any share, and no node serves a whole key.
     pub signs_nothing: bool,
     /// How many keys can sign, and of how many, if that is only some of them.
     signing_keys: Option<(u64, u64)>,
@@ -86,10 +87,15 @@ impl HolderHealth {
         let signing_keys = count_signing_keys(working.collect(), needed);
         let silent_keys = describe_silent_keys(signing_keys);
 
-        let with_shares = names(reports, |_, it| it.open > 0 && !is_outdated(it));
-        let with_whole_keys = names(reports, |node, it| node.description.keys_open > it.open);
-        let signs_nothing =
-            available < needed && with_shares.len() < needed && with_whole_keys.is_empty();
+        let key_report = |node: &&NodeStatus| match &node.description.holder {
+            Some(holder) if is_outdated(holder) => KeyReport {
+                shares: 0,
+                ..node.key_report()
+            },
+            Some(_) | None => node.key_report(),
+        };
+        let key_reports: Vec<_> = reports.iter().map(key_report).collect();
+        let signs_nothing = available < needed && signs_nothing(&key_reports, needed);
 
         let mut findings = Vec::new();
         let mut report = |level, what: String, why: String, cure: &str| {

@@ -5,6 +5,7 @@ use crate::status::description::Description;
 use consigner_base::error::Error;
 use consigner_rules::State;
 use consigner_safety::clock::SlotClock;
+use consigner_safety::hold::outage::KeyReport;
 use consigner_safety::timeline::TimeRules;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -224,6 +225,19 @@ impl NodeStatus {
         let lacks_contact = self.description.is_in_contact == Some(false);
         let reason = lacks_contact.then_some("it has not kept up with the leader lately");
         self.agrees_to_nothing.as_deref().or(reason)
+    }
+
+    #[must_use]
+    pub fn key_report(&self) -> KeyReport {
+        let holder = self.description.holder.as_ref();
+        let shares = holder.map_or(0, |holder| holder.open);
+        KeyReport {
+            serves: self.ready,
+            keeps_up: self.why_not_running().is_none(),
+            whole_keys: self.description.keys_open.saturating_sub(shares),
+            shares,
+            refused_shares: holder.map_or(0, |holder| holder.refused),
+        }
     }
 
     /// Whether leadership may move to this node: it is a voter that would sign.

@@ -10,6 +10,35 @@ use crate::primitives::Epoch;
 use crate::timeline::{GAP_MS, Silence};
 use serde::{Deserialize, Serialize};
 
+/// What a node that answers reports of its keys.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct KeyReport {
+    pub serves: bool,
+    /// Whether it acknowledges the leader's entries, which a wrong clock prevents.
+    pub keeps_up: bool,
+    pub whole_keys: u64,
+    pub shares: u64,
+    /// For how many of the shares it keeps refusing votes.
+    pub refused_shares: u64,
+}
+
+impl KeyReport {
+    /// A node that does not serve still answers the others' questions. Refusals are counted only as the
+    /// votes come, so with a wrong clock the first stands for all.
+    const fn signs_with_shares(self) -> bool {
+        self.refused_shares < self.shares && (self.keeps_up || self.refused_shares == 0)
+    }
+}
+
+/// Whether these nodes can sign with no key, if a split key takes `threshold` of them.
+pub fn signs_nothing(reports: &[KeyReport], threshold: usize) -> bool {
+    let signs_whole = reports
+        .iter()
+        .any(|node| node.serves && node.whole_keys > 0);
+    let holders = reports.iter().filter(|node| node.signs_with_shares());
+    !signs_whole && holders.count() < threshold
+}
+
 /// The last time in which no key could sign. It is kept in the log, so that it outlasts a change of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outage {
@@ -77,11 +106,12 @@ impl Outage {
     }
 
     /// The outage after this group has started. Keys that return from an outage cannot vote while they are
-    /// held, so it has lasted until now. New keys may have waited beside running ones.
+    /// held, so it has lasted until this epoch, in which other groups may still start. New keys may have
+    /// waited beside running ones.
     pub fn after_start(group: Group, clock: SlotClock, now_ms: u64) -> Option<Self> {
         (group.cause == HoldCause::Outage).then(|| Self {
             since_ms: clock.epoch_start_ms(group.since),
-            until_ms: Some(now_ms),
+            until_ms: Some(clock.epoch_start_ms(clock.epoch_at(now_ms))),
             held_in: None,
         })
     }

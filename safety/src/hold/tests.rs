@@ -198,3 +198,67 @@ fn keys_that_cannot_sign_for_over_an_epoch_are_held_once_in_each_epoch() {
         assert!(report(due_ms + clock.epoch_duration_ms()));
     }
 }
+
+#[test]
+fn open_keys_hide_an_outage_only_on_a_node_that_signs_with_them() {
+    use outage::{KeyReport, signs_nothing};
+    let without_keys = KeyReport {
+        serves: true,
+        keeps_up: true,
+        ..KeyReport::default()
+    };
+
+    for serves in [false, true] {
+        let with_keys = KeyReport {
+            serves,
+            whole_keys: 1,
+            ..without_keys
+        };
+        assert_eq!(signs_nothing(&[without_keys, with_keys], 1), !serves);
+    }
+
+    let holder = KeyReport {
+        shares: 2,
+        ..without_keys
+    };
+    for (third, is_outage) in [
+        (holder, false),
+        (without_keys, true),
+        (
+            KeyReport {
+                serves: false,
+                keeps_up: false,
+                ..holder
+            },
+            false,
+        ),
+        (
+            KeyReport {
+                refused_shares: 1,
+                ..holder
+            },
+            false,
+        ),
+        (
+            KeyReport {
+                refused_shares: 2,
+                ..holder
+            },
+            true,
+        ),
+        (
+            KeyReport {
+                refused_shares: 1,
+                keeps_up: false,
+                ..holder
+            },
+            true,
+        ),
+    ] {
+        assert_eq!(
+            signs_nothing(&[holder, holder, third], 3),
+            is_outage,
+            "{third:?}"
+        );
+    }
+}

@@ -12,6 +12,7 @@ use crate::history::web3signer::DATABASE;
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_rules::PublicKey;
+use consigner_testkit::need;
 use consigner_testkit::ports::{reserve_nodes, reserve_port};
 use consigner_testkit::postgres::{Postgres, ROLE};
 use consigner_testkit::wait::until;
@@ -364,6 +365,31 @@ async fn keys_are_held_while_all_keyholders_hang_but_not_while_one_responds() {
     drop(frozen);
     watched
         .until_holds("the block", |holds| holds.blocked == 1)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn the_open_keys_of_a_node_with_a_wrong_clock_hide_no_outage() {
+    let mut watched = Watched::formed(3, "");
+    let [key, ..] = watched.cluster.keys();
+    start_running(&watched, key).await;
+
+    watched.cluster.kill("node3");
+    let site = &mut watched.cluster.site;
+    site.spawn(
+        "node3",
+        site.run_command("node3").envs(need::wrong_clock(-120)),
+    );
+    watched.until_epoch(watched.cluster.epoch() + 3).await;
+    assert_eq!(watched.holds("cluster").unwrap().held(), 0);
+
+    let _frozen = ["node1", "node2"].map(|node| {
+        let [_, keyholder] = watched.cluster.pids(node);
+        Frozen::new(keyholder)
+    });
+    watched
+        .until_holds("the hold", |holds| holds.held() == 1)
         .await;
 }
 

@@ -3,10 +3,10 @@
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::ClusterStatus;
 use consigner_base::time::Ticker;
-use consigner_raft::Leadership;
+use consigner_raft::{Leadership, NodeStatus};
 use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::outage::Outage;
+use consigner_rules::hold::outage::{self, Outage};
 use consigner_signer::Signer;
 use std::time::Duration;
 
@@ -46,8 +46,9 @@ async fn signs_nothing(signer: &Signer) -> Option<bool> {
 
     let status = ClusterStatus::new(cluster.node_id(), cluster.cluster_status().await);
     let health = ClusterHealth::of(&status);
-    let has_no_open_key = health.reports().all(|node| node.description.keys_open == 0);
+    let key_reports: Vec<_> = health.reports().map(NodeStatus::key_report).collect();
+    let has_no_usable_key = outage::signs_nothing(&key_reports, 1);
     let lacks_holders = health.holders.is_some_and(|holders| holders.signs_nothing);
     let is_confirmed = health.quorum.is_confirmed;
-    is_confirmed.then_some(has_no_open_key || lacks_holders)
+    is_confirmed.then_some(has_no_usable_key || lacks_holders)
 }

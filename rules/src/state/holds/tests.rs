@@ -264,6 +264,24 @@ fn no_hold_ends_in_an_epoch_whose_first_duties_fell_into_an_outage() {
 }
 
 #[test]
+fn a_group_that_returns_bars_no_other_from_starting_in_the_same_epoch() {
+    let mut log = Log::new();
+    log.import(sealed(OTHER, 2));
+    log.live_through(Part::Down(33));
+    log.run_until(104);
+    log.watched(IMPORTED, 103);
+    log.live_through(Part::Down(33));
+    let later = log.state.hold_of(&OTHER).unwrap().group;
+    assert_eq!((later.since, later.cause), (105, HoldCause::Outage));
+
+    log.run_until(107);
+    log.live_through(Part::Signing(1));
+    log.watched(RETURNING, 106);
+    log.watched(later, 106);
+    assert_eq!([log.standing(KEY), log.standing(OTHER)], [None, None]);
+}
+
+#[test]
 fn a_hold_is_overdue_only_long_after_an_outage_of_the_keys_has_ended() {
     let mut log = Log::new();
     let is_overdue = |log: &Log| {
