@@ -44,8 +44,6 @@ function random(type) {
   if (type.fields) {
     return Object.fromEntries(Object.entries(type.fields).map(([name, field]) => [name, random(field)]));
   }
-  // Transactions are kept serialized.
-  if (type.inner) return type.deserialize(type.inner.serialize(random(type.inner)));
   if (type.elementType) {
     const length = type.isList ? within(LIST_LENGTHS, type.limit) : type.length;
     return Array.from({ length }, () => random(type.elementType));
