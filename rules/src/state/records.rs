@@ -21,7 +21,7 @@
 //! | `t` + token id | [`TokenRecord`] |
 //! | `u` | nothing; it marks a cluster that has paused beside its predecessor |
 //! | `v` | nothing; it marks a cluster with doppelganger protection |
-//! | `w` | [`Outage`], while no key can sign |
+//! | `w` | the last [`Outage`] |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and

@@ -1084,8 +1084,9 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
         since_ms: 3,
         until_ms: Some(4),
         held_in: Some(5),
+        ends_with_hold: true,
     };
-    assert_bytes(&outage, &fields(&["03", "04", "05"]));
+    assert_bytes(&outage, &fields(&["03", "04", "05", "c3"]));
 
     for (standing, standing_bytes, reason) in [
         (

@@ -48,6 +48,8 @@ pub struct Outage {
     pub until_ms: Option<u64>,
     /// The last epoch in which a report has held the keys.
     pub held_in: Option<Epoch>,
+    /// Whether its last part was a hold. The end of that keeps no other group from starting.
+    pub ends_with_hold: bool,
 }
 
 impl Outage {
@@ -60,12 +62,14 @@ impl Outage {
         match last {
             Some(last) if voting_ms <= limit_ms(clock) / 2 => Self {
                 since_ms: last.since_ms.saturating_add(voting_ms),
+                ends_with_hold: false,
                 ..last
             },
             Some(_) | None => Self {
                 since_ms,
                 until_ms: Some(since_ms),
                 held_in: None,
+                ends_with_hold: false,
             },
         }
     }
@@ -106,13 +110,13 @@ impl Outage {
     }
 
     /// The outage after this group has started. Keys that return from an outage cannot vote while they are
-    /// held, so it has lasted until this epoch, in which other groups may still start. New keys may have
-    /// waited beside running ones.
+    /// held, so it has lasted until now. New keys may have waited beside running ones.
     pub fn after_start(group: Group, clock: SlotClock, now_ms: u64) -> Option<Self> {
         (group.cause == HoldCause::Outage).then(|| Self {
             since_ms: clock.epoch_start_ms(group.since),
-            until_ms: Some(clock.epoch_start_ms(clock.epoch_at(now_ms))),
+            until_ms: Some(now_ms),
             held_in: None,
+            ends_with_hold: true,
         })
     }
 
@@ -122,7 +126,7 @@ impl Outage {
     pub fn barred_through(self, clock: SlotClock, now_ms: u64) -> Option<Epoch> {
         match self.until_ms {
             None => Some(clock.epoch_at(now_ms)),
-            Some(until_ms) if until_ms > now_ms => None,
+            Some(until_ms) if self.ends_with_hold || until_ms > now_ms => None,
             Some(until_ms) => Some(clock.epoch_at(until_ms.saturating_sub(1))),
         }
     }

@@ -282,6 +282,20 @@ fn a_group_that_returns_bars_no_other_from_starting_in_the_same_epoch() {
 }
 
 #[test]
+fn a_hold_that_ends_late_counts_as_an_outage_until_then() {
+    let mut log = Log::new();
+    log.live_through(Part::Down(33));
+    log.run_until(103);
+    log.live_through(Part::Signing(15));
+    log.watched(RETURNING, 102);
+    assert_eq!(log.standing(KEY), None);
+
+    log.live_through(Part::Signing(3));
+    log.live_through(Part::WithoutKeys(1));
+    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+}
+
+#[test]
 fn a_hold_is_overdue_only_long_after_an_outage_of_the_keys_has_ended() {
     let mut log = Log::new();
     let is_overdue = |log: &Log| {
