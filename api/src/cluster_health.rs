@@ -11,6 +11,7 @@ use consigner_raft::{FloorStatus, HoldsStatus, NodeStatus, OtherSigner, Sealing,
 use consigner_rules::command::{
     RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT,
 };
+use consigner_rules::hold::outage::{self, KeyReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -131,6 +132,27 @@ impl<'a> ClusterHealth<'a> {
             .as_ref()
             .map_or(usize::MAX, HolderHealth::spare);
         self.quorum.spare().min(holders)
+    }
+
+    /// Whether the cluster has keys, but can sign with none of them.
+    #[must_use]
+    pub fn signs_nothing(&self) -> bool {
+        let holders = self.holders.as_ref();
+        let key_report = |node: &NodeStatus| match holders {
+            Some(holders) if holders.outdated.contains(&node.id) => KeyReport {
+                shares: 0,
+                ..node.key_report()
+            },
+            Some(_) | None => node.key_report(),
+        };
+        let reports: Vec<_> = self.reports().map(key_report).collect();
+        let threshold = holders.map_or(1, |holders| holders.needed);
+        let clock = self
+            .reports()
+            .find_map(|node| node.description.network.as_ref()?.clock());
+
+        self.reports().any(|node| node.keys > 0)
+            && outage::signs_nothing(&reports, threshold, clock)
     }
 
     #[must_use]
@@ -480,10 +502,13 @@ mod tests {
                 .holder_findings()
                 .iter()
                 .map(|it| format!(", {:?}: {}", it.level, it.what));
-            let signs_nothing = health.holders.as_ref().unwrap().signs_nothing;
             format!(
                 "{}{} ready, {} spare{}",
-                if signs_nothing { "silent, " } else { "" },
+                if health.signs_nothing() {
+                    "silent, "
+                } else {
+                    ""
+                },
                 health.ready_count(),
                 health.spare(),
                 String::from_iter(findings)

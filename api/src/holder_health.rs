@@ -3,7 +3,6 @@
 
 use crate::wire::{Finding, Level};
 use consigner_raft::{HolderStatus, NodeStatus};
-use consigner_rules::hold::outage::{KeyReport, signs_nothing};
 use consigner_rules::threshold::{HOLDERS, threshold};
 
 pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
@@ -31,8 +30,8 @@ pub struct HolderHealth {
     pub holders: usize,
     /// Whether several holders have shares of keys that the log lacks.
     pub has_strays: bool,
-    /// Whether too few holders sign with any share, and no node serves a whole key.
-    pub signs_nothing: bool,
+    /// The members whose shares are from other imports than those of most holders.
+    pub(crate) outdated: Vec<u64>,
     /// How many keys can sign, and of how many, if that is only some of them.
     signing_keys: Option<(u64, u64)>,
     /// The worst comes first.
@@ -87,15 +86,11 @@ impl HolderHealth {
         let signing_keys = count_signing_keys(working.collect(), needed);
         let silent_keys = describe_silent_keys(signing_keys);
 
-        let key_report = |node: &&NodeStatus| match &node.description.holder {
-            Some(holder) if is_outdated(holder) => KeyReport {
-                shares: 0,
-                ..node.key_report()
-            },
-            Some(_) | None => node.key_report(),
-        };
-        let key_reports: Vec<_> = reports.iter().map(key_report).collect();
-        let signs_nothing = available < needed && signs_nothing(&key_reports, needed);
+        let outdated = reports
+            .iter()
+            .filter(|node| node.description.holder.as_ref().is_some_and(is_outdated))
+            .map(|node| node.id)
+            .collect();
 
         let mut findings = Vec::new();
         let mut report = |level, what: String, why: String, cure: &str| {
@@ -183,7 +178,7 @@ impl HolderHealth {
             needed,
             holders,
             has_strays,
-            signs_nothing,
+            outdated,
             signing_keys,
             findings,
         })

@@ -1863,6 +1863,7 @@ components:
           anyOf: [{$ref: "#/components/schemas/FloorStatus"}, {type: "null"}]
           description: "The floor in force, whether or not it needs the operator."
         awaits_resume: {type: boolean, description: Whether the cluster signs nothing until it is resumed.}
+        now_ms: {type: integer, description: "The node's clock, in Unix milliseconds."}
         last_floor:
           description: The cluster's last floor, even if it has passed.
           type: object

@@ -233,7 +233,7 @@ impl NodeStatus {
         let shares = holder.map_or(0, |holder| holder.open);
         KeyReport {
             serves: self.ready,
-            keeps_up: self.why_not_running().is_none(),
+            now_ms: self.description.time.as_ref().and_then(|time| time.now_ms),
             whole_keys: self.description.keys_open.saturating_sub(shares),
             shares,
             refused_shares: holder.map_or(0, |holder| holder.refused),

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_safety::clock::SlotClock;
-use consigner_safety::hold::outage::Outage;
+use consigner_safety::hold::outage::{KeyReport, Outage, signs_nothing};
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
 use consigner_safety::hold::{Hold, HoldCause, Standing};
 use consigner_safety::primitives::{Epoch, Root, Slot};
@@ -47,13 +47,15 @@ enum Rule {
     NoSum,
     /// Takes the hold after an outage for a time in which the keys could vote.
     NoHeldTime,
+    /// Counts a holder whatever its clock says.
+    NoClocks,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 enum Condition {
     #[default]
     Healthy,
-    /// The log runs, but no key can sign.
+    /// The log runs, but no key can sign: the clock of a holder that is needed is two epochs behind.
     WithoutKeys,
     Off,
 }
@@ -88,6 +90,17 @@ impl Signer {
         self.condition != Condition::Off
     }
 
+    fn key_reports(&self, now_ms: u64) -> [KeyReport; 3] {
+        let holder = |lag_ms| KeyReport {
+            serves: lag_ms == 0,
+            now_ms: Some(now_ms - lag_ms),
+            shares: 1,
+            ..KeyReport::default()
+        };
+        let is_behind = self.condition == Condition::WithoutKeys;
+        [0, 0, u64::from(is_behind) * 2 * SLOTS * SLOT_MS].map(holder)
+    }
+
     fn write_entry(&mut self, rule: Rule, now_ms: u64) {
         let note = TimeNote {
             rules: Some(TimeRules {
@@ -110,7 +123,8 @@ impl Signer {
             }
         }
 
-        if self.condition == Condition::WithoutKeys {
+        let known_clock = (rule != Rule::NoClocks).then(clock);
+        if signs_nothing(&self.key_reports(now_ms), 3, known_clock) {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
             self.outage = Some(outage);
             if holds && self.hold.is_none() {
@@ -126,7 +140,7 @@ impl Signer {
         let cause = match rule {
             Rule::NoHold => return,
             Rule::NoTurns => HoldCause::Import,
-            Rule::Real | Rule::NoStreak | Rule::NoSum | Rule::NoHeldTime => cause,
+            Rule::Real | Rule::NoStreak | Rule::NoSum | Rule::NoHeldTime | Rule::NoClocks => cause,
         };
         self.hold = Some(Hold::renewed(self.hold, clock().epoch_at(now_ms), cause));
     }
@@ -400,6 +414,7 @@ fn each_weaker_rule_gives_two_signers() {
         Rule::NoStreak,
         Rule::NoSum,
         Rule::NoHeldTime,
+        Rule::NoClocks,
     ] {
         let checker = rule.checker().spawn_dfs().join();
         assert!(checker.discovery(ONE_SIGNER).is_some(), "{rule:?}");

@@ -174,6 +174,9 @@ pub struct TimeStatus {
     /// The cluster's last floor, even if it has passed; 0.4.0 does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_floor: Option<Floor>,
+    /// The node's clock, in Unix milliseconds; 0.5.0 does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub now_ms: Option<u64>,
 }
 
 /// A sealer, and whether it can unwrap its data keys.

@@ -30,6 +30,7 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
             floor,
             awaits_resume: state.awaiting_floor(),
             last_floor: state.timeline().floor().map(|it| it.marks),
+            now_ms: Some(now_ms),
         }
     })
 }

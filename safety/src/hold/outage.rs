@@ -7,6 +7,7 @@
 use super::{Group, HoldCause};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
+use crate::slashing::Floor;
 use crate::timeline::{GAP_MS, Silence};
 use serde::{Deserialize, Serialize};
 
@@ -14,28 +15,34 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyReport {
     pub serves: bool,
-    /// Whether it acknowledges the leader's entries, which a wrong clock prevents.
-    pub keeps_up: bool,
+    /// The time on its clock. Nodes of 0.5.0 do not report it.
+    pub now_ms: Option<u64>,
     pub whole_keys: u64,
     pub shares: u64,
-    /// For how many of the shares it keeps refusing votes.
+    /// For how many of the shares it has refused the last vote, for a reason that lasts.
     pub refused_shares: u64,
 }
 
-impl KeyReport {
-    /// A node that does not serve still answers the others' questions. Refusals are counted only as the
-    /// votes come, so with a wrong clock the first stands for all.
-    const fn signs_with_shares(self) -> bool {
-        self.refused_shares < self.shares && (self.keeps_up || self.refused_shares == 0)
-    }
-}
-
 /// Whether these nodes can sign with no key, if a split key takes `threshold` of them.
-pub fn signs_nothing(reports: &[KeyReport], threshold: usize) -> bool {
-    let signs_whole = reports
+///
+/// A whole key needs a node that serves. A holder answers the others even if its own node does not serve,
+/// but it refuses every vote of an epoch that its clock has not reached.
+pub fn signs_nothing(reports: &[KeyReport], threshold: usize, clock: Option<SlotClock>) -> bool {
+    let serving = || reports.iter().filter(|node| node.serves);
+    let signs_whole = serving().any(|node| node.whole_keys > 0);
+
+    // A quorum has confirmed the clocks of the nodes that serve. Reports that came late have later times.
+    let cluster_ms = serving().filter_map(|node| node.now_ms).min();
+    let is_behind = |node: &KeyReport| {
+        let (Some(clock), Some(cluster_ms), Some(now_ms)) = (clock, cluster_ms, node.now_ms) else {
+            return false;
+        };
+        Floor::ceiling(clock, now_ms).target < clock.epoch_at(cluster_ms)
+    };
+    let holders = reports
         .iter()
-        .any(|node| node.serves && node.whole_keys > 0);
-    let holders = reports.iter().filter(|node| node.signs_with_shares());
+        .filter(|node| node.refused_shares < node.shares && !is_behind(node));
+
     !signs_whole && holders.count() < threshold
 }
 

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use super::outage::{KeyReport, Outage, signs_nothing};
 use super::protection::{Wish, refuses_new_keys, turns_off, turns_on};
 use super::watch::{Conclusion, Evidence, Streak, has_no_deposit};
 use super::*;
@@ -185,7 +186,7 @@ fn keys_that_cannot_sign_for_over_an_epoch_are_held_once_in_each_epoch() {
         let clock = SlotClock::new(0, slot_ms, 32).unwrap();
         let mut last = None;
         let mut report = |now_ms| {
-            let (outage, holds) = outage::Outage::after_report(last, clock, now_ms);
+            let (outage, holds) = Outage::after_report(last, clock, now_ms);
             last = Some(outage);
             holds
         };
@@ -201,10 +202,8 @@ fn keys_that_cannot_sign_for_over_an_epoch_are_held_once_in_each_epoch() {
 
 #[test]
 fn open_keys_hide_an_outage_only_on_a_node_that_signs_with_them() {
-    use outage::{KeyReport, signs_nothing};
     let without_keys = KeyReport {
         serves: true,
-        keeps_up: true,
         ..KeyReport::default()
     };
 
@@ -214,51 +213,73 @@ fn open_keys_hide_an_outage_only_on_a_node_that_signs_with_them() {
             whole_keys: 1,
             ..without_keys
         };
-        assert_eq!(signs_nothing(&[without_keys, with_keys], 1), !serves);
+        assert_eq!(signs_nothing(&[without_keys, with_keys], 1, None), !serves);
     }
 
     let holder = KeyReport {
         shares: 2,
         ..without_keys
     };
-    for (third, is_outage) in [
-        (holder, false),
-        (without_keys, true),
-        (
-            KeyReport {
-                serves: false,
-                keeps_up: false,
-                ..holder
-            },
-            false,
-        ),
-        (
-            KeyReport {
-                refused_shares: 1,
-                ..holder
-            },
-            false,
-        ),
-        (
-            KeyReport {
-                refused_shares: 2,
-                ..holder
-            },
-            true,
-        ),
-        (
-            KeyReport {
-                refused_shares: 1,
-                keeps_up: false,
-                ..holder
-            },
-            true,
-        ),
-    ] {
+    for (shares, refused_shares, is_outage) in
+        [(2, 0, false), (0, 0, true), (2, 1, false), (2, 2, true)]
+    {
+        let third = KeyReport {
+            serves: false,
+            shares,
+            refused_shares,
+            ..holder
+        };
         assert_eq!(
-            signs_nothing(&[holder, holder, third], 3),
+            signs_nothing(&[holder, holder, third], 3, None),
             is_outage,
             "{third:?}"
         );
     }
+}
+
+/// The slots, of the first 320 from epoch 100 on, in which three holders sign nothing and in which the keys
+/// get held, if the clock of one of them is ahead by this much. The second one's report comes a slot late.
+fn outage_with_wrong_clock(offset_ms: i64) -> (Vec<u64>, Vec<u64>) {
+    let clock = SlotClock::new(0, SLOT_MS, 32).unwrap();
+    let mut last: Option<Outage> = None;
+    let (mut silent, mut held) = (Vec::new(), Vec::new());
+    for slot in 0..320 {
+        let now_ms = 100 * EPOCH_MS + slot * SLOT_MS;
+        let holder = |serves, offset_ms| KeyReport {
+            serves,
+            now_ms: now_ms.checked_add_signed(offset_ms),
+            whole_keys: 0,
+            shares: 2,
+            refused_shares: u64::from(!serves),
+        };
+        let reports = [
+            holder(true, 0),
+            holder(true, 12_000),
+            holder(false, offset_ms),
+        ];
+
+        if signs_nothing(&reports, 3, Some(clock)) {
+            let (outage, holds) = Outage::after_report(last, clock, now_ms);
+            last = Some(outage);
+            silent.push(slot);
+            held.extend(holds.then_some(slot));
+        } else {
+            last = last.map(|outage| outage.ended(None, clock, now_ms));
+        }
+    }
+    (silent, held)
+}
+
+#[test]
+fn a_holder_with_a_wrong_clock_is_lost_only_while_it_refuses_the_current_epoch() {
+    for offset_ms in [3_600_000, 0, -12_000] {
+        assert_eq!(outage_with_wrong_clock(offset_ms), (vec![], vec![]));
+    }
+
+    let (silent, held) = outage_with_wrong_clock(-30_000);
+    assert_eq!(silent[..4], [0, 1, 32, 33]);
+    assert_eq!((silent.len(), held), (20, vec![]));
+
+    let (silent, held) = outage_with_wrong_clock(-3_600_000);
+    assert_eq!((silent.len(), held[0]), (320, 33));
 }

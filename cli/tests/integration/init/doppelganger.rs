@@ -36,6 +36,19 @@ async fn start_running(watched: &Watched, key: PublicKey) {
     watched.cluster.until_votes(key).await;
 }
 
+/// A node passes no variable to a keyholder that it starts, so this one runs beside it.
+fn start_with_wrong_clock(site: &mut Site, node: &str, seconds: i64) {
+    let socket = site.path(&format!("keyholder{seconds}.sock"));
+    let line = format!("keyholder run --watermarks cluster/{node}/data/keyholder-watermarks");
+    let mut keyholder = site.command(&line);
+    keyholder.arg("--listen").arg(&socket);
+    site.spawn("keyholder", keyholder.envs(need::wrong_clock(seconds)));
+
+    let mut run = site.run_command(node);
+    run.env("CONSIGNER_KEYS_KEYHOLDER_ADDRESS", socket);
+    site.spawn(node, run.envs(need::wrong_clock(seconds)));
+}
+
 fn leader(watched: &Watched) -> String {
     format!(
         "node{}",
@@ -390,6 +403,41 @@ async fn the_open_keys_of_a_node_with_a_wrong_clock_hide_no_outage() {
     });
     watched
         .until_holds("the hold", |holds| holds.held() == 1)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn a_holder_with_a_wrong_clock_starts_a_hold_only_if_it_refuses_most_votes() {
+    // The epochs are long enough for a holder to refuse votes in the first quarter of each, and no longer.
+    let mut watched = Watched::with_slots(4, "--threshold", (1_000, 16));
+    watched.update(&format!("--beacon-url {}", watched.beacon_url));
+    watched.cluster.form();
+    let [key, early, _] = watched.cluster.keys();
+    watched.import(0, &[early], "");
+    start_running(&watched, key).await;
+    watched.cluster.renew_holder("node4").await;
+
+    // The other three make a quorum without this node, but no signature.
+    watched.cluster.kill("node3");
+    start_with_wrong_clock(&mut watched.cluster.site, "node3", -8);
+    let first = watched.cluster.epoch() + 1;
+    for epoch in first..first + 3 {
+        watched.until_epoch(epoch).await;
+        let duty = watched.cluster.vote(early, epoch, 1);
+        let answer = consigner_dev::signing::sign(&watched.cluster.validator(1), &duty).await;
+        assert!(!matches!(answer, Ok(Signed::Signature(_))), "{answer:?}");
+        watched.cluster.until_votes(key).await;
+        assert_eq!(watched.holds("cluster").unwrap().held(), 0);
+    }
+
+    // Nobody asks for a vote now, so only the holder's clock shows that it would refuse.
+    let site = &mut watched.cluster.site;
+    site.kill("node3");
+    site.kill("keyholder");
+    start_with_wrong_clock(site, "node3", -120);
+    watched
+        .until_holds("the hold", |holds| holds.held() == 2)
         .await;
 }
 

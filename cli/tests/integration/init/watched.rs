@@ -24,7 +24,12 @@ pub struct Watched {
 impl Watched {
     /// Writes a directory that names no beacon node yet.
     pub fn unprotected(hosts: u16, flags: &str) -> Self {
-        let cluster = Cluster::init_with_slots(hosts, flags, (1_000, 4));
+        Self::with_slots(hosts, flags, (1_000, 4))
+    }
+
+    /// The same on a chain with slots of this many milliseconds, and this many in an epoch.
+    pub fn with_slots(hosts: u16, flags: &str, slots: (u64, u64)) -> Self {
+        let cluster = Cluster::init_with_slots(hosts, flags, slots);
         let beacon = Beacon {
             network: Some(cluster.chain.network().clone()),
             validators: cluster.keys().into(),

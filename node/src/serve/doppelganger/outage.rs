@@ -3,10 +3,10 @@
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::ClusterStatus;
 use consigner_base::time::Ticker;
-use consigner_raft::{Leadership, NodeStatus};
+use consigner_raft::Leadership;
 use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::outage::{self, Outage};
+use consigner_rules::hold::outage::Outage;
 use consigner_signer::Signer;
 use std::time::Duration;
 
@@ -38,17 +38,11 @@ async fn signs_nothing(signer: &Signer) -> Option<bool> {
     if cluster.leadership() != Leadership::This {
         return None;
     }
-    let should_sign =
-        |state: &State| state.is_protected() && state.key_count() > 0 && !state.awaiting_floor();
-    if !cluster.read(should_sign) {
+    if !cluster.read(|state| state.is_protected() && !state.awaiting_floor()) {
         return Some(false);
     }
 
     let status = ClusterStatus::new(cluster.node_id(), cluster.cluster_status().await);
     let health = ClusterHealth::of(&status);
-    let key_reports: Vec<_> = health.reports().map(NodeStatus::key_report).collect();
-    let has_no_usable_key = outage::signs_nothing(&key_reports, 1);
-    let lacks_holders = health.holders.is_some_and(|holders| holders.signs_nothing);
-    let is_confirmed = health.quorum.is_confirmed;
-    is_confirmed.then_some(has_no_usable_key || lacks_holders)
+    health.quorum.is_confirmed.then(|| health.signs_nothing())
 }
