@@ -10,9 +10,13 @@ use consigner_rules::hold::outage::Outage;
 use consigner_signer::Signer;
 use std::time::Duration;
 
-/// Never returns.
+/// Only an outage of over 12 s holds keys, so a chain with shorter slots gains nothing from more checks.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Checks once in each slot, and never returns.
 pub(super) async fn report_outages(signer: &Signer, clock: SlotClock) {
-    let mut slots = Ticker::new(Duration::from_millis(clock.slot_duration_ms()));
+    let slot = Duration::from_millis(clock.slot_duration_ms());
+    let mut slots = Ticker::new(slot.max(CHECK_INTERVAL_MIN));
     let outage = || signer.cluster().read(State::outage);
     let held_in = || outage()?.held_in;
     loop {
