@@ -35,7 +35,7 @@ const BODY: BodyLimits = BodyLimits {
 /// milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;
 
-const SIDELINED: &str = "this node was the leader, but has lost its quorum or waits for its disk";
+const SIDELINED: &str = "this node is cut off from the others, or waits for its disk";
 
 /// The signature or the error for one key.
 pub(super) type SignResult = Result<Signature, ApiError>;

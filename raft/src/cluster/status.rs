@@ -45,8 +45,8 @@ impl Cluster {
         self.peers.links.clocks.offsets_ms().into_values().collect()
     }
 
-    /// Returns once this node knows that another one would serve a request sooner: it has led, but has lost
-    /// its quorum or waits for its disk.
+    /// Returns once this node knows that another one would serve a request sooner: it is cut off from the
+    /// others, or has led but waits for its disk.
     pub async fn until_sidelined(&self) {
         self.liveness.elections.until_sidelined().await;
     }

@@ -49,6 +49,15 @@ impl Consensus {
             .clone()
     }
 
+    /// The voters of [`Consensus::membership`], without this node.
+    pub fn other_voters(&self) -> Vec<(u64, Member)> {
+        let membership = self.membership();
+        let others = membership.voter_ids().filter(|id| *id != self.node_id);
+        others
+            .filter_map(|id| Some((id, membership.get_node(&id)?.clone())))
+            .collect()
+    }
+
     /// Voters and learners of [`Consensus::membership`].
     pub fn members(&self) -> BTreeMap<u64, Member> {
         nodes(self.raft.metrics().borrow().membership_config.membership())

@@ -16,7 +16,7 @@
 mod campaign;
 mod hurry;
 
-pub use hurry::{REPORT_INTERVAL, REST};
+pub use hurry::{PING_INTERVAL, REPORT_INTERVAL, REST, doubt_time};
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;

@@ -3,6 +3,7 @@
 //! Votes, terms and logs are openraft's. Only the `driver`'s answer to a poll matters to safety.
 
 pub mod driver;
+pub mod isolation;
 pub mod messages;
 pub mod placement;
 pub mod resignation;

@@ -56,10 +56,7 @@ pub(super) async fn step_aside(
         matches!(call.await, Ok(true)).then_some((node, member))
     };
 
-    let membership = consensus.membership();
-    let others = membership.voter_ids().filter(|id| *id != consensus.node_id);
-    let others = others.filter_map(|id| Some((id, membership.get_node(&id)?.clone())));
-    let mut tests: FuturesUnordered<_> = others.map(test).collect();
+    let mut tests: FuturesUnordered<_> = consensus.other_voters().into_iter().map(test).collect();
 
     let is_stalled = || consensus.writing.since() == Some(write_began);
     while let Some(tested) = tests.next().await

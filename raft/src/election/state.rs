@@ -20,6 +20,9 @@ pub struct Elections {
     origin: clock::Instant,
     /// Wakes the election task.
     pub(super) wake: Notify,
+    /// Wakes the task that watches for [isolation](super::isolation).
+    pub(super) duty_waits: Notify,
+    is_isolated: AtomicBool,
     /// This node is, or was, a leader without a quorum.
     pub(super) without_quorum: AtomicBool,
     /// Leadership is being transferred: nothing new is proposed meanwhile.
@@ -63,6 +66,8 @@ impl Elections {
             driver: Mutex::new(Driver::new(settings, Duration::ZERO)),
             origin: clock::Instant::now(),
             wake: Notify::new(),
+            duty_waits: Notify::new(),
+            is_isolated: AtomicBool::new(false),
             without_quorum: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
@@ -93,8 +98,8 @@ impl Elections {
         self.without_quorum.load(Ordering::Relaxed)
     }
 
-    /// Returns once this node is a leader that has lost its quorum, or has stepped aside and still waits
-    /// for its disk. Then another node serves a request sooner.
+    /// Returns once this node is cut off from the other voters, is a leader that has lost its quorum, or
+    /// has stepped aside and still waits for its disk. Then another node serves a request sooner.
     pub async fn until_sidelined(&self) {
         // `self` has the sender, so this cannot fail.
         drop(
@@ -110,10 +115,16 @@ impl Elections {
         self.wake.notify_one();
     }
 
+    pub(super) fn set_isolated(&self, is_isolated: bool) {
+        self.is_isolated.store(is_isolated, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+
     /// `write_began` is the beginning of the present write, if there is one.
     pub(super) fn update_sidelined(&self, write_began: Option<tokio::time::Instant>) {
         let is_stalled = write_began.is_some() && write_began == *self.stalled_write.lock();
-        let is_sidelined = is_stalled || self.lacks_quorum();
+        let is_isolated = self.is_isolated.load(Ordering::Relaxed);
+        let is_sidelined = is_stalled || is_isolated || self.lacks_quorum();
         self.is_sidelined
             .send_if_modified(|was| std::mem::replace(was, is_sidelined) != is_sidelined);
     }
@@ -124,6 +135,7 @@ impl Elections {
         loop {
             self.record_input(Input::DutyWaits(self.me));
             self.wake.notify_one();
+            self.duty_waits.notify_one();
             tokio::time::sleep(REPORT_INTERVAL).await;
         }
     }

@@ -13,6 +13,7 @@ use crate::consensus::state_machine::{MachineParts, SharedState, StateMachine};
 use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, Recovered};
 use crate::disk::storage::OpenStorage;
+use crate::election::isolation::watch_isolation;
 use crate::election::{placement, resignation};
 use crate::keyring::KeyringSync;
 use crate::lifecycle::stop::close;
@@ -230,6 +231,14 @@ impl Cluster {
         );
         self.tasks
             .spawn("elections", parts.elector.clone().drive_elections());
+        self.tasks.spawn(
+            "isolation watch",
+            watch_isolation(
+                self.consensus.clone(),
+                Arc::clone(&self.peers),
+                Arc::clone(&self.liveness),
+            ),
+        );
         self.tasks
             .spawn("leader watch", parts.elector.clone().watch_leader());
         self.tasks.spawn(

@@ -5,6 +5,7 @@ use crate::support::{DEADLINE, Lab, attestation, import, sign, steady};
 use consigner_raft::{Change, Timing};
 use consigner_rules::{PublicKey, Root};
 use consigner_testkit::wait::until;
+use futures::FutureExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -100,6 +101,27 @@ async fn a_leader_that_cannot_be_called_is_reached_all_the_same() {
     lab.road(leader).close(false);
     lab.road(other).close(false);
     all_sign(&lab, 30).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_with_a_duty_is_sidelined_while_no_other_voter_answers() {
+    let lab = lab_with_roads().await;
+    all_sign(&lab, 2).await;
+    let follower = lab.cluster(lab.follower().await);
+    let is_sidelined = || follower.until_sidelined().now_or_never().is_some();
+    let delay_all = |delay| lab.nodes.keys().for_each(|id| lab.road(*id).delay(delay));
+
+    delay_all(Duration::from_secs(2));
+    let outage = async {
+        let sidelined = tokio::time::timeout(DEADLINE, follower.until_sidelined()).await;
+        sidelined.expect("the follower keeps its duty");
+        delay_all(Duration::ZERO);
+    };
+    let vote = attestation(1, 10, 1);
+    let (signed, ()) = tokio::join!(sign(follower, &vote), outage);
+
+    assert_eq!(signed, Ok(Root([1; 32])));
+    until("the follower to serve", async || !is_sidelined()).await;
 }
 
 /// Its appends still arrive and its port still accepts, so the others have no reason to suspect it.

@@ -13,15 +13,19 @@ pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// How long such a report counts. A peer's pre-votes may be further apart than [`REPORT_INTERVAL`].
 const REPORT_LIFETIME: Duration = Duration::from_millis(300);
 
-const PING_INTERVAL: Duration = Duration::from_millis(50);
+pub const PING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// After an election that may have been hurried, the next waits this long or for the whole lease.
 pub const REST: Duration = Duration::from_secs(10);
 
+/// How late the answer to a ping may be: two fifteenths of the lease, which is 100 ms by default.
+pub fn doubt_time(lease: Duration) -> Duration {
+    lease * 2 / 15
+}
+
 #[derive(Debug)]
 pub(super) struct Hurry {
     me: u64,
-    /// Two fifteenths of the lease, which is 100 ms by default.
     doubt_time: Duration,
     /// When each node last reported a waiting duty.
     reports: BTreeMap<u64, Now>,
@@ -35,7 +39,7 @@ impl Hurry {
     pub(super) fn new(me: u64, silence: Duration) -> Self {
         Self {
             me,
-            doubt_time: silence * 2 / 15,
+            doubt_time: doubt_time(silence),
             reports: BTreeMap::new(),
             pinged_at: None,
             answer_due_at: None,
