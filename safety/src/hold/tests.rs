@@ -100,6 +100,29 @@ fn a_streak_covers_an_epoch_only_without_a_break_and_with_a_head_beyond_it() {
 }
 
 #[test]
+fn a_head_that_stands_still_for_over_four_slots_breaks_the_streak() {
+    for (slots_per_epoch, age_max) in [(32, 4), (4, 2)] {
+        let clock = SlotClock::new(0, SLOT_MS, slots_per_epoch).unwrap();
+        let covers = |stalled_at: u64, slots: u64| {
+            let mut streak = Streak::default();
+            for slot in 0..=2 * slots_per_epoch {
+                let is_stalled = (stalled_at..=stalled_at + slots).contains(&slot);
+                let head = if is_stalled { stalled_at } else { slot };
+                streak.extend(head, clock, slot * SLOT_MS);
+                // What it sees meanwhile still counts.
+                assert!(streak.head_epoch(clock, slot * SLOT_MS).is_some());
+            }
+            streak.covers(1, clock, 2 * slots_per_epoch * SLOT_MS)
+        };
+
+        assert!(covers(slots_per_epoch, age_max));
+        assert!(!covers(slots_per_epoch, age_max + 1));
+        assert!(covers(0, slots_per_epoch - 1));
+        assert!(!covers(0, slots_per_epoch));
+    }
+}
+
+#[test]
 fn a_streak_ends_with_a_pause_and_with_a_clock_that_goes_back() {
     let mut streak = Streak::default();
     streak.extend(64, clock(), 100_000);

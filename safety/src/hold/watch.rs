@@ -4,14 +4,19 @@ use super::Group;
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use crate::primitives::{Epoch, Slot};
 
-/// How long a beacon node has been synced without a break. Most forget at a restart whom they have
-/// seen, and do not say so.
+/// A beacon node ignores the votes for blocks that it lacks, and may call itself synced meanwhile. So an
+/// older head interrupts its watch. On a healthy chain, so many slots in a row hardly ever lack a block.
+const HEAD_AGE_MAX_SLOTS: u64 = 4;
+
+/// How long a beacon node has kept up with the chain without a break. Most forget at a restart whom they
+/// have seen, and do not say so.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Streak(Option<Checks>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Checks {
-    first_ms: u64,
+    /// `None` while its head is too old.
+    first_ms: Option<u64>,
     last_ms: u64,
     head: Slot,
 }
@@ -20,9 +25,12 @@ impl Streak {
     /// Records that the beacon node is synced, with this head. It is checked in every slot, so a longer
     /// pause, as of a frozen process, may hide a restart.
     pub fn extend(&mut self, head: Slot, clock: SlotClock, now_ms: u64) {
+        let age_max = HEAD_AGE_MAX_SLOTS.min(clock.slots_per_epoch() / 2);
+        let keeps_up = clock.slot_at(now_ms).saturating_sub(head) <= age_max;
         let unbroken = self.unbroken(clock, now_ms);
+        let first_ms = unbroken.and_then(|checks| checks.first_ms);
         self.0 = Some(Checks {
-            first_ms: unbroken.map_or(now_ms, |checks| checks.first_ms),
+            first_ms: keeps_up.then_some(first_ms.unwrap_or(now_ms)),
             last_ms: now_ms,
             head,
         });
@@ -33,10 +41,12 @@ impl Streak {
         Some(self.unbroken(clock, now_ms)?.head / clock.slots_per_epoch())
     }
 
-    /// Whether the beacon node has been synced from before this epoch until its head passed it.
+    /// Whether the beacon node has kept up from before this epoch until its head passed it.
     pub fn covers(self, epoch: Epoch, clock: SlotClock, now_ms: u64) -> bool {
         self.unbroken(clock, now_ms).is_some_and(|checks| {
-            checks.first_ms <= clock.epoch_start_ms(epoch)
+            checks
+                .first_ms
+                .is_some_and(|first_ms| first_ms <= clock.epoch_start_ms(epoch))
                 && checks.head / clock.slots_per_epoch() > epoch
         })
     }

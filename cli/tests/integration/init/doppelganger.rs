@@ -297,7 +297,7 @@ async fn a_beacon_node_that_lags_too_far_to_end_a_hold_is_named() {
 
     until("the warning", async || {
         let status = watched.cluster.site.command(STATUS).output().unwrap();
-        String::from_utf8_lossy(&status.stdout).contains("lagged by half an epoch")
+        String::from_utf8_lossy(&status.stdout).contains("lagged by several slots")
     })
     .await;
 }

@@ -14,7 +14,8 @@ use std::time::Duration;
 const NO_LIVENESS: &str = "it does not say which validators are live (Teku needs \
      --beacon-liveness-tracking-enabled, Grandine --track-liveness, and Nimbus two epochs after its start)";
 
-const LATE_HEAD: &str = "it was not synced throughout, or its head lagged by half an epoch";
+const LATE_HEAD: &str =
+    "its head has lagged by several slots, or the chain has lacked as many blocks";
 
 /// For networks with short slots.
 const DEADLINE_MIN: Duration = Duration::from_secs(4);
