@@ -11,6 +11,9 @@ use crate::slashing::Floor;
 use crate::timeline::{GAP_MS, Silence};
 use serde::{Deserialize, Serialize};
 
+/// The leader checks for an outage in every slot, and a check may have to wait for a member.
+const CHECKS_APART_MAX_SLOTS: u64 = 2;
+
 /// What a node that answers reports of its keys.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyReport {
@@ -23,25 +26,47 @@ pub struct KeyReport {
     pub refused_shares: u64,
 }
 
+impl KeyReport {
+    /// The cluster's time and this node's, if the node is so far behind that it refuses the votes at the
+    /// start of each epoch.
+    fn lagging_times_ms(self, reports: &[Self], clock: SlotClock) -> Option<(u64, u64)> {
+        // A quorum has confirmed the clocks of the nodes that serve. Reports that came late have later times.
+        let serving = reports.iter().filter(|node| node.serves);
+        let cluster_ms = serving.filter_map(|node| node.now_ms).min()?;
+        let own_ms = self.now_ms?;
+        (cluster_ms.saturating_sub(own_ms) > clock.margin_ms()).then_some((cluster_ms, own_ms))
+    }
+
+    /// Whether its clock is so far behind those in the `reports` that it refuses some votes in each epoch.
+    pub fn lags(self, reports: &[Self], clock: SlotClock) -> bool {
+        self.lagging_times_ms(reports, clock).is_some()
+    }
+
+    /// Whether its clock bars the votes of the current epoch, or of one that begins before the next check.
+    /// A hold ends at the start of an epoch, so the log must know of this outage by then.
+    fn bars_votes(self, reports: &[Self], clock: SlotClock) -> bool {
+        let Some((cluster_ms, own_ms)) = self.lagging_times_ms(reports, clock) else {
+            return false;
+        };
+        let current = clock.epoch_at(cluster_ms);
+        let next_check_ms =
+            cluster_ms.saturating_add(CHECKS_APART_MAX_SLOTS * clock.slot_duration_ms());
+        Floor::ceiling(clock, own_ms).target < current || clock.epoch_at(next_check_ms) > current
+    }
+}
+
 /// Whether these nodes can sign with no key, if a split key takes `threshold` of them.
 ///
 /// A whole key needs a node that serves. A holder answers the others even if its own node does not serve,
 /// but it refuses every vote of an epoch that its clock has not reached.
 pub fn signs_nothing(reports: &[KeyReport], threshold: usize, clock: Option<SlotClock>) -> bool {
-    let serving = || reports.iter().filter(|node| node.serves);
-    let signs_whole = serving().any(|node| node.whole_keys > 0);
-
-    // A quorum has confirmed the clocks of the nodes that serve. Reports that came late have later times.
-    let cluster_ms = serving().filter_map(|node| node.now_ms).min();
-    let is_behind = |node: &KeyReport| {
-        let (Some(clock), Some(cluster_ms), Some(now_ms)) = (clock, cluster_ms, node.now_ms) else {
-            return false;
-        };
-        Floor::ceiling(clock, now_ms).target < clock.epoch_at(cluster_ms)
-    };
+    let signs_whole = reports
+        .iter()
+        .any(|node| node.serves && node.whole_keys > 0);
     let holders = reports
         .iter()
-        .filter(|node| node.refused_shares < node.shares && !is_behind(node));
+        .filter(|node| node.refused_shares < node.shares)
+        .filter(|node| !clock.is_some_and(|clock| node.bars_votes(reports, clock)));
 
     !signs_whole && holders.count() < threshold
 }

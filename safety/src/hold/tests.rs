@@ -294,14 +294,19 @@ fn outage_with_wrong_clock(offset_ms: i64) -> (Vec<u64>, Vec<u64>) {
 }
 
 #[test]
-fn a_holder_with_a_wrong_clock_is_lost_only_while_it_refuses_the_current_epoch() {
+fn a_holder_with_a_wrong_clock_is_lost_only_around_the_votes_that_it_refuses() {
     for offset_ms in [3_600_000, 0, -12_000] {
         assert_eq!(outage_with_wrong_clock(offset_ms), (vec![], vec![]));
     }
 
+    // The outage is reported before each epoch begins, however short it is.
+    let (silent, held) = outage_with_wrong_clock(-12_001);
+    assert_eq!(silent[..5], [0, 30, 31, 32, 62]);
+    assert_eq!((silent.len(), held), (30, vec![]));
+
     let (silent, held) = outage_with_wrong_clock(-30_000);
-    assert_eq!(silent[..4], [0, 1, 32, 33]);
-    assert_eq!((silent.len(), held), (20, vec![]));
+    assert_eq!(silent[..6], [0, 1, 30, 31, 32, 33]);
+    assert_eq!((silent.len(), held), (40, vec![]));
 
     let (silent, held) = outage_with_wrong_clock(-3_600_000);
     assert_eq!((silent.len(), held[0]), (320, 33));

@@ -409,8 +409,8 @@ async fn the_open_keys_of_a_node_with_a_wrong_clock_hide_no_outage() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
 async fn a_holder_with_a_wrong_clock_starts_a_hold_only_if_it_refuses_most_votes() {
-    // The epochs are long enough for a holder to refuse votes in the first quarter of each, and no longer.
-    let mut watched = Watched::with_slots(4, "--threshold", (1_000, 16));
+    // The epochs are long enough for a holder to refuse votes in the first three slots of each, and no longer.
+    let mut watched = Watched::with_slots(4, "--threshold", (1_000, 20));
     watched.update(&format!("--beacon-url {}", watched.beacon_url));
     watched.cluster.form();
     let [key, early, _] = watched.cluster.keys();
@@ -420,7 +420,7 @@ async fn a_holder_with_a_wrong_clock_starts_a_hold_only_if_it_refuses_most_votes
 
     // The other three make a quorum without this node, but no signature.
     watched.cluster.kill("node3");
-    start_with_wrong_clock(&mut watched.cluster.site, "node3", -8);
+    start_with_wrong_clock(&mut watched.cluster.site, "node3", -7);
     let first = watched.cluster.epoch() + 1;
     for epoch in first..first + 3 {
         watched.until_epoch(epoch).await;
