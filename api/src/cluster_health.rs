@@ -8,6 +8,7 @@ use crate::hold_health::{beacon_findings, hold_findings};
 use crate::holder_health::HolderHealth;
 use crate::wire::{ClusterStatus, Finding, Level, MemberStatus};
 use consigner_raft::{FloorStatus, HoldsStatus, NodeStatus, OtherSigner, Sealing, majority};
+use consigner_rules::clock::SlotClock;
 use consigner_rules::command::{
     RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT,
 };
@@ -104,7 +105,7 @@ impl<'a> ClusterHealth<'a> {
             node: status.node,
             members,
             quorum,
-            holders: HolderHealth::of(&reports, voters.len()),
+            holders: HolderHealth::of(&reports, voters.len(), slot_clock(status.reports())),
             leader: status.leader().filter(|_| quorum.is_confirmed),
             floor_alert: current_reports().find_map(|node| node.description.floor_alert()),
             floor: current_reports().find_map(|node| node.description.floor()),
@@ -147,9 +148,7 @@ impl<'a> ClusterHealth<'a> {
         };
         let reports: Vec<_> = self.reports().map(key_report).collect();
         let threshold = holders.map_or(1, |holders| holders.needed);
-        let clock = self
-            .reports()
-            .find_map(|node| node.description.network.as_ref()?.clock());
+        let clock = slot_clock(self.reports());
 
         self.reports().any(|node| node.keys > 0)
             && outage::signs_nothing(&reports, threshold, clock)
@@ -244,6 +243,10 @@ impl<'a> ClusterHealth<'a> {
             .filter(|member| member.readiness == Readiness::Ready)
             .count()
     }
+}
+
+fn slot_clock<'a>(mut reports: impl Iterator<Item = &'a NodeStatus>) -> Option<SlotClock> {
+    reports.find_map(|node| node.description.network.as_ref()?.clock())
 }
 
 /// The findings about one member.

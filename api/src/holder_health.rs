@@ -3,6 +3,7 @@
 
 use crate::wire::{Finding, Level};
 use consigner_raft::{HolderStatus, NodeStatus};
+use consigner_rules::clock::SlotClock;
 use consigner_rules::threshold::{HOLDERS, threshold};
 
 pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
@@ -40,7 +41,11 @@ pub struct HolderHealth {
 
 impl HolderHealth {
     /// `None` unless a member is a holder and there are threshold keys.
-    pub(crate) fn of(reports: &[&NodeStatus], voters: usize) -> Option<Self> {
+    pub(crate) fn of(
+        reports: &[&NodeStatus],
+        voters: usize,
+        clock: Option<SlotClock>,
+    ) -> Option<Self> {
         let statuses = || {
             reports
                 .iter()
@@ -67,8 +72,13 @@ impl HolderHealth {
         let holders = dealt_among.unwrap_or(voters).max(*HOLDERS.start());
         let needed = threshold(holders);
         let is_wrong = |node: &NodeStatus| statuses().any(|it| it.wrong_holders.contains(&node.id));
+        let key_reports: Vec<_> = reports.iter().map(|node| node.key_report()).collect();
+        // While the keys are held, no vote reaches a holder whose clock would refuse it.
+        let refuses_votes = |node: &NodeStatus, it: &HolderStatus| {
+            it.refused > 0 || clock.is_some_and(|clock| node.key_report().lags(&key_reports, clock))
+        };
         let is_working = |node: &NodeStatus, it: &HolderStatus| {
-            it.refused == 0
+            !refuses_votes(node, it)
                 && !is_outdated(it)
                 && node.agrees_to_nothing.is_none()
                 && !is_wrong(node)
@@ -149,8 +159,11 @@ impl HolderHealth {
             report(Level::Warning, format!("{name} lacks shares"), why, REPAIR);
         }
 
-        for name in names(reports, |_, it| it.refused > 0) {
-            let why = "Its own floors, records or clock forbid what the cluster allows".to_owned();
+        for name in names(reports, refuses_votes) {
+            let why =
+                "Its own floors, records or clock forbid what the cluster allows. If no holder is \
+                       to spare, that can also keep held keys from starting"
+                    .to_owned();
             report(
                 level,
                 format!("{name} refuses attestations"),

@@ -439,6 +439,10 @@ async fn a_holder_with_a_wrong_clock_starts_a_hold_only_if_it_refuses_most_votes
     watched
         .until_holds("the hold", |holds| holds.held() == 2)
         .await;
+    assert_says(
+        &watched.cluster.site.ends(3, STATUS),
+        &["node3 refuses attestations", "Check the hosts' clocks"],
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
