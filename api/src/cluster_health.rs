@@ -552,6 +552,14 @@ mod tests {
             "silent, 4 ready, 0 spare, Critical: too few holders can sign, Critical: node4 refuses attestations"
         );
         assert_eq!(
+            judge(|status| {
+                cut_off(status, 5);
+                holder(status, 4).waits_to_rejoin = true;
+                report(status, 4).agrees_to_nothing = Some("it waits".to_owned());
+            }),
+            "silent, 4 ready, 0 spare, Critical: too few holders can sign"
+        );
+        assert_eq!(
             judge(|status| for id in 1..=2 {
                 holder(status, id).open = 3;
                 holder(status, id).awaited = 1;

@@ -958,6 +958,7 @@ components:
             awaited: {type: integer, description: For how many keys it awaits the share of an unfinished import.}
             holders: {type: integer, description: "Among how many holders its shares were dealt; 0 without shares."}
             dealings: {type: integer, description: A checksum that is equal where the shares come from the same imports.}
+            waits_to_rejoin: {type: boolean, description: Whether it signs nothing until the others have vouched for its node's disk.}
             wrong_holders: {type: array, items: {type: integer}, description: The members that have lately given it wrong partial signatures.}
 
     DiskUse:

@@ -230,12 +230,13 @@ impl NodeStatus {
     #[must_use]
     pub fn key_report(&self) -> KeyReport {
         let holder = self.description.holder.as_ref();
-        let shares = holder.map_or(0, |holder| holder.open);
+        let open_shares = holder.map_or(0, |holder| holder.open);
+        let is_reachable = holder.is_some_and(|holder| !holder.waits_to_rejoin);
         KeyReport {
             serves: self.ready,
             now_ms: self.description.time.as_ref().and_then(|time| time.now_ms),
-            whole_keys: self.description.keys_open.saturating_sub(shares),
-            shares,
+            whole_keys: self.description.keys_open.saturating_sub(open_shares),
+            shares: if is_reachable { open_shares } else { 0 },
             refused_shares: holder.map_or(0, |holder| holder.refused),
         }
     }

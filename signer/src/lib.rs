@@ -48,5 +48,5 @@ pub use keys::wiring::NodeKeys;
 pub use resume::{HoldOrder, ResumePlan, ResumeRequest};
 pub use sign::NotSigned;
 pub use signer::{Signer, SourceKeys};
-pub use threshold::{HolderSettings, HoldersError, NO_WHOLE_KEYS, WRONG_PARTIALS};
+pub use threshold::{HOLDER_DEADLINE, HolderSettings, HoldersError, NO_WHOLE_KEYS, WRONG_PARTIALS};
 pub use watermarks::{Marks, RaisePlan};

@@ -73,6 +73,14 @@ impl Cluster {
         self.parts.reporter.cluster_status().await
     }
 
+    /// [`Self::cluster_status`] with this much time for each member's answer.
+    pub async fn cluster_status_within(
+        &self,
+        timeout: std::time::Duration,
+    ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
+        self.parts.reporter.cluster_status_within(timeout).await
+    }
+
     /// [`Self::cluster_status`] with each member's activity.
     pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         self.parts.reporter.cluster_activity().await

@@ -136,6 +136,10 @@ pub struct HolderStatus {
     /// For how many keys it has a share, but keeps refusing the votes. Unknown to 0.3.0.
     #[serde(default)]
     pub refused: u64,
+    /// Whether its node passes on no question, because the others have not yet vouched for its disk.
+    /// Unknown to 0.5.0.
+    #[serde(default)]
+    pub waits_to_rejoin: bool,
 }
 
 impl Description {

@@ -65,6 +65,7 @@ impl StatusReporter {
         };
         if let Some(holder) = &mut description.holder {
             holder.keys = self.consensus.read(|state| state.shared_key_count());
+            holder.waits_to_rejoin = self.rejoin.guard.waits_for().is_some();
         }
 
         let (digest, keys, rules, applied) =
@@ -135,7 +136,8 @@ impl StatusReporter {
 
     /// See [`crate::Cluster::cluster_activity`].
     pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
-        self.statuses_in_form(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members())
+        let members = self.consensus.applied_members();
+        self.statuses_in_form(wire::STATUS_FORM_ACTIVITY, members, STATUS_TIMEOUT)
             .await
     }
 
@@ -144,24 +146,33 @@ impl StatusReporter {
         self.status_of(self.consensus.applied_members()).await
     }
 
+    /// See [`crate::Cluster::cluster_status_within`].
+    pub async fn cluster_status_within(
+        &self,
+        timeout: Duration,
+    ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
+        let members = self.consensus.applied_members();
+        self.statuses_in_form(wire::STATUS_FORM, members, timeout)
+            .await
+    }
+
     /// The status of these members, and of this node.
     pub async fn status_of(
         &self,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
-        self.statuses_in_form(wire::STATUS_FORM, members).await
+        self.statuses_in_form(wire::STATUS_FORM, members, STATUS_TIMEOUT)
+            .await
     }
 
     async fn statuses_in_form(
         &self,
         form: u32,
         members: impl IntoIterator<Item = (u64, Member)>,
+        timeout: Duration,
     ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         let calls = members.into_iter().map(|(id, member)| async move {
-            (
-                id,
-                self.ask_status(form, (id, &member), STATUS_TIMEOUT).await,
-            )
+            (id, self.ask_status(form, (id, &member), timeout).await)
         });
         let mut answers: BTreeMap<_, _> =
             futures::future::join_all(calls).await.into_iter().collect();

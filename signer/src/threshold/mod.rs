@@ -6,7 +6,7 @@ mod holder;
 mod probe;
 mod round;
 
-pub use round::{HoldersError, WRONG_PARTIALS};
+pub use round::{HOLDER_DEADLINE, HoldersError, WRONG_PARTIALS};
 
 use crate::keys::view::KeyView;
 use batch::Batcher;

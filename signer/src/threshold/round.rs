@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 pub const WRONG_PARTIALS: &str = "consigner_holder_wrong_answers_total";
 
 /// How long a holder has for its answer. Nimbus gives up after 3 s.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+pub const HOLDER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Open calls to one holder for each priority. A frozen holder must not use up the streams of the
 /// connection, which Raft shares.
@@ -162,12 +162,12 @@ impl Holders {
                 .await?;
             Ok(codec::decode::<Partials>(&answer)?)
         };
-        let answer = match tokio::time::timeout(ANSWER_DEADLINE, asking).await {
+        let answer = match tokio::time::timeout(HOLDER_DEADLINE, asking).await {
             Ok(Ok(partials)) if partials.len() != questions.messages.len() => {
                 Err(Error::new("its answers do not match the questions"))
             }
             Ok(answer) => answer,
-            Err(_) => Err(Error::new(format!("no answer within {ANSWER_DEADLINE:?}"))),
+            Err(_) => Err(Error::new(format!("no answer within {HOLDER_DEADLINE:?}"))),
         };
 
         if self.keys.other_holders.suspects().contains(&node) {

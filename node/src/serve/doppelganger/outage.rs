@@ -7,7 +7,7 @@ use consigner_raft::Leadership;
 use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::outage::Outage;
-use consigner_signer::Signer;
+use consigner_signer::{HOLDER_DEADLINE, Signer};
 use std::time::Duration;
 
 /// Only an outage of over 12 s holds keys, so a chain with shorter slots gains nothing from more checks.
@@ -46,7 +46,9 @@ async fn signs_nothing(signer: &Signer) -> Option<bool> {
         return Some(false);
     }
 
-    let status = ClusterStatus::new(cluster.node_id(), cluster.cluster_status().await);
+    // A holder behind a slow link is not lost while it still answers in time for a signature.
+    let answers = cluster.cluster_status_within(HOLDER_DEADLINE).await;
+    let status = ClusterStatus::new(cluster.node_id(), answers);
     let health = ClusterHealth::of(&status);
     health.quorum.is_confirmed.then(|| health.signs_nothing())
 }
