@@ -260,6 +260,20 @@ fn open_keys_hide_an_outage_only_on_a_node_that_signs_with_them() {
     }
 }
 
+#[test]
+fn a_clock_lags_once_it_is_over_a_slot_behind_those_of_the_nodes_that_serve() {
+    let node = |serves, now_ms| KeyReport {
+        serves,
+        now_ms,
+        ..KeyReport::default()
+    };
+    let others = [node(true, Some(EPOCH_MS)), node(false, Some(0))];
+    let lags = |now_ms| node(false, now_ms).lags(&others, clock());
+
+    assert!(lags(Some(EPOCH_MS - SLOT_MS - 1)));
+    assert!(!lags(Some(EPOCH_MS - SLOT_MS)) && !lags(Some(2 * EPOCH_MS)) && !lags(None));
+}
+
 /// The slots, of the first 320 from epoch 100 on, in which three holders sign nothing and in which the keys
 /// get held, if the clock of one of them is ahead by this much. The second one's report comes a slot late.
 fn outage_with_wrong_clock(offset_ms: i64) -> (Vec<u64>, Vec<u64>) {
