@@ -14,6 +14,9 @@ pub const CLIENTS_STOP: &str = "Some validator clients, such as Lodestar and Gra
 
 pub const STRAYS: &str = "keys that the log lacks can sign here";
 
+const WHY_REFUSED: &str = "Its own floors, records or clock forbid what the cluster allows. If no holder is to spare, \
+     that can also keep held keys from starting";
+
 /// The way out for a holder that refuses votes.
 pub const CORRECT_FLOORS: &str = "Check the hosts' clocks. While all hosts run, repeat `consigner cluster resume`: with \
      `--beacon-url` if the chain has stalled, or with `--at-epoch now` if clocks were ahead.";
@@ -160,10 +163,7 @@ impl HolderHealth {
         }
 
         for name in names(reports, refuses_votes) {
-            let why =
-                "Its own floors, records or clock forbid what the cluster allows. If no holder is \
-                       to spare, that can also keep held keys from starting"
-                    .to_owned();
+            let why = WHY_REFUSED.to_owned();
             report(
                 level,
                 format!("{name} refuses attestations"),
