@@ -19,6 +19,7 @@ use crate::offload::run_blocking;
 use crate::wire::{ClusterStatus, Overview, Refusal};
 use consigner_base::time::now_ms;
 use consigner_raft::NodeStatus;
+use consigner_signer::HOLDER_DEADLINE;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use visibility::Visibility;
@@ -39,7 +40,10 @@ pub(crate) struct Document {
 /// Asks every member, and leaves out what the caller may not see.
 pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
     let cluster = &admin.app.cluster;
-    let mut status = ClusterStatus::new(cluster.node_id(), cluster.cluster_activity().await);
+    let mut status = ClusterStatus::new(
+        cluster.node_id(),
+        cluster.cluster_activity(HOLDER_DEADLINE).await,
+    );
 
     let permit = GATHERING
         .acquire()

@@ -81,9 +81,12 @@ impl Cluster {
         self.parts.reporter.cluster_status_within(timeout).await
     }
 
-    /// [`Self::cluster_status`] with each member's activity.
-    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
-        self.parts.reporter.cluster_activity().await
+    /// [`Self::cluster_status_within`] with each member's activity.
+    pub async fn cluster_activity(
+        &self,
+        timeout: std::time::Duration,
+    ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
+        self.parts.reporter.cluster_activity(timeout).await
     }
 
     /// The record of this node's recent answers to sign requests.

@@ -135,9 +135,12 @@ impl StatusReporter {
     }
 
     /// See [`crate::Cluster::cluster_activity`].
-    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
+    pub async fn cluster_activity(
+        &self,
+        timeout: Duration,
+    ) -> BTreeMap<u64, Result<NodeStatus, Unavailable>> {
         let members = self.consensus.applied_members();
-        self.statuses_in_form(wire::STATUS_FORM_ACTIVITY, members, STATUS_TIMEOUT)
+        self.statuses_in_form(wire::STATUS_FORM_ACTIVITY, members, timeout)
             .await
     }
 

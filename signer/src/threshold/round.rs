@@ -23,7 +23,8 @@ use tokio::task::JoinHandle;
 /// Counts the rounds in which a holder gave a wrong partial signature.
 pub const WRONG_PARTIALS: &str = "consigner_holder_wrong_answers_total";
 
-/// How long a holder has for its answer. Nimbus gives up after 3 s.
+/// How long a holder has for its answer. Nimbus gives up after 3 s. Whoever judges the cluster's health
+/// waits as long for a status, or a holder behind a slow link would seem lost while it signs.
 pub const HOLDER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Open calls to one holder for each priority. A frozen holder must not use up the streams of the

@@ -6,12 +6,13 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::overview::{Document, gather};
 use crate::wire::ClusterStatus;
+use consigner_signer::HOLDER_DEADLINE;
 
 pub(crate) async fn get(admin: Admin) -> Json<ClusterStatus> {
     let cluster = &admin.app.cluster;
     Json(ClusterStatus::new(
         cluster.node_id(),
-        cluster.cluster_status().await,
+        cluster.cluster_status_within(HOLDER_DEADLINE).await,
     ))
 }
 

@@ -46,7 +46,6 @@ async fn signs_nothing(signer: &Signer) -> Option<bool> {
         return Some(false);
     }
 
-    // A holder behind a slow link is not lost while it still answers in time for a signature.
     let answers = cluster.cluster_status_within(HOLDER_DEADLINE).await;
     let status = ClusterStatus::new(cluster.node_id(), answers);
     let health = ClusterHealth::of(&status);
