@@ -12,7 +12,7 @@ use consigner_rules::clock::SlotClock;
 use consigner_rules::command::{
     RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT,
 };
-use consigner_rules::hold::outage::{self, KeyReport};
+use consigner_rules::hold::outage::{self, KeyKind, KeyReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -138,6 +138,13 @@ impl<'a> ClusterHealth<'a> {
     /// Whether the cluster has keys, but can sign with none of them.
     #[must_use]
     pub fn signs_nothing(&self) -> bool {
+        let silent = self.silent_kinds();
+        !silent.is_empty() && self.key_kinds().eq(silent)
+    }
+
+    /// The kinds of key that the cluster has, but can sign with none of.
+    #[must_use]
+    pub fn silent_kinds(&self) -> Vec<KeyKind> {
         let holders = self.holders.as_ref();
         let key_report = |node: &NodeStatus| match holders {
             Some(holders) if holders.outdated.contains(&node.id) => KeyReport {
@@ -150,8 +157,20 @@ impl<'a> ClusterHealth<'a> {
         let threshold = holders.map_or(1, |holders| holders.needed);
         let clock = slot_clock(self.reports());
 
-        self.reports().any(|node| node.keys > 0)
-            && outage::signs_nothing(&reports, threshold, clock)
+        let is_silent = |kind: &KeyKind| outage::signs_nothing(*kind, &reports, threshold, clock);
+        self.key_kinds().filter(is_silent).collect()
+    }
+
+    /// The kinds of key that the cluster has, according to the member that has applied the most.
+    fn key_kinds(&self) -> impl Iterator<Item = KeyKind> {
+        let newest = self.reports().max_by_key(|node| node.applied_index);
+        let keys = newest.map_or(0, |node| node.keys);
+        let holder = newest.and_then(|node| node.description.holder.as_ref());
+        let split = holder.map_or(0, |holder| holder.keys);
+        let whole = (keys > split).then_some(KeyKind::Whole);
+        whole
+            .into_iter()
+            .chain((split > 0).then_some(KeyKind::Split))
     }
 
     #[must_use]
@@ -540,7 +559,11 @@ mod tests {
         assert_eq!(
             judge(|status| {
                 (4..=5).for_each(|id| cut_off(status, id));
+                for id in 1..=3 {
+                    report(status, id).keys += 1;
+                }
                 report(status, 1).description.keys_open += 1;
+                assert_eq!(ClusterHealth::of(status).silent_kinds(), [KeyKind::Split]);
             }),
             "3 ready, 0 spare, Critical: too few holders can sign"
         );
@@ -575,7 +598,10 @@ mod tests {
             "5 ready, 1 spare"
         );
         assert_eq!(
-            judge(|status| (1..=5).for_each(|id| holder(status, id).keys = 0)),
+            judge(|status| for id in 1..=5 {
+                report(status, id).keys = 0;
+                holder(status, id).keys = 0;
+            }),
             "5 ready, 1 spare, Warning: keys that the log lacks can sign here"
         );
         assert_eq!(

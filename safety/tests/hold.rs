@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_safety::clock::SlotClock;
-use consigner_safety::hold::outage::{KeyReport, Outage, signs_nothing};
+use consigner_safety::hold::outage::{KeyKind, KeyReport, Outage, signs_nothing};
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
 use consigner_safety::hold::{Hold, HoldCause, Standing};
 use consigner_safety::primitives::{Epoch, Root, Slot};
@@ -124,7 +124,7 @@ impl Signer {
         }
 
         let known_clock = (rule != Rule::NoClocks).then(clock);
-        if signs_nothing(&self.key_reports(now_ms), 3, known_clock) {
+        if signs_nothing(KeyKind::Split, &self.key_reports(now_ms), 3, known_clock) {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
             self.outage = Some(outage);
             if holds && self.hold.is_none() {

@@ -7,6 +7,7 @@ use crate::signer::Signer;
 use crate::waits::{BARRIER_DEADLINE, COMMIT_DEADLINE};
 use consigner_base::time::now_ms;
 use consigner_rules::command::{Proposal, RULES_WITH_HOLDS, proposal};
+use consigner_rules::hold::outage::KeyKind;
 use consigner_rules::hold::protection::{Wish, refuses_new_keys, turns_off, turns_on};
 use consigner_rules::hold::{Group, HoldChange};
 use consigner_rules::timeline::is_silent;
@@ -106,14 +107,14 @@ impl Signer {
         self.change_holds(HoldChange::Begin(silent)).await
     }
 
-    /// Records that no key can sign. If that lasts for over an epoch, all are held.
-    pub async fn report_outage(&self) -> Result<(), SignerError> {
-        self.change_holds(HoldChange::Outage).await
+    /// Records that no key of this kind can sign. If that lasts for over an epoch, all of them are held.
+    pub async fn report_outage(&self, kind: KeyKind) -> Result<(), SignerError> {
+        self.change_holds(HoldChange::Outage(kind)).await
     }
 
-    /// Records that keys can sign again.
-    pub async fn end_outage(&self) -> Result<(), SignerError> {
-        self.change_holds(HoldChange::OutageEnded).await
+    /// Records that keys of this kind can sign again.
+    pub async fn end_outage(&self, kind: KeyKind) -> Result<(), SignerError> {
+        self.change_holds(HoldChange::OutageEnded(kind)).await
     }
 
     /// Starts the keys of a group that nobody has seen in or after the `watched` epoch.

@@ -7,7 +7,7 @@ use super::apply::BatchApplier;
 use super::{State, records};
 use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
-use crate::hold::outage::Outage;
+use crate::hold::outage::{KeyKind, Outage};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 use crate::primitives::{Epoch, PublicKey};
 use crate::timeline::Silence;
@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The held keys, by their holds.
 pub type HeldKeys = BTreeMap<Hold, BTreeSet<PublicKey>>;
+
+pub(super) type Outages = BTreeMap<KeyKind, Outage>;
 
 impl State {
     /// Whether doppelganger protection is on.
@@ -29,10 +31,18 @@ impl State {
         self.has_met_predecessor
     }
 
-    /// The last time in which no key could sign, if the cluster was protected then.
+    /// The last time in which no key of this kind could sign, if the cluster was protected then.
     #[must_use]
-    pub const fn outage(&self) -> Option<Outage> {
-        self.outage
+    pub fn outage(&self, kind: KeyKind) -> Option<Outage> {
+        self.outages.get(&kind).copied()
+    }
+
+    fn kind_of(&self, public_key: &PublicKey) -> KeyKind {
+        if self.holds_shared(public_key) {
+            KeyKind::Split
+        } else {
+            KeyKind::Whole
+        }
     }
 
     #[must_use]
@@ -68,7 +78,7 @@ impl State {
     ) -> Option<Epoch> {
         let floor = self.floor_of(self.validator(public_key)?);
         let by_outage = self
-            .outage
+            .outage(self.kind_of(public_key))
             .and_then(|outage| outage.barred_through(clock, now_ms));
         by_outage.max(floor.map(|floor| floor.marks.target))
     }
@@ -109,12 +119,12 @@ impl State {
         self.update_mark(records::MET_PREDECESSOR, before, has_met);
     }
 
-    fn set_outage(&mut self, outage: Outage) {
-        let before = self.outage.replace(outage);
-        self.digest.replace(
-            before.as_ref().map(records::outage_record),
-            records::outage_record(&outage),
-        );
+    fn set_outage(&mut self, kind: KeyKind, outage: Outage) {
+        let before = records::outages_record(&self.outages);
+        self.outages.insert(kind, outage);
+        if let Some(record) = records::outages_record(&self.outages) {
+            self.digest.replace(before, record);
+        }
     }
 
     fn update_mark(&mut self, kind: u8, was_set: bool, is_set: bool) {
@@ -174,18 +184,21 @@ impl BatchApplier<'_> {
         if !self.state.is_protected {
             return;
         }
-        let (outage, holds) = Outage::after_silence(self.state.outage, silence);
-        self.state.set_outage(outage);
-        if holds {
-            self.hold_running_keys();
+        for kind in KeyKind::ALL {
+            let (outage, holds) = Outage::after_silence(self.state.outage(kind), silence);
+            self.state.set_outage(kind, outage);
+            if holds {
+                self.hold_running_keys(kind);
+            }
         }
     }
 
     /// A key that is held already keeps its hold: it has signed nothing since that began, so any later
     /// sighting shows another signer.
-    fn hold_running_keys(&mut self) {
+    fn hold_running_keys(&mut self, kind: KeyKind) {
         let validators = self.state.validators();
-        let running = validators.filter(|(_, validator)| validator.hold.is_none());
+        let running = validators
+            .filter(|(key, validator)| validator.hold.is_none() && self.state.kind_of(key) == kind);
         let keys: Vec<_> = running.map(|(key, _)| *key).collect();
         self.hold(&keys, HoldCause::Outage, None);
     }
@@ -225,8 +238,8 @@ impl BatchApplier<'_> {
     pub(super) fn change_holds(&mut self, change: &HoldChange) -> Outcome {
         match change {
             HoldChange::Begin(keys) => self.hold(keys, HoldCause::Import, None),
-            HoldChange::Outage => self.extend_outage(),
-            HoldChange::OutageEnded => self.end_outage(),
+            HoldChange::Outage(kind) => self.extend_outage(*kind),
+            HoldChange::OutageEnded(kind) => self.end_outage(*kind),
             HoldChange::Watched { group, epoch } => self.end_watched_hold(*group, *epoch),
             HoldChange::NoDeposit(keys) => {
                 for key in keys {
@@ -254,25 +267,26 @@ impl BatchApplier<'_> {
         Outcome::HoldsChanged
     }
 
-    fn extend_outage(&mut self) {
+    fn extend_outage(&mut self, kind: KeyKind) {
         let Some(rules) = self.state.timeline.rules() else {
             return;
         };
-        let (outage, holds) = Outage::after_report(self.state.outage, rules.clock, self.now_ms);
-        self.state.set_outage(outage);
+        let (outage, holds) =
+            Outage::after_report(self.state.outage(kind), rules.clock, self.now_ms);
+        self.state.set_outage(kind, outage);
         if holds {
-            self.hold_running_keys();
+            self.hold_running_keys(kind);
         }
     }
 
-    pub(super) fn end_outage(&mut self) {
+    pub(super) fn end_outage(&mut self, kind: KeyKind) {
         let timeline = &self.state.timeline;
-        let (Some(rules), Some(outage)) = (timeline.rules(), self.state.outage) else {
+        let (Some(rules), Some(outage)) = (timeline.rules(), self.state.outage(kind)) else {
             return;
         };
         let floor_target = timeline.floor().map(|floor| floor.marks.target);
         self.state
-            .set_outage(outage.ended(floor_target, rules.clock, self.now_ms));
+            .set_outage(kind, outage.ended(floor_target, rules.clock, self.now_ms));
     }
 
     fn end_watched_hold(&mut self, group: Group, watched: Epoch) {
@@ -283,13 +297,15 @@ impl BatchApplier<'_> {
             return;
         }
 
-        let waiting = |state: &State| {
-            state
+        let waiting = |state: &State, kind| {
+            let keys = state
                 .held_keys
                 .get(&Hold::waiting(group))
-                .map(BTreeSet::len)
+                .into_iter()
+                .flatten();
+            keys.filter(|key| state.kind_of(key) == kind).count()
         };
-        let waiting_before = waiting(self.state);
+        let waiting_before = KeyKind::ALL.map(|kind| (kind, waiting(self.state, kind)));
         let now_ms = self.now_ms;
         let signed_source = self.state.highest_signed_source(rules.clock, now_ms);
         self.state.replace_holds(
@@ -303,10 +319,12 @@ impl BatchApplier<'_> {
             },
         );
 
-        if waiting(self.state) != waiting_before
-            && let Some(outage) = Outage::after_start(group, rules.clock, now_ms)
-        {
-            self.state.set_outage(outage);
+        for (kind, count_before) in waiting_before {
+            if waiting(self.state, kind) != count_before
+                && let Some(outage) = Outage::after_start(group, rules.clock, now_ms)
+            {
+                self.state.set_outage(kind, outage);
+            }
         }
     }
 

@@ -21,7 +21,7 @@
 //! | `t` + token id | [`TokenRecord`] |
 //! | `u` | nothing; it marks a cluster that has paused beside its predecessor |
 //! | `v` | nothing; it marks a cluster with doppelganger protection |
-//! | `w` | the last [`Outage`] |
+//! | `w` | the last [outage](crate::hold::outage::Outage) of each kind of key |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
@@ -29,12 +29,12 @@
 //! A new kind of record needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
+use super::holds::Outages;
 use super::{Cluster, NodeRecord, Record, RestoreFloor, State, StoredPolicy, supported_rules};
 use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
 use crate::hold::Hold;
-use crate::hold::outage::Outage;
 use crate::key_sources::KeySources;
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
@@ -61,7 +61,7 @@ const KEY_SOURCES: u8 = b's';
 const TOKEN: u8 = b't';
 pub(super) const MET_PREDECESSOR: u8 = b'u';
 pub(super) const PROTECTION: u8 = b'v';
-const OUTAGE: u8 = b'w';
+const OUTAGES: u8 = b'w';
 const DELETIONS: u8 = b'x';
 
 /// A record that this binary cannot read. The store it came from must not be used.
@@ -101,11 +101,11 @@ pub(super) fn cluster_record(cluster: &Cluster) -> Record {
     }
 }
 
-pub(super) fn outage_record(outage: &Outage) -> Record {
-    Record {
-        key: vec![OUTAGE],
-        value: codec::encode(outage),
-    }
+pub(super) fn outages_record(outages: &Outages) -> Option<Record> {
+    (!outages.is_empty()).then(|| Record {
+        key: vec![OUTAGES],
+        value: codec::encode(outages),
+    })
 }
 
 pub(super) fn data_key_record(data_key: &DataKey) -> Record {
@@ -310,7 +310,7 @@ impl State {
             .chain(instance)
             .chain(mark_record(MET_PREDECESSOR, self.has_met_predecessor))
             .chain(mark_record(PROTECTION, self.is_protected))
-            .chain(self.outage.as_ref().map(outage_record))
+            .chain(outages_record(&self.outages))
     }
 
     /// Builds a state from records in any order. One unreadable record fails the whole load.
@@ -400,7 +400,7 @@ impl State {
             }
             (MET_PREDECESSOR, 0) => self.has_met_predecessor = true,
             (PROTECTION, 0) => self.is_protected = true,
-            (OUTAGE, 0) => self.outage = Some(decode_value(*kind, value)?),
+            (OUTAGES, 0) => self.outages = decode_value(*kind, value)?,
             (KEY_SOURCES, PublicKey::LENGTH) => {
                 self.key_sources
                     .insert(decode_public_key(id)?, decode_value(*kind, value)?);

@@ -4,6 +4,7 @@ use super::apply::BatchApplier;
 use super::{State, Validator, records};
 use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejection};
 use crate::hold::HoldCause;
+use crate::hold::outage::KeyKind;
 use crate::network::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{ActiveFloor, AttestationMark, FloorCause, History};
@@ -214,7 +215,9 @@ impl BatchApplier<'_> {
         }
 
         state.set_has_met_predecessor(false);
-        self.end_outage();
+        for kind in KeyKind::ALL {
+            self.end_outage(kind);
+        }
         if is_restored {
             self.hold_all(HoldCause::Restore, Some(limit));
         } else if was_waiting {

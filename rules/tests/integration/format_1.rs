@@ -1034,6 +1034,7 @@ fn the_command_and_the_record_of_key_sources_are_pinned() {
 
 #[test]
 fn the_commands_and_the_records_of_holds_are_pinned() {
+    use consigner_rules::hold::outage::{KeyKind, Outage};
     use consigner_rules::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 
     let group = Group {
@@ -1065,8 +1066,14 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
         ),
         (HoldChange::Unblock, text("Unblock")),
         (HoldChange::Override, text("Override")),
-        (HoldChange::Outage, text("Outage")),
-        (HoldChange::OutageEnded, text("OutageEnded")),
+        (
+            HoldChange::Outage(KeyKind::Whole),
+            variant("Outage", &text("Whole")),
+        ),
+        (
+            HoldChange::OutageEnded(KeyKind::Split),
+            variant("OutageEnded", &text("Split")),
+        ),
     ] {
         assert_bytes(
             &Command::ChangeHolds(change),
@@ -1080,7 +1087,7 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
     assert_bytes(&Command::Pause, &text("Pause"));
     assert_bytes(&HoldCause::Restore, &text("Restore"));
     assert_bytes(&HoldCause::Outage, &text("Outage"));
-    let outage = consigner_rules::hold::outage::Outage {
+    let outage = Outage {
         since_ms: 3,
         until_ms: Some(4),
         held_in: Some(5),

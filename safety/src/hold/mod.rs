@@ -12,6 +12,7 @@ pub mod watch;
 
 use crate::clock::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
+use outage::KeyKind;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -24,7 +25,7 @@ pub enum HoldCause {
     /// Also the repair of a key that was silent.
     Import,
     Restore,
-    /// A long silence of the log or of all keys, or a pause.
+    /// A long silence of the log or of all keys of a kind, or a pause.
     Outage,
 }
 
@@ -205,8 +206,8 @@ pub enum HoldChange {
     Unblock,
     /// The operator vouches for every key that is not blocked.
     Override,
-    /// No key can sign. If that has lasted for [over an epoch](outage), all are held.
-    Outage,
-    /// Keys can sign again.
-    OutageEnded,
+    /// No key of this kind can sign. If that has lasted for [over an epoch](outage), all of them are held.
+    Outage(KeyKind),
+    /// Keys of this kind can sign again.
+    OutageEnded(KeyKind),
 }

@@ -14,6 +14,17 @@ use serde::{Deserialize, Serialize};
 /// The leader checks for an outage in every slot, and a check may have to wait for a member.
 const CHECKS_APART_MAX_SLOTS: u64 = 2;
 
+/// Whole keys and split ones can fail apart, so each kind has its own outages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum KeyKind {
+    Whole,
+    Split,
+}
+
+impl KeyKind {
+    pub const ALL: [Self; 2] = [Self::Whole, Self::Split];
+}
+
 /// What a node that answers reports of its keys.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyReport {
@@ -55,23 +66,29 @@ impl KeyReport {
     }
 }
 
-/// Whether these nodes can sign with no key, if a split key takes `threshold` of them.
+/// Whether these nodes can sign with no key of this kind, if a split key takes `threshold` of them.
 ///
 /// A whole key needs a node that serves. A holder answers the others even if its own node does not serve,
 /// but it refuses every vote of an epoch that its clock has not reached.
-pub fn signs_nothing(reports: &[KeyReport], threshold: usize, clock: Option<SlotClock>) -> bool {
-    let signs_whole = reports
-        .iter()
-        .any(|node| node.serves && node.whole_keys > 0);
-    let holders = reports
-        .iter()
-        .filter(|node| node.refused_shares < node.shares)
-        .filter(|node| !clock.is_some_and(|clock| node.bars_votes(reports, clock)));
-
-    !signs_whole && holders.count() < threshold
+pub fn signs_nothing(
+    kind: KeyKind,
+    reports: &[KeyReport],
+    threshold: usize,
+    clock: Option<SlotClock>,
+) -> bool {
+    let signs_whole = |node: &KeyReport| node.serves && node.whole_keys > 0;
+    let signs_with_shares = |node: &&KeyReport| {
+        node.refused_shares < node.shares
+            && !clock.is_some_and(|clock| node.bars_votes(reports, clock))
+    };
+    match kind {
+        KeyKind::Whole => !reports.iter().any(signs_whole),
+        KeyKind::Split => reports.iter().filter(signs_with_shares).count() < threshold,
+    }
 }
 
-/// The last time in which no key could sign. It is kept in the log, so that it outlasts a change of leader.
+/// The last time in which no key of one kind could sign. It is kept in the log, so that it outlasts a change
+/// of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outage {
     /// Its start, postponed by the times between its parts.

@@ -357,6 +357,30 @@ async fn keys_that_have_long_lacked_holders_are_held_when_one_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn a_whole_key_signs_on_and_hides_no_outage_of_the_split_ones() {
+    let mut watched = Watched::formed(3, "");
+    let [whole, split, _] = watched.cluster.keys();
+    watched.import(0, &[whole], "");
+    watched.update("--threshold");
+    watched.cluster.restart();
+    start_running(&watched, split).await;
+    watched.cluster.until_votes(whole).await;
+
+    // Two nodes are left as a quorum, but only one holder.
+    watched.cluster.kill("node3");
+    let [_, keyholder] = watched.cluster.pids("node2");
+    let _frozen = Frozen::new(keyholder);
+    watched
+        .until_holds("the hold", |holds| holds.held() == 1)
+        .await;
+    assert_says(&refusal(&watched, split).await, &["after an outage"]);
+    watched
+        .assert_votes_until(whole, watched.cluster.epoch() + 2)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_are_held_while_all_keyholders_hang_but_not_while_one_responds() {
     let watched = Watched::formed(3, "");
     let [key, ..] = watched.cluster.keys();

@@ -1,12 +1,11 @@
-//! Has the leader tell the log while no key can sign, so that a long outage holds the keys.
+//! Has the leader tell the log while no key of a kind can sign, so that a long outage holds those keys.
 
 use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::ClusterStatus;
 use consigner_base::time::Ticker;
 use consigner_raft::Leadership;
-use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::outage::Outage;
+use consigner_rules::hold::outage::{KeyKind, Outage};
 use consigner_signer::{HOLDER_DEADLINE, Signer};
 use std::time::Duration;
 
@@ -17,37 +16,51 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 pub(super) async fn report_outages(signer: &Signer, clock: SlotClock) {
     let slot = Duration::from_millis(clock.slot_duration_ms());
     let mut slots = Ticker::new(slot.max(CHECK_INTERVAL_MIN));
-    let outage = || signer.cluster().read(State::outage);
-    let held_in = || outage()?.held_in;
     loop {
         slots.tick().await;
-        let held_before = held_in();
-        let result = match signs_nothing(signer).await {
-            Some(true) => signer.report_outage().await,
-            Some(false) if outage().is_some_and(Outage::is_reported) => signer.end_outage().await,
-            Some(false) | None => continue,
+        let Some(silent) = silent_kinds(signer).await else {
+            continue;
         };
-
-        if let Err(error) = result {
-            tracing::warn!(%error, "the log could not be told yet whether keys can sign");
-        } else if held_in() > held_before {
-            tracing::warn!("no key could sign for over an epoch, so all are held");
+        for kind in KeyKind::ALL {
+            report(signer, kind, silent.contains(&kind)).await;
         }
     }
 }
 
-/// Whether the cluster is protected and no key can sign. `None` unless this node leads a quorum.
-async fn signs_nothing(signer: &Signer) -> Option<bool> {
+async fn report(signer: &Signer, kind: KeyKind, is_silent: bool) {
+    let outage = || signer.cluster().read(|state| state.outage(kind));
+    let held_in = || outage()?.held_in;
+    let held_before = held_in();
+    let result = if is_silent {
+        signer.report_outage(kind).await
+    } else if outage().is_some_and(Outage::is_reported) {
+        signer.end_outage(kind).await
+    } else {
+        return;
+    };
+
+    if let Err(error) = result {
+        tracing::warn!(%error, "the log could not be told yet whether keys can sign");
+    } else if held_in() > held_before {
+        tracing::warn!(
+            ?kind,
+            "no key of one kind could sign for over an epoch, so all of those are held"
+        );
+    }
+}
+
+/// The kinds of key that are protected and cannot sign. `None` unless this node leads a quorum.
+async fn silent_kinds(signer: &Signer) -> Option<Vec<KeyKind>> {
     let cluster = signer.cluster();
     if cluster.leadership() != Leadership::This {
         return None;
     }
     if !cluster.read(|state| state.is_protected() && !state.awaiting_floor()) {
-        return Some(false);
+        return Some(Vec::new());
     }
 
     let answers = cluster.cluster_status_within(HOLDER_DEADLINE).await;
     let status = ClusterStatus::new(cluster.node_id(), answers);
     let health = ClusterHealth::of(&status);
-    health.quorum.is_confirmed.then(|| health.signs_nothing())
+    health.quorum.is_confirmed.then(|| health.silent_kinds())
 }

@@ -4,7 +4,7 @@
 
 use crate::clock::SlotClock;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent};
-use crate::hold::outage::Outage;
+use crate::hold::outage::{KeyKind, Outage};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
 use crate::key_sources::{Finding, Source, SourceKind};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
@@ -345,15 +345,38 @@ fn the_hold_after_an_outage_is_part_of_it_but_that_of_new_keys_is_not() {
 fn an_outage_of_the_keys_outlasts_a_restart_but_two_short_ones_do_not_add_up() {
     for has_ended in [false, true] {
         let mut log = Log::new();
-        log.change(HoldChange::Outage);
+        log.change(HoldChange::Outage(KeyKind::Whole));
         if has_ended {
-            log.change(HoldChange::OutageEnded);
+            log.change(HoldChange::OutageEnded(KeyKind::Whole));
         }
 
         log.state = reloaded(&log.state);
         log.run_until(102);
-        log.change(HoldChange::Outage);
+        log.change(HoldChange::Outage(KeyKind::Whole));
         assert_eq!(log.standing(KEY).is_none(), has_ended);
+    }
+}
+
+#[test]
+fn an_outage_of_one_kind_of_key_neither_holds_nor_bars_the_other() {
+    for (kind, silent, signing) in [(KeyKind::Whole, KEY, OTHER), (KeyKind::Split, OTHER, KEY)] {
+        let mut log = Log::new();
+        log.import(SealedKey::shared(OTHER));
+        log.change(HoldChange::Override);
+        log.change(HoldChange::Outage(kind));
+        log.run_until(102);
+        log.change(HoldChange::Outage(kind));
+        assert_eq!(log.standing(silent), Some(Standing::Waiting));
+        assert_eq!(log.vote(signing), Ruling::Safe);
+
+        // As a silence of the log would, this puts the other key into the same group.
+        let group = log.state.hold_of(&silent).unwrap().group;
+        log.state.set_hold(&signing, Some(Hold::waiting(group)));
+        log.run_until(105);
+        log.watched(group, 104);
+        log.change(HoldChange::OutageEnded(kind));
+        assert_eq!(log.standing(silent), Some(Standing::Waiting));
+        assert_eq!(log.standing(signing), None);
     }
 }
 
@@ -373,8 +396,12 @@ impl Log {
     fn live_through(&mut self, part: Part) {
         match part {
             Part::Signing(slots) => {
-                if self.state.outage().is_some_and(Outage::is_reported) {
-                    self.change(HoldChange::OutageEnded);
+                if self
+                    .state
+                    .outage(KeyKind::Whole)
+                    .is_some_and(Outage::is_reported)
+                {
+                    self.change(HoldChange::OutageEnded(KeyKind::Whole));
                 }
                 for _ in 0..slots {
                     self.now_ms += 12_000;
@@ -382,10 +409,10 @@ impl Log {
                 }
             }
             Part::WithoutKeys(slots) => {
-                self.change(HoldChange::Outage);
+                self.change(HoldChange::Outage(KeyKind::Whole));
                 for _ in 0..slots {
                     self.now_ms += 12_000;
-                    self.change(HoldChange::Outage);
+                    self.change(HoldChange::Outage(KeyKind::Whole));
                 }
             }
             Part::Down(slots) => {
