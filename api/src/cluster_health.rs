@@ -135,16 +135,21 @@ impl<'a> ClusterHealth<'a> {
         self.quorum.spare().min(holders)
     }
 
-    /// Whether the cluster has keys, but can sign with none of them.
+    /// Whether the cluster has split keys, and can sign neither with those nor with a whole one.
     #[must_use]
-    pub fn signs_nothing(&self) -> bool {
-        let silent = self.silent_kinds();
-        !silent.is_empty() && self.key_kinds().eq(silent)
+    pub fn lacks_shares(&self) -> bool {
+        let mut holders = self
+            .reports()
+            .filter_map(|node| node.description.holder.as_ref());
+        holders.any(|holder| holder.keys > 0)
+            && KeyKind::ALL
+                .into_iter()
+                .all(|kind| self.signs_nothing(kind))
     }
 
-    /// The kinds of key that the cluster has, but can sign with none of.
+    /// Whether no key of this kind can sign, which is also so if the cluster has none.
     #[must_use]
-    pub fn silent_kinds(&self) -> Vec<KeyKind> {
+    pub fn signs_nothing(&self, kind: KeyKind) -> bool {
         let holders = self.holders.as_ref();
         let key_report = |node: &NodeStatus| match holders {
             Some(holders) if holders.outdated.contains(&node.id) => KeyReport {
@@ -155,22 +160,7 @@ impl<'a> ClusterHealth<'a> {
         };
         let reports: Vec<_> = self.reports().map(key_report).collect();
         let threshold = holders.map_or(1, |holders| holders.needed);
-        let clock = slot_clock(self.reports());
-
-        let is_silent = |kind: &KeyKind| outage::signs_nothing(*kind, &reports, threshold, clock);
-        self.key_kinds().filter(is_silent).collect()
-    }
-
-    /// The kinds of key that the cluster has, according to the member that has applied the most.
-    fn key_kinds(&self) -> impl Iterator<Item = KeyKind> {
-        let newest = self.reports().max_by_key(|node| node.applied_index);
-        let keys = newest.map_or(0, |node| node.keys);
-        let holder = newest.and_then(|node| node.description.holder.as_ref());
-        let split = holder.map_or(0, |holder| holder.keys);
-        let whole = (keys > split).then_some(KeyKind::Whole);
-        whole
-            .into_iter()
-            .chain((split > 0).then_some(KeyKind::Split))
+        outage::signs_nothing(kind, &reports, threshold, slot_clock(self.reports()))
     }
 
     #[must_use]
@@ -526,7 +516,7 @@ mod tests {
                 .map(|it| format!(", {:?}: {}", it.level, it.what));
             format!(
                 "{}{} ready, {} spare{}",
-                if health.signs_nothing() {
+                if health.lacks_shares() {
                     "silent, "
                 } else {
                     ""
@@ -553,6 +543,13 @@ mod tests {
             "5 ready, 0 spare, Warning: node2 lacks shares"
         );
         assert_eq!(
+            judge(|status| {
+                let description = &mut report(status, 5).description;
+                (description.holder, description.keys_open) = (None, 0);
+            }),
+            "4 ready, 0 spare"
+        );
+        assert_eq!(
             judge(|status| (4..=5).for_each(|id| cut_off(status, id))),
             "silent, 3 ready, 0 spare, Critical: too few holders can sign"
         );
@@ -563,7 +560,7 @@ mod tests {
                     report(status, id).keys += 1;
                 }
                 report(status, 1).description.keys_open += 1;
-                assert_eq!(ClusterHealth::of(status).silent_kinds(), [KeyKind::Split]);
+                assert!(ClusterHealth::of(status).signs_nothing(KeyKind::Split));
             }),
             "3 ready, 0 spare, Critical: too few holders can sign"
         );

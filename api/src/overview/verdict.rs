@@ -51,8 +51,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     let facts = Facts { health, overview };
     let outage = facts.outage_finding();
     // Nodes stay ready when other holders lack their shares.
-    let lacks_shares = health.holders.is_some() && health.signs_nothing();
-    let is_outage = outage.is_some() || lacks_shares;
+    let is_outage = outage.is_some() || health.lacks_shares();
 
     let mut findings = match outage {
         Some(outage) => vec![outage],

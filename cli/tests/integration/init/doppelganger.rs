@@ -361,15 +361,23 @@ async fn a_whole_key_signs_on_and_hides_no_outage_of_the_split_ones() {
     let mut watched = Watched::formed(3, "");
     let [whole, split, _] = watched.cluster.keys();
     watched.import(0, &[whole], "");
+    let site = &watched.cluster.site;
+    site.shell("cp cluster/node3/consigner.yaml without-threshold.yaml");
     watched.update("--threshold");
     watched.cluster.restart();
     start_running(&watched, split).await;
     watched.cluster.until_votes(whole).await;
 
-    // Two nodes are left as a quorum, but only one holder.
+    // Two nodes are left as a quorum, but one has its old settings and is no holder.
     watched.cluster.kill("node3");
-    let [_, keyholder] = watched.cluster.pids("node2");
-    let _frozen = Frozen::new(keyholder);
+    let site = &mut watched.cluster.site;
+    site.shell("cp without-threshold.yaml cluster/node3/consigner.yaml");
+    site.start("node3");
+    watched
+        .cluster
+        .until_status_says("3 of 3 nodes serve")
+        .await;
+    watched.cluster.kill("node2");
     watched
         .until_holds("the hold", |holds| holds.held() == 1)
         .await;

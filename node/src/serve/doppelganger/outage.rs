@@ -4,6 +4,7 @@ use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::ClusterStatus;
 use consigner_base::time::Ticker;
 use consigner_raft::Leadership;
+use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::outage::{KeyKind, Outage};
 use consigner_signer::{HOLDER_DEADLINE, Signer};
@@ -55,12 +56,26 @@ async fn silent_kinds(signer: &Signer) -> Option<Vec<KeyKind>> {
     if cluster.leadership() != Leadership::This {
         return None;
     }
-    if !cluster.read(|state| state.is_protected() && !state.awaiting_floor()) {
-        return Some(Vec::new());
+    let mut kinds = cluster.read(kinds_that_should_sign);
+    if kinds.is_empty() {
+        return Some(kinds);
     }
 
     let answers = cluster.cluster_status_within(HOLDER_DEADLINE).await;
     let status = ClusterStatus::new(cluster.node_id(), answers);
     let health = ClusterHealth::of(&status);
-    health.quorum.is_confirmed.then(|| health.silent_kinds())
+    kinds.retain(|kind| health.signs_nothing(*kind));
+    health.quorum.is_confirmed.then_some(kinds)
+}
+
+/// Only the log knows the kinds: a node that is not configured as a holder reports no split keys.
+fn kinds_that_should_sign(state: &State) -> Vec<KeyKind> {
+    if !state.is_protected() || state.awaiting_floor() {
+        return Vec::new();
+    }
+    let has_keys = |kind: &KeyKind| match kind {
+        KeyKind::Whole => state.key_count() > state.shared_key_count(),
+        KeyKind::Split => state.shared_key_count() > 0,
+    };
+    KeyKind::ALL.into_iter().filter(has_keys).collect()
 }
