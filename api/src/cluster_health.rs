@@ -12,7 +12,8 @@ use consigner_rules::clock::SlotClock;
 use consigner_rules::command::{
     RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT,
 };
-use consigner_rules::hold::outage::{self, KeyKind, KeyReport};
+use consigner_rules::hold::KeyKind;
+use consigner_rules::hold::outage::{self, KeyReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.

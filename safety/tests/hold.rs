@@ -5,9 +5,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_safety::clock::SlotClock;
-use consigner_safety::hold::outage::{KeyKind, KeyReport, Outage, signs_nothing};
+use consigner_safety::hold::outage::{KeyReport, Outage, signs_nothing};
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
-use consigner_safety::hold::{Hold, HoldCause, Standing};
+use consigner_safety::hold::{Hold, HoldCause, KeyKind, Standing};
 use consigner_safety::primitives::{Epoch, Root, Slot};
 use consigner_safety::slashing::{ActiveFloor, AgreedDuty, FloorCause, History, Ruling};
 use consigner_safety::timeline::operator::NewKey;

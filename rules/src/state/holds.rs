@@ -7,16 +7,14 @@ use super::apply::BatchApplier;
 use super::{State, records};
 use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
-use crate::hold::outage::{KeyKind, Outage};
-use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
+use crate::hold::outage::Outage;
+use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
 use crate::primitives::{Epoch, PublicKey};
 use crate::timeline::Silence;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The held keys, by their holds.
 pub type HeldKeys = BTreeMap<Hold, BTreeSet<PublicKey>>;
-
-pub(super) type Outages = BTreeMap<KeyKind, Outage>;
 
 impl State {
     /// Whether doppelganger protection is on.

@@ -27,6 +27,8 @@ use crate::command::{
     NodePosition, Outcome, SealedKey,
 };
 use crate::hold::Hold;
+use crate::hold::KeyKind;
+use crate::hold::outage::Outage;
 use crate::key_sources::KeySources;
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
@@ -60,7 +62,7 @@ pub struct State {
     key_floor_target_max: u64,
     is_protected: bool,
     has_met_predecessor: bool,
-    outages: holds::Outages,
+    outages: BTreeMap<KeyKind, Outage>,
     /// Derived from the validators, like `key_counts`.
     held_keys: HeldKeys,
     policy: Option<StoredPolicy>,

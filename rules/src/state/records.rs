@@ -21,7 +21,7 @@
 //! | `t` + token id | [`TokenRecord`] |
 //! | `u` | nothing; it marks a cluster that has paused beside its predecessor |
 //! | `v` | nothing; it marks a cluster with doppelganger protection |
-//! | `w` | the last [outage](crate::hold::outage::Outage) of each kind of key |
+//! | `w` | the last [`Outage`] of each kind of key |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
@@ -29,17 +29,19 @@
 //! A new kind of record needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
-use super::holds::Outages;
 use super::{Cluster, NodeRecord, Record, RestoreFloor, State, StoredPolicy, supported_rules};
 use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
 use crate::hold::Hold;
+use crate::hold::KeyKind;
+use crate::hold::outage::Outage;
 use crate::key_sources::KeySources;
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
 use crate::slashing::{ActiveFloor, History};
 use crate::timeline::Timeline;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const AUDIT_ANCHOR: u8 = b'a';
@@ -101,7 +103,7 @@ pub(super) fn cluster_record(cluster: &Cluster) -> Record {
     }
 }
 
-pub(super) fn outages_record(outages: &Outages) -> Option<Record> {
+pub(super) fn outages_record(outages: &BTreeMap<KeyKind, Outage>) -> Option<Record> {
     (!outages.is_empty()).then(|| Record {
         key: vec![OUTAGES],
         value: codec::encode(outages),

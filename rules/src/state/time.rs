@@ -3,8 +3,7 @@
 use super::apply::BatchApplier;
 use super::{State, Validator, records};
 use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejection};
-use crate::hold::HoldCause;
-use crate::hold::outage::KeyKind;
+use crate::hold::{HoldCause, KeyKind};
 use crate::network::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{ActiveFloor, AttestationMark, FloorCause, History};

@@ -1034,8 +1034,8 @@ fn the_command_and_the_record_of_key_sources_are_pinned() {
 
 #[test]
 fn the_commands_and_the_records_of_holds_are_pinned() {
-    use consigner_rules::hold::outage::{KeyKind, Outage};
-    use consigner_rules::hold::{Group, Hold, HoldCause, HoldChange, Standing};
+    use consigner_rules::hold::outage::Outage;
+    use consigner_rules::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
 
     let group = Group {
         since: 3,

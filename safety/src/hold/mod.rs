@@ -12,7 +12,6 @@ pub mod watch;
 
 use crate::clock::SlotClock;
 use crate::primitives::{Epoch, PublicKey};
-use outage::KeyKind;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -186,6 +185,17 @@ impl fmt::Display for Hold {
             ),
         }
     }
+}
+
+/// Whole keys and split ones can fail apart, so each kind has its own outages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum KeyKind {
+    Whole,
+    Split,
+}
+
+impl KeyKind {
+    pub const ALL: [Self; 2] = [Self::Whole, Self::Split];
 }
 
 /// What a cluster's log has learnt about held keys.

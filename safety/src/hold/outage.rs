@@ -4,7 +4,7 @@
 //! The log may have been silent, or have run on while no node could open the keys or too few holders had
 //! shares. Nodes return one by one, so an outage often has parts of both kinds.
 
-use super::{Group, HoldCause};
+use super::{Group, HoldCause, KeyKind};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
 use crate::slashing::Floor;
@@ -13,17 +13,6 @@ use serde::{Deserialize, Serialize};
 
 /// The leader checks for an outage in every slot, and a check may have to wait for a member.
 const CHECKS_APART_MAX_SLOTS: u64 = 2;
-
-/// Whole keys and split ones can fail apart, so each kind has its own outages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum KeyKind {
-    Whole,
-    Split,
-}
-
-impl KeyKind {
-    pub const ALL: [Self; 2] = [Self::Whole, Self::Split];
-}
 
 /// What a node that answers reports of its keys.
 #[derive(Debug, Clone, Copy, Default)]

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::outage::{KeyKind, KeyReport, Outage, signs_nothing};
+use super::outage::{KeyReport, Outage, signs_nothing};
 use super::protection::{Wish, refuses_new_keys, turns_off, turns_on};
 use super::watch::{Conclusion, Evidence, Streak, has_no_deposit};
 use super::*;

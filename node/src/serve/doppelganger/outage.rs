@@ -6,7 +6,8 @@ use consigner_base::time::Ticker;
 use consigner_raft::Leadership;
 use consigner_rules::State;
 use consigner_rules::clock::SlotClock;
-use consigner_rules::hold::outage::{KeyKind, Outage};
+use consigner_rules::hold::KeyKind;
+use consigner_rules::hold::outage::Outage;
 use consigner_signer::{HOLDER_DEADLINE, Signer};
 use std::time::Duration;
 

@@ -4,8 +4,8 @@
 
 use crate::clock::SlotClock;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent};
-use crate::hold::outage::{KeyKind, Outage};
-use crate::hold::{Group, Hold, HoldCause, HoldChange, Standing};
+use crate::hold::outage::Outage;
+use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
 use crate::key_sources::{Finding, Source, SourceKind};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
 use crate::state::tests::*;
