@@ -41,6 +41,7 @@ pub async fn watch_isolation(consensus: Consensus, peers: Arc<Peers>, liveness: 
             elections.set_isolated(is_isolated);
         })
         .await;
+        // Each waiting duty wakes this task, so without a pause a burst would send a stream of pings.
         sleep(PING_INTERVAL).await;
     }
 }
