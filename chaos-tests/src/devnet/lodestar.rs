@@ -5,7 +5,7 @@ use super::chain::Chain;
 use super::role::FEE_RECIPIENT;
 use crate::namespaces::process::spawn;
 use consigner_rules::Epoch;
-use consigner_testkit::need::{components, find_program};
+use consigner_testkit::need::components;
 use consigner_testkit::process::async_command;
 use std::io;
 use std::ops::Range;
@@ -53,19 +53,18 @@ fn overrides() -> [(&'static str, u64); 4] {
 
 /// The installed npm packages.
 pub(super) fn packages() -> Result<PathBuf, Error> {
-    if find_program("node").is_none() {
-        return Err(Error::Skipped(
-            "`node` is not in PATH; install nodejs".to_owned(),
-        ));
-    }
-
     let packages = components().join("lodestar/node_modules");
-    if !packages.join("@chainsafe/lodestar").is_dir() {
+    if !packages.join("@chainsafe/lodestar").is_dir() || !node().is_file() {
         return Err(Error::Skipped(
             "Lodestar is not installed; run .ci/components".to_owned(),
         ));
     }
     Ok(packages)
+}
+
+/// The Node.js for which Lodestar's BLS add-on has a build.
+fn node() -> PathBuf {
+    components().join("lodestar/node/bin/node")
 }
 
 /// Starts Lodestar's programs in the directory of a run.
@@ -127,7 +126,7 @@ impl Lodestar {
     }
 
     fn command(&self, subcommand: &str, data_dir: &str) -> Command {
-        let mut command = async_command("node");
+        let mut command = async_command(node());
         // `NODE_BACKEND` replaces an add-on that is not compiled.
         command
             .current_dir(&self.dir)
