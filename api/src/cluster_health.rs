@@ -561,7 +561,7 @@ mod tests {
                     report(status, id).keys += 1;
                 }
                 report(status, 1).description.keys_open += 1;
-                assert!(ClusterHealth::of(status).signs_nothing(KeyKind::Split));
+                assert!(ClusterHealth::of(status).signs_nothing(KeyKind::Shared));
             }),
             "3 ready, 0 spare, Critical: too few holders can sign"
         );

@@ -124,7 +124,7 @@ impl Signer {
         }
 
         let known_clock = (rule != Rule::NoClocks).then(clock);
-        if signs_nothing(KeyKind::Split, &self.key_reports(now_ms), 3, known_clock) {
+        if signs_nothing(KeyKind::Shared, &self.key_reports(now_ms), 3, known_clock) {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
             self.outage = Some(outage);
             if holds && self.hold.is_none() {

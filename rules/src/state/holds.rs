@@ -37,7 +37,7 @@ impl State {
 
     fn kind_of(&self, public_key: &PublicKey) -> KeyKind {
         if self.holds_shared(public_key) {
-            KeyKind::Split
+            KeyKind::Shared
         } else {
             KeyKind::Whole
         }

@@ -1071,8 +1071,8 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
             variant("Outage", &text("Whole")),
         ),
         (
-            HoldChange::OutageEnded(KeyKind::Split),
-            variant("OutageEnded", &text("Split")),
+            HoldChange::OutageEnded(KeyKind::Shared),
+            variant("OutageEnded", &text("Shared")),
         ),
     ] {
         assert_bytes(

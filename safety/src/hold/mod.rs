@@ -187,15 +187,15 @@ impl fmt::Display for Hold {
     }
 }
 
-/// Whole keys and split ones can fail apart, so each kind has its own outages.
+/// Whole keys and shared ones can fail apart, so each kind has its own outages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum KeyKind {
     Whole,
-    Split,
+    Shared,
 }
 
 impl KeyKind {
-    pub const ALL: [Self; 2] = [Self::Whole, Self::Split];
+    pub const ALL: [Self; 2] = [Self::Whole, Self::Shared];
 }
 
 /// What a cluster's log has learnt about held keys.

@@ -55,7 +55,7 @@ impl KeyReport {
     }
 }
 
-/// Whether these nodes can sign with no key of this kind, if a split key takes `threshold` of them.
+/// Whether these nodes can sign with no key of this kind, if a shared key takes `threshold` of them.
 ///
 /// A whole key needs a node that serves. A holder answers the others even if its own node does not serve,
 /// but it refuses every vote of an epoch that its clock has not reached.
@@ -72,7 +72,7 @@ pub fn signs_nothing(
     };
     match kind {
         KeyKind::Whole => !reports.iter().any(signs_whole),
-        KeyKind::Split => reports.iter().filter(signs_with_shares).count() < threshold,
+        KeyKind::Shared => reports.iter().filter(signs_with_shares).count() < threshold,
     }
 }
 

@@ -238,7 +238,7 @@ fn open_keys_hide_an_outage_only_on_a_node_that_signs_with_them() {
         };
         let reports = [without_keys, with_keys];
         assert_eq!(signs_nothing(KeyKind::Whole, &reports, 1, None), !serves);
-        assert!(signs_nothing(KeyKind::Split, &reports, 1, None));
+        assert!(signs_nothing(KeyKind::Shared, &reports, 1, None));
     }
 
     let holder = KeyReport {
@@ -255,7 +255,7 @@ fn open_keys_hide_an_outage_only_on_a_node_that_signs_with_them() {
             ..holder
         };
         assert_eq!(
-            signs_nothing(KeyKind::Split, &[holder, holder, third], 3, None),
+            signs_nothing(KeyKind::Shared, &[holder, holder, third], 3, None),
             is_outage,
             "{third:?}"
         );
@@ -297,7 +297,7 @@ fn outage_with_wrong_clock(offset_ms: i64) -> (Vec<u64>, Vec<u64>) {
             holder(false, offset_ms),
         ];
 
-        if signs_nothing(KeyKind::Split, &reports, 3, Some(clock)) {
+        if signs_nothing(KeyKind::Shared, &reports, 3, Some(clock)) {
             let (outage, holds) = Outage::after_report(last, clock, now_ms);
             last = Some(outage);
             silent.push(slot);

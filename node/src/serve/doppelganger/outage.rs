@@ -69,14 +69,14 @@ async fn silent_kinds(signer: &Signer) -> Option<Vec<KeyKind>> {
     health.quorum.is_confirmed.then_some(kinds)
 }
 
-/// Only the log knows the kinds: a node that is not configured as a holder reports no split keys.
+/// Only the log knows the kinds: a node that is not configured as a holder reports no shared keys.
 fn kinds_that_should_sign(state: &State) -> Vec<KeyKind> {
     if !state.is_protected() || state.awaiting_floor() {
         return Vec::new();
     }
     let has_keys = |kind: &KeyKind| match kind {
         KeyKind::Whole => state.key_count() > state.shared_key_count(),
-        KeyKind::Split => state.shared_key_count() > 0,
+        KeyKind::Shared => state.shared_key_count() > 0,
     };
     KeyKind::ALL.into_iter().filter(has_keys).collect()
 }

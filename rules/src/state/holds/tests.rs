@@ -359,7 +359,7 @@ fn an_outage_of_the_keys_outlasts_a_restart_but_two_short_ones_do_not_add_up() {
 
 #[test]
 fn an_outage_of_one_kind_of_key_neither_holds_nor_bars_the_other() {
-    for (kind, silent, signing) in [(KeyKind::Whole, KEY, OTHER), (KeyKind::Split, OTHER, KEY)] {
+    for (kind, silent, signing) in [(KeyKind::Whole, KEY, OTHER), (KeyKind::Shared, OTHER, KEY)] {
         let mut log = Log::new();
         log.import(SealedKey::shared(OTHER));
         log.change(HoldChange::Override);
