@@ -1,11 +1,11 @@
 //! A model of a running signer and a second one that imports its keys, with no route between them.
 //!
-//! Power cuts, losses of the keys, the import, failovers and restarts of beacon nodes come between any two
-//! slots. The decisions are those of the nodes' code. A beacon node sees every vote while it runs.
+//! Power cuts, losses of the keys or of the time, the import, failovers and restarts of beacon nodes come
+//! between any two slots. The decisions are those of the nodes' code. A beacon node sees every vote while it runs.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_safety::clock::SlotClock;
-use consigner_safety::hold::outage::{KeyReport, Outage, signs_nothing};
+use consigner_safety::hold::outage::{EarlyVote, KeyReport, Outage, signs_nothing};
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
 use consigner_safety::hold::{Hold, HoldCause, KeyKind, Standing};
 use consigner_safety::primitives::{Epoch, Root, Slot};
@@ -49,6 +49,8 @@ enum Rule {
     NoHeldTime,
     /// Counts a holder whatever its clock says.
     NoClocks,
+    /// Learns nothing from a vote that is ahead of all its clocks.
+    NoEarlyVote,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -57,6 +59,9 @@ enum Condition {
     Healthy,
     /// The log runs, but no key can sign: the clock of a holder that is needed is two epochs behind.
     WithoutKeys,
+    /// All its clocks are two epochs behind, without a jump. To it, its client is ahead, and so is its beacon
+    /// node, which it therefore does not use.
+    Behind,
     Off,
 }
 
@@ -75,6 +80,7 @@ struct Signer {
     condition: Condition,
     timeline: Timeline,
     outage: Option<Outage>,
+    early_vote: Option<EarlyVote>,
     key_floor: Option<ActiveFloor>,
     hold: Option<Hold>,
     last_vote: Option<Epoch>,
@@ -123,6 +129,14 @@ impl Signer {
             }
         }
 
+        let is_due = |vote: &mut EarlyVote| vote.holds_keys(clock(), now_ms);
+        if rule != Rule::NoEarlyVote
+            && self.early_vote.take_if(is_due).is_some()
+            && self.hold.is_none()
+        {
+            self.begin_hold(rule, HoldCause::Outage, now_ms);
+        }
+
         let known_clock = (rule != Rule::NoClocks).then(clock);
         if signs_nothing(KeyKind::Shared, &self.key_reports(now_ms), 3, known_clock) {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
@@ -140,13 +154,22 @@ impl Signer {
         let cause = match rule {
             Rule::NoHold => return,
             Rule::NoTurns => HoldCause::Import,
-            Rule::Real | Rule::NoStreak | Rule::NoSum | Rule::NoHeldTime | Rule::NoClocks => cause,
+            Rule::Real
+            | Rule::NoStreak
+            | Rule::NoSum
+            | Rule::NoHeldTime
+            | Rule::NoClocks
+            | Rule::NoEarlyVote => cause,
         };
         self.hold = Some(Hold::renewed(self.hold, clock().epoch_at(now_ms), cause));
     }
 
     fn watch(&mut self, rule: Rule, slot: Slot) {
-        let Some(hold) = self.hold.filter(|hold| !hold.is_blocked()) else {
+        let has_beacon_node = self.condition != Condition::Behind;
+        let Some(hold) = self
+            .hold
+            .filter(|hold| has_beacon_node && !hold.is_blocked())
+        else {
             return self.forget();
         };
         let now_ms = slot * SLOT_MS;
@@ -187,7 +210,7 @@ impl Signer {
     }
 
     fn votes(&mut self, slot: Slot) -> bool {
-        let epoch = slot / SLOTS;
+        let epoch = slot / SLOTS + u64::from(self.condition == Condition::Behind) * 2;
         let vote = AgreedDuty::Attestation {
             source_epoch: epoch - 1,
             target_epoch: epoch,
@@ -202,6 +225,7 @@ impl Signer {
             (&vote, &Root([0; 32])),
             None,
         );
+        self.early_vote = EarlyVote::after(self.early_vote, &vote, &ruling, slot * SLOT_MS);
         ruling == Ruling::Safe && self.condition == Condition::Healthy
     }
 }
@@ -212,6 +236,7 @@ struct World {
     signers: Vec<Signer>,
     changes_of_condition: u8,
     has_lost_keys: bool,
+    was_behind: bool,
     /// The slots in which the first signer could not sign, whatever the cause.
     slots_lost: u64,
     other_faults: u8,
@@ -272,7 +297,8 @@ impl World {
     }
 
     /// The first signer has one outage, of one or two parts. To keep the model small, one with a loss of
-    /// the keys begins in the first four epochs, has its second part soon, and meets no other fault.
+    /// the keys or of the time begins in the first four epochs, has its second part soon, and meets no
+    /// other fault.
     /// After a long one, it may lose power again before its first vote.
     fn next_conditions(&self) -> Vec<Condition> {
         let may_lose_keys = self.other_faults == 0
@@ -285,19 +311,27 @@ impl World {
             && first.outage.is_some()
             && first.last_vote < Some(self.slot / SLOTS - 1);
         match (self.changes_of_condition, first.condition, may_lose_keys) {
-            (0, _, true) => vec![Condition::Off, Condition::WithoutKeys],
+            (0, _, true) => vec![Condition::Off, Condition::WithoutKeys, Condition::Behind],
             (0, _, false) => vec![Condition::Off],
             (2, Condition::Healthy, _) if is_about_to_vote => vec![Condition::Off],
             (_, Condition::Healthy, _) => Vec::new(),
             (1, Condition::Off, true) => vec![Condition::WithoutKeys, Condition::Healthy],
             (1, Condition::WithoutKeys, true) => vec![Condition::Off, Condition::Healthy],
-            (_, Condition::Off | Condition::WithoutKeys, _) => vec![Condition::Healthy],
+            (_, Condition::Off | Condition::WithoutKeys | Condition::Behind, _) => {
+                vec![Condition::Healthy]
+            }
         }
     }
 
     /// The first limit. An outage of the keys is dated by the reports within it, so it seems a slot shorter.
+    /// Clocks that are all behind need the wait for the next vote, and two epochs after it.
     fn had_short_outage(&self) -> bool {
-        (1..=SLOTS + 1).contains(&self.slots_lost)
+        let longest = if self.was_behind {
+            3 * SLOTS - 1
+        } else {
+            SLOTS + 1
+        };
+        (1..=longest).contains(&self.slots_lost)
     }
 
     /// Whether a lone signer has been left in peace for four epochs, and still waits.
@@ -358,7 +392,8 @@ impl Model for Rule {
                     signer.forget();
                 }
                 world.changes_of_condition += 1;
-                world.has_lost_keys |= condition == Condition::WithoutKeys;
+                world.was_behind |= condition == Condition::Behind;
+                world.has_lost_keys |= condition == Condition::WithoutKeys || world.was_behind;
             }
             Action::Failover(index) => {
                 world.signers[index].forget();
@@ -415,6 +450,7 @@ fn each_weaker_rule_gives_two_signers() {
         Rule::NoSum,
         Rule::NoHeldTime,
         Rule::NoClocks,
+        Rule::NoEarlyVote,
     ] {
         let checker = rule.checker().spawn_dfs().join();
         assert!(checker.discovery(ONE_SIGNER).is_some(), "{rule:?}");

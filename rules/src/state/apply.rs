@@ -160,6 +160,7 @@ impl BatchApplier<'_> {
     /// Judges an intent and records it if it is safe, in one atomic step.
     fn decide_intent(&mut self, intent: &SignIntent) -> Verdict {
         let ruling = self.judge(intent);
+        self.record_ruling(&intent.duty, &ruling);
         self.changes.extend(change_for_ruling(
             intent,
             &ruling,

@@ -7,9 +7,10 @@ use super::apply::BatchApplier;
 use super::{State, records};
 use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
-use crate::hold::outage::Outage;
+use crate::hold::outage::{EarlyVote, Outage};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
 use crate::primitives::{Epoch, PublicKey};
+use crate::slashing::{AgreedDuty, Ruling};
 use crate::timeline::Silence;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,6 +126,15 @@ impl State {
         }
     }
 
+    fn set_early_vote(&mut self, early_vote: Option<EarlyVote>) {
+        if let Some(before) = std::mem::replace(&mut self.early_vote, early_vote) {
+            self.digest.remove(&records::early_vote_record(before));
+        }
+        if let Some(early_vote) = early_vote {
+            self.digest.add(&records::early_vote_record(early_vote));
+        }
+    }
+
     fn update_mark(&mut self, kind: u8, was_set: bool, is_set: bool) {
         if let Some(record) = records::mark_record(kind, was_set) {
             self.digest.remove(&record);
@@ -186,6 +196,27 @@ impl BatchApplier<'_> {
             let (outage, holds) = Outage::after_silence(self.state.outage(kind), silence);
             self.state.set_outage(kind, outage);
             if holds {
+                self.hold_running_keys(kind);
+            }
+        }
+    }
+
+    pub(super) fn record_ruling(&mut self, duty: &AgreedDuty, ruling: &Ruling) {
+        // Older rules have no such record, and no protection.
+        if self.state.is_protected {
+            let early_vote = EarlyVote::after(self.state.early_vote, duty, ruling, self.now_ms);
+            self.state.set_early_vote(early_vote);
+        }
+    }
+
+    pub(super) fn hold_after_early_vote(&mut self) {
+        let (Some(early_vote), Some(rules)) = (self.state.early_vote, self.state.timeline.rules())
+        else {
+            return;
+        };
+        if early_vote.holds_keys(rules.clock, self.now_ms) {
+            self.state.set_early_vote(None);
+            for kind in KeyKind::ALL {
                 self.hold_running_keys(kind);
             }
         }
@@ -258,9 +289,11 @@ impl BatchApplier<'_> {
                         state.signs_with(key).then_some(hold.restarted(since?))
                     });
             }
-            HoldChange::Override => self
-                .state
-                .replace_holds(|hold| !hold.is_blocked(), |_, _, _| None),
+            HoldChange::Override => {
+                self.state.set_early_vote(None);
+                self.state
+                    .replace_holds(|hold| !hold.is_blocked(), |_, _, _| None);
+            }
         }
         Outcome::HoldsChanged
     }

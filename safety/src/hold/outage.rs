@@ -2,12 +2,12 @@
 //! moved them.
 //!
 //! The log may have been silent, or have run on while no node could open the keys or too few holders had
-//! shares. Nodes return one by one, so an outage often has parts of both kinds.
+//! shares. Nodes return one by one, so an outage often has parts of both kinds. Or all clocks may be behind.
 
 use super::{Group, HoldCause, KeyKind};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
-use crate::slashing::Floor;
+use crate::slashing::{AgreedDuty, Floor, Ruling, Violation};
 use crate::timeline::{GAP_MS, Silence};
 use serde::{Deserialize, Serialize};
 
@@ -27,32 +27,33 @@ pub struct KeyReport {
 }
 
 impl KeyReport {
-    /// The cluster's time and this node's, if the node is so far behind that it refuses the votes at the
-    /// start of each epoch.
-    fn lagging_times_ms(self, reports: &[Self], clock: SlotClock) -> Option<(u64, u64)> {
-        // A quorum has confirmed the clocks of the nodes that serve. Reports that came late have later times.
-        let serving = reports.iter().filter(|node| node.serves);
-        let cluster_ms = serving.filter_map(|node| node.now_ms).min()?;
-        let own_ms = self.now_ms?;
-        (cluster_ms.saturating_sub(own_ms) > clock.margin_ms()).then_some((cluster_ms, own_ms))
-    }
-
     /// Whether its clock is so far behind those in the `reports` that it refuses some votes in each epoch.
     pub fn lags(self, reports: &[Self], clock: SlotClock) -> bool {
-        self.lagging_times_ms(reports, clock).is_some()
+        let times_ms = cluster_time_ms(reports).zip(self.now_ms);
+        times_ms.is_some_and(|(cluster_ms, own_ms)| {
+            cluster_ms.saturating_sub(own_ms) > clock.margin_ms()
+        })
     }
 
     /// Whether its clock bars the votes of the current epoch, or of one that begins before the next check.
     /// A hold ends at the start of an epoch, so the log must know of this outage by then.
     fn bars_votes(self, reports: &[Self], clock: SlotClock) -> bool {
-        let Some((cluster_ms, own_ms)) = self.lagging_times_ms(reports, clock) else {
+        let (Some(cluster_ms), Some(own_ms)) = (cluster_time_ms(reports), self.now_ms) else {
             return false;
         };
         let current = clock.epoch_at(cluster_ms);
         let next_check_ms =
             cluster_ms.saturating_add(CHECKS_APART_MAX_SLOTS * clock.slot_duration_ms());
-        Floor::ceiling(clock, own_ms).target < current || clock.epoch_at(next_check_ms) > current
+        let is_barred = Floor::ceiling(clock, own_ms).target < current
+            || clock.epoch_at(next_check_ms) > current;
+        is_barred && self.lags(reports, clock)
     }
+}
+
+/// A quorum has confirmed the clocks of the nodes that serve. Reports that came late have later times.
+fn cluster_time_ms(reports: &[KeyReport]) -> Option<u64> {
+    let serving = reports.iter().filter(|node| node.serves);
+    serving.filter_map(|node| node.now_ms).min()
 }
 
 /// Whether these nodes can sign with no key of this kind, if a shared key takes `threshold` of them.
@@ -73,6 +74,40 @@ pub fn signs_nothing(
     match kind {
         KeyKind::Whole => !reports.iter().any(signs_whole),
         KeyKind::Shared => reports.iter().filter(signs_with_shares).count() < threshold,
+    }
+}
+
+/// When a vote was first refused as ahead of the clock, if none has been signed since.
+///
+/// Clocks that are all behind, as after a power cut, agree with each other and leave no gap in the log. Only
+/// the clients show that the chain has gone on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct EarlyVote {
+    pub refused_at_ms: u64,
+}
+
+impl EarlyVote {
+    /// What becomes of the `first` one with this ruling. Other duties are too rare to show that keys run.
+    pub fn after(
+        first: Option<Self>,
+        duty: &AgreedDuty,
+        ruling: &Ruling,
+        now_ms: u64,
+    ) -> Option<Self> {
+        match (duty, ruling) {
+            (AgreedDuty::Attestation { .. }, Ruling::Safe) => None,
+            (AgreedDuty::Attestation { .. }, Ruling::Refused(Violation::AboveCeiling(_))) => first
+                .or(Some(Self {
+                    refused_at_ms: now_ms,
+                })),
+            _ => first,
+        }
+    }
+
+    /// Whether to hold the keys now. The votes of a running key are less than two epochs apart, so a client
+    /// with a wrong clock gets no other client's key held.
+    pub fn holds_keys(self, clock: SlotClock, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.refused_at_ms) > 2 * limit_ms(clock)
     }
 }
 

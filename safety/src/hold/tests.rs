@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::outage::{KeyReport, Outage, signs_nothing};
+use super::outage::{EarlyVote, KeyReport, Outage, signs_nothing};
 use super::protection::{Wish, refuses_new_keys, turns_off, turns_on};
 use super::watch::{Conclusion, Evidence, Streak, has_no_deposit};
 use super::*;
+use crate::slashing::{AgreedDuty, Floor, Ruling, Violation};
 
 const SLOT_MS: u64 = 12_000;
 const EPOCH_MS: u64 = 32 * SLOT_MS;
@@ -326,4 +327,37 @@ fn a_holder_with_a_wrong_clock_is_lost_only_around_the_votes_that_it_refuses() {
 
     let (silent, held) = outage_with_wrong_clock(-3_600_000);
     assert_eq!((silent.len(), held[0]), (320, 33));
+}
+
+#[test]
+fn the_first_early_vote_counts_until_a_vote_is_signed() {
+    let vote = AgreedDuty::Attestation {
+        source_epoch: 1,
+        target_epoch: 2,
+    };
+    let block = AgreedDuty::Block { slot: 64 };
+    let early = &Ruling::Refused(Violation::AboveCeiling(Floor::default()));
+    let held = &Ruling::Refused(Violation::Held(Hold::waiting(IMPORTED)));
+
+    for (first, duty, ruling, expected) in [
+        (None, vote, early, Some(9)),
+        (None, vote, held, None),
+        (None, block, early, None),
+        (Some(5), vote, early, Some(5)),
+        (Some(5), vote, &Ruling::Repeat, Some(5)),
+        (Some(5), block, &Ruling::Safe, Some(5)),
+        (Some(5), vote, &Ruling::Safe, None),
+    ] {
+        let at = |time_ms: Option<u64>| time_ms.map(|refused_at_ms| EarlyVote { refused_at_ms });
+        let after = EarlyVote::after(at(first), &duty, ruling, 9);
+        assert_eq!(after, at(expected), "{duty:?} {ruling:?}");
+    }
+}
+
+#[test]
+fn an_early_vote_holds_keys_only_after_the_longest_wait_for_a_duty() {
+    let early_vote = EarlyVote { refused_at_ms: 7 };
+    assert!(!early_vote.holds_keys(clock(), 7 + 2 * EPOCH_MS));
+    assert!(early_vote.holds_keys(clock(), 8 + 2 * EPOCH_MS));
+    assert!(!early_vote.holds_keys(clock(), 0));
 }

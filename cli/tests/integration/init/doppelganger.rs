@@ -10,6 +10,7 @@ use crate::common::patiently;
 use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
 use consigner_api::cluster_health::ClusterHealth;
+use consigner_base::time::now_ms;
 use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_rules::PublicKey;
 use consigner_testkit::need;
@@ -261,6 +262,37 @@ async fn a_hold_outlasts_a_failover_and_a_frozen_leader_and_restarts_begin_none(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn requests_that_wait_for_a_returning_cluster_are_not_signed_before_its_hold() {
+    let mut watched = Watched::formed(3, "");
+    let [key, ..] = watched.cluster.keys();
+    start_running(&watched, key).await;
+    // With that, the hold cannot end before the answers come.
+    watched.beacon.other_signer.lock().unwrap().insert(key);
+    for node in watched.cluster.nodes() {
+        watched.cluster.kill(&node);
+    }
+    watched.until_epoch(watched.cluster.epoch() + 5).await;
+
+    for node in watched.cluster.nodes() {
+        watched.cluster.site.start(&node);
+    }
+    let cluster = &watched.cluster;
+    let duty = Duty {
+        public_key: key,
+        body: cluster
+            .chain
+            .randao(cluster.chain.first_slot(cluster.epoch())),
+    };
+    let first_answer = async |place| {
+        let client = cluster.validator(place);
+        let answer = patiently(&client, &duty).await;
+        assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
+    };
+    tokio::join!(first_answer(1), first_answer(2), first_answer(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_chain_without_blocks_gives_no_evidence_and_the_override_is_audited() {
     let watched = Watched::formed(3, "");
     let site = &watched.cluster.site;
@@ -458,7 +490,10 @@ async fn a_holder_with_a_wrong_clock_starts_a_hold_only_if_it_refuses_most_votes
         watched.until_epoch(epoch).await;
         let duty = watched.cluster.vote(early, epoch, 1);
         let answer = consigner_dev::signing::sign(&watched.cluster.validator(1), &duty).await;
-        assert!(!matches!(answer, Ok(Signed::Signature(_))), "{answer:?}");
+        let is_signed = matches!(answer, Ok(Signed::Signature(_)));
+        let network = watched.cluster.chain.network();
+        let holder_has_caught_up = network.epoch_at_time(now_ms() - 3_000) >= Some(epoch);
+        assert!(!is_signed || holder_has_caught_up, "epoch {epoch}");
         watched.cluster.until_votes(key).await;
         assert_eq!(watched.holds("cluster").unwrap().held(), 0);
     }
@@ -475,6 +510,34 @@ async fn a_holder_with_a_wrong_clock_starts_a_hold_only_if_it_refuses_most_votes
         &watched.cluster.site.ends(3, STATUS),
         &["node3 refuses attestations", "Check the hosts' clocks"],
     );
+}
+
+/// To a cluster whose clocks are all behind, its client is ahead.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it() {
+    let mut watched = Watched::formed(3, "");
+    let cluster = &watched.cluster;
+    let [key, early, _] = cluster.keys();
+    watched.import(0, &[early], "");
+    start_running(&watched, key).await;
+
+    // Epochs this short count as 12 s each, so a wrong hold would come after six of them.
+    for _ in 0..8 {
+        watched.assert_votes_until(key, cluster.epoch() + 1).await;
+        let duty = cluster.vote(early, cluster.epoch() + 2, 1);
+        let answer = patiently(&cluster.validator(2), &duty).await;
+        assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
+    }
+
+    // The next leader knows of that vote only from the log.
+    watched.cluster.kill(&leader(&watched));
+    watched
+        .until_holds("the hold", |holds| holds.held() == 2)
+        .await;
+    watched
+        .until_holds("its end", |holds| holds.held() == 0)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -380,6 +380,64 @@ fn an_outage_of_one_kind_of_key_neither_holds_nor_bars_the_other() {
     }
 }
 
+impl Log {
+    /// Asks for a vote as a client does whose clock is two epochs ahead of the cluster's.
+    fn vote_early(&mut self, key: PublicKey) {
+        let target_epoch = clock().epoch_at(self.now_ms) + 2;
+        let vote = AgreedDuty::Attestation {
+            source_epoch: target_epoch - 1,
+            target_epoch,
+        };
+        assert!(matches!(self.sign(key, vote), Ruling::Refused(_)));
+    }
+}
+
+#[test]
+fn an_early_vote_holds_both_kinds_of_key_once_if_none_is_signed_for_two_epochs() {
+    let mut log = Log::new();
+    log.import(SealedKey::shared(OTHER));
+    log.change(HoldChange::Override);
+    for epoch in 100..=102 {
+        log.run_until(epoch);
+        log.vote_early(KEY);
+    }
+    assert_eq!(log.state.held_key_count(), 0);
+
+    log.run_until(103);
+    assert_eq!(log.state.held_key_count(), 2);
+
+    // The votes of held keys do not count, or the next hold could begin before the first signed one.
+    log.vote_early(KEY);
+    log.run_until(105);
+    log.watched(log.state.hold_of(&KEY).unwrap().group, 104);
+    log.run_until(108);
+    assert_eq!(log.state.held_key_count(), 0);
+}
+
+#[test]
+fn a_signed_vote_or_the_override_makes_up_for_an_early_vote() {
+    let cures: [fn(&mut Log); 2] = [
+        |log| assert_eq!(log.vote(KEY), Ruling::Safe),
+        |log| log.change(HoldChange::Override),
+    ];
+    for cure in cures {
+        let mut log = Log::new();
+        log.vote_early(KEY);
+        log.run_until(102);
+        cure(&mut log);
+        log.run_until(105);
+        assert_eq!(log.standing(KEY), None);
+    }
+}
+
+#[test]
+fn an_early_vote_leaves_no_record_without_the_protection() {
+    let mut log = Log::new();
+    log.apply(Command::SetProtection(false));
+    log.vote_early(KEY);
+    assert_eq!(log.state.early_vote, None);
+}
+
 /// A number of slots in the life of a cluster.
 #[derive(Debug, Clone, Copy)]
 enum Part {
