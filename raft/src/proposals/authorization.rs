@@ -4,6 +4,9 @@ use crate::types::{Logged, Unavailable};
 use consigner_base::time::format_ms;
 use consigner_rules::{Root, SignRequest, State, Verdict, Violation};
 
+pub const NO_RECENT_ENTRY: &str = "this node has no recent log entry, so records may be missing; if \
+    this persists, check the clocks and the disks";
+
 /// What a follower does with a request that only the leader can order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Routing {

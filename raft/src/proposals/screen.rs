@@ -4,11 +4,12 @@
 use crate::consensus::Consensus;
 use crate::liveness::Liveness;
 use crate::proposals::authorization::{
-    Admit, Authorization, AuthorizeError, Denied, awaited_resume,
+    Admit, Authorization, AuthorizeError, Denied, NO_RECENT_ENTRY, awaited_resume,
 };
 use crate::proposals::barrier::Barriers;
 use crate::same_network::SameNetwork;
 use crate::types::Unavailable;
+use consigner_base::time::now_ms;
 use consigner_rules::message::SignPath;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{SignRequest, State, Violation};
@@ -99,8 +100,11 @@ impl Screener {
             let has_lease = self.liveness.lease.is_alive();
             let network_check = self.network.check_applied_network(&self.consensus);
             let mut screened = self.consensus.read(|state| {
+                // The lease can return before the first entry after an outage, which begins the hold.
+                let awaits_hold =
+                    has_lease && state.is_protected() && state.timeline().is_gap(now_ms(), None);
                 let screen_one = |request| {
-                    screen_request(state, request, admit, &network_check)
+                    screen_request(state, request, admit, &network_check, awaits_hold)
                         .unwrap_or_else(|denial| Progress::Done(Err(denial)))
                 };
                 Screened {
@@ -167,6 +171,7 @@ fn screen_request(
     request: &SignRequest,
     admit: Admit<'_>,
     network_check: &Result<(), Unavailable>,
+    awaits_hold: bool,
 ) -> Result<Progress, AuthorizeError> {
     admit(state, request).map_err(|Denied(reason)| AuthorizeError::Denied { reason })?;
 
@@ -194,14 +199,19 @@ fn screen_request(
         return Ok(Progress::Undecided(duty));
     }
 
-    // An aggregate or a sync committee message would make a held key seem to sign elsewhere.
-    match state.hold_of(&request.public_key) {
-        Some(hold) if !request.signing_type.is_signed_while_held() => {
-            Err(AuthorizeError::Refused {
-                violation: Violation::Held(hold),
-                log_index: None,
-            })
-        }
-        Some(_) | None => Ok(Progress::Done(Ok(Authorization::Local))),
+    if request.signing_type.is_signed_while_held() {
+        return Ok(Progress::Done(Ok(Authorization::Local)));
     }
+
+    // An aggregate or a sync committee message would make a held key seem to sign elsewhere.
+    if let Some(hold) = state.hold_of(&request.public_key) {
+        return Err(AuthorizeError::Refused {
+            violation: Violation::Held(hold),
+            log_index: None,
+        });
+    }
+    if awaits_hold {
+        return Err(AuthorizeError::unavailable(NO_RECENT_ENTRY));
+    }
+    Ok(Progress::Done(Ok(Authorization::Local)))
 }

@@ -2,6 +2,7 @@
 
 use crate::consensus::Consensus;
 use crate::local::LocalNode;
+use crate::proposals::authorization::NO_RECENT_ENTRY;
 use crate::status::description::TimeStatus;
 use crate::status::floor::FloorStatus;
 use crate::status::holds::HoldsStatus;
@@ -48,8 +49,5 @@ pub fn possible_gap_reason(local: &LocalNode, consensus: &Consensus) -> Option<&
     let is_gap = consensus.read(|state| {
         local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)
     });
-    is_gap.then_some(
-        "this node has no recent log entry, so records may be missing; if this persists, check \
-         the clocks and the disks",
-    )
+    is_gap.then_some(NO_RECENT_ENTRY)
 }
