@@ -134,7 +134,7 @@ impl Signer {
             && self.early_vote.take_if(is_due).is_some()
             && self.hold.is_none()
         {
-            self.begin_hold(rule, HoldCause::Outage, now_ms);
+            self.begin_hold(rule, HoldCause::EarlyVote, now_ms);
         }
 
         let known_clock = (rule != Rule::NoClocks).then(clock);

@@ -547,7 +547,7 @@ impl Facts<'_> {
                     "A floor is the cluster's own precaution, and no sign of a fault in a client."
                 }
                 Some(HELD) => {
-                    "A hold is the cluster's own precaution, and no sign of a fault in a client."
+                    "A hold is the cluster's own precaution. The finding on held keys says why it began."
                 }
                 Some(_) | None => {
                     "See the last refusals, and check the client that they name, its beacon node and its clock."

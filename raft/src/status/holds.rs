@@ -3,7 +3,7 @@
 use consigner_base::time::format_clock_time;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::protection::Wish;
-use consigner_rules::hold::{Group, Standing};
+use consigner_rules::hold::{Group, HoldCause, Standing};
 use consigner_rules::{Epoch, PublicKey, State};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -17,6 +17,8 @@ const SEEN_KEYS_MAX: usize = 3;
 
 const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved to it (`consigner keys list` marks \
      those that were seen). Then run `consigner cluster resume`, without --at-epoch";
+
+const CHECK_CLOCKS: &str = "Check the clocks of the hosts and of the validator client first.";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
      wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \
@@ -170,7 +172,7 @@ impl GroupStatus {
         let epoch = group.earliest_start(barred_through, clock, now_ms);
         let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
         let until = format!("{start} (epoch {epoch})");
-        let (state, cure) = if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
+        let (state, mut cure) = if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
             (GroupState::Overdue, MEND_OR_OVERRIDE.to_owned())
         } else {
             let cure = format!(
@@ -179,6 +181,9 @@ impl GroupStatus {
             );
             (GroupState::Waiting, cure)
         };
+        if group.cause == HoldCause::EarlyVote {
+            cure = format!("{CHECK_CLOCKS} {cure}");
+        }
 
         Self {
             keys,

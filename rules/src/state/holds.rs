@@ -192,6 +192,12 @@ impl BatchApplier<'_> {
         if !self.state.is_protected {
             return;
         }
+        let current = silence.clock.epoch_at(silence.until_ms);
+        self.state.replace_holds(
+            |hold| hold.after_silence(current) != hold,
+            |_, _, hold| Some(hold.after_silence(current)),
+        );
+
         for kind in KeyKind::ALL {
             let (outage, holds) = Outage::after_silence(self.state.outage(kind), silence);
             self.state.set_outage(kind, outage);
@@ -204,7 +210,8 @@ impl BatchApplier<'_> {
     pub(super) fn record_ruling(&mut self, duty: &AgreedDuty, ruling: &Ruling) {
         // Older rules have no such record, and no protection.
         if self.state.is_protected {
-            let early_vote = EarlyVote::after(self.state.early_vote, duty, ruling, self.now_ms);
+            let newest_ms = self.state.timeline.newest_ms().unwrap_or(self.now_ms);
+            let early_vote = EarlyVote::after(self.state.early_vote, duty, ruling, newest_ms);
             self.state.set_early_vote(early_vote);
         }
     }
@@ -215,10 +222,10 @@ impl BatchApplier<'_> {
             return;
         };
         if early_vote.holds_keys(rules.clock, self.now_ms) {
-            self.state.set_early_vote(None);
             for kind in KeyKind::ALL {
                 self.hold_running_keys(kind);
             }
+            self.state.set_early_vote(None);
         }
     }
 
@@ -229,7 +236,13 @@ impl BatchApplier<'_> {
         let running = validators
             .filter(|(key, validator)| validator.hold.is_none() && self.state.kind_of(key) == kind);
         let keys: Vec<_> = running.map(|(key, _)| *key).collect();
-        self.hold(&keys, HoldCause::Outage, None);
+
+        // After an early vote, the clocks may be wrong, whatever has begun the hold.
+        let cause = match self.state.early_vote {
+            Some(_) => HoldCause::EarlyVote,
+            None => HoldCause::Outage,
+        };
+        self.hold(&keys, cause, None);
     }
 
     pub(super) fn hold_all(&mut self, cause: HoldCause, floor: Option<Floor>) {

@@ -26,6 +26,15 @@ pub enum HoldCause {
     Restore,
     /// A long silence of the log or of all keys of a kind, or a pause.
     Outage,
+    /// See [`outage::EarlyVote`].
+    EarlyVote,
+}
+
+impl HoldCause {
+    /// Whether the keys have signed in this cluster before, and return.
+    const fn is_return(self) -> bool {
+        matches!(self, Self::Outage | Self::EarlyVote)
+    }
 }
 
 impl fmt::Display for HoldCause {
@@ -34,6 +43,7 @@ impl fmt::Display for HoldCause {
             Self::Import => "after an import",
             Self::Restore => "after a restore",
             Self::Outage => "after an outage",
+            Self::EarlyVote => "after a vote ahead of the cluster's clock",
         })
     }
 }
@@ -53,7 +63,7 @@ impl Group {
     /// replacement never start together, and the later one sees the earlier.
     pub fn next_start(self, epoch: Epoch) -> Epoch {
         let after_watch = epoch.max(self.since.saturating_add(2));
-        let wants_odd = self.cause == HoldCause::Outage;
+        let wants_odd = self.cause.is_return();
         after_watch.saturating_add(u64::from((after_watch % 2 == 1) != wants_odd))
     }
 
@@ -130,6 +140,18 @@ impl Hold {
             Some(earlier) if cause == HoldCause::Outage => earlier.restarted(since),
             Some(_) | None => Self::waiting(Group { since, cause }),
         }
+    }
+
+    /// The hold after a silence of the log that ends in this epoch.
+    ///
+    /// Clocks that were behind may just have been set. Then they have dated the hold too early, and the
+    /// keys' own last aggregates would block them. Any other held key has signed nothing since its date.
+    #[must_use]
+    pub fn after_silence(self, current: Epoch) -> Self {
+        if self.group.cause == HoldCause::EarlyVote && !self.is_blocked() {
+            return self.restarted(current);
+        }
+        self
     }
 
     /// The hold after the operator has said that the other signer is stopped. That is checked anew.

@@ -4,7 +4,7 @@
 //! The log may have been silent, or have run on while no node could open the keys or too few holders had
 //! shares. Nodes return one by one, so an outage often has parts of both kinds. Or all clocks may be behind.
 
-use super::{Group, HoldCause, KeyKind};
+use super::{Group, KeyKind};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
 use crate::slashing::{AgreedDuty, Floor, Ruling, Violation};
@@ -88,17 +88,19 @@ pub struct EarlyVote {
 
 impl EarlyVote {
     /// What becomes of the `first` one with this ruling. Other duties are too rare to show that keys run.
+    ///
+    /// `newest_ms` is the log's newest time. A clock that has gone back for a moment would count its correction.
     pub fn after(
         first: Option<Self>,
         duty: &AgreedDuty,
         ruling: &Ruling,
-        now_ms: u64,
+        newest_ms: u64,
     ) -> Option<Self> {
         match (duty, ruling) {
             (AgreedDuty::Attestation { .. }, Ruling::Safe) => None,
             (AgreedDuty::Attestation { .. }, Ruling::Refused(Violation::AboveCeiling(_))) => first
                 .or(Some(Self {
-                    refused_at_ms: now_ms,
+                    refused_at_ms: newest_ms,
                 })),
             _ => first,
         }
@@ -185,7 +187,7 @@ impl Outage {
     /// The outage after this group has started. Keys that return from an outage cannot vote while they are
     /// held, so it has lasted until now. New keys may have waited beside running ones.
     pub fn after_start(group: Group, clock: SlotClock, now_ms: u64) -> Option<Self> {
-        (group.cause == HoldCause::Outage).then(|| Self {
+        group.cause.is_return().then(|| Self {
             since_ms: clock.epoch_start_ms(group.since),
             until_ms: Some(now_ms),
             held_in: None,

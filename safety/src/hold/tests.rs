@@ -29,6 +29,7 @@ fn new_keys_start_in_even_epochs_and_returning_keys_in_odd_ones() {
         (HoldCause::Import, 101, 104),
         (HoldCause::Restore, 100, 102),
         (HoldCause::Outage, 100, 103),
+        (HoldCause::EarlyVote, 100, 103),
         (HoldCause::Outage, 101, 103),
     ] {
         assert_eq!(Group { since, cause }.next_start(0), expected);
@@ -360,4 +361,19 @@ fn an_early_vote_holds_keys_only_after_the_longest_wait_for_a_duty() {
     assert!(!early_vote.holds_keys(clock(), 7 + 2 * EPOCH_MS));
     assert!(early_vote.holds_keys(clock(), 8 + 2 * EPOCH_MS));
     assert!(!early_vote.holds_keys(clock(), 0));
+}
+
+#[test]
+fn a_silence_gives_a_new_date_only_to_keys_that_wait_after_an_early_vote() {
+    for (cause, standing, since) in [
+        (HoldCause::EarlyVote, Standing::Waiting, 103),
+        (HoldCause::EarlyVote, Standing::Blocked, 100),
+        (HoldCause::Outage, Standing::Waiting, 100),
+    ] {
+        let hold = |since| Hold {
+            group: Group { since, cause },
+            standing,
+        };
+        assert_eq!(hold(100).after_silence(103), hold(since));
+    }
 }

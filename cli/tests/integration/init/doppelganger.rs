@@ -536,6 +536,10 @@ async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it
         .until_holds("the hold", |holds| holds.held() == 2)
         .await;
     watched
+        .cluster
+        .until_status_says("Check the clocks of the hosts")
+        .await;
+    watched
         .until_holds("its end", |holds| holds.held() == 0)
         .await;
 }

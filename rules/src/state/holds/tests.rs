@@ -415,6 +415,43 @@ fn an_early_vote_holds_both_kinds_of_key_once_if_none_is_signed_for_two_epochs()
 }
 
 #[test]
+fn a_key_is_not_blocked_by_what_it_signed_while_the_clocks_were_behind() {
+    for part in [Part::Signing(72), Part::Down(40)] {
+        let mut log = Log::new();
+        log.vote_early(KEY);
+        log.live_through(part);
+        let group = log.state.hold_of(&KEY).unwrap().group;
+
+        // The report is the first entry after the clocks are set.
+        log.now_ms = 106 * EPOCH_MS;
+        log.change(HoldChange::Block {
+            group,
+            seen: vec![(KEY, 105)],
+        });
+
+        let expected = Group {
+            since: 106,
+            ..group
+        };
+        assert_eq!(
+            log.state.hold_of(&KEY),
+            Some(Hold::waiting(expected)),
+            "{part:?}"
+        );
+    }
+}
+
+#[test]
+fn clocks_that_go_back_for_a_moment_hold_no_key() {
+    let mut log = Log::new();
+    log.now_ms -= 8 * EPOCH_MS;
+    log.vote_early(KEY);
+    log.now_ms += 8 * EPOCH_MS;
+    log.run_until(102);
+    assert_eq!(log.standing(KEY), None);
+}
+
+#[test]
 fn a_signed_vote_or_the_override_makes_up_for_an_early_vote() {
     let cures: [fn(&mut Log); 2] = [
         |log| assert_eq!(log.vote(KEY), Ruling::Safe),
