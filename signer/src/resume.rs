@@ -130,12 +130,6 @@ impl Signer {
                 justified: justified_epoch,
             })
         } else {
-            if !ahead.is_empty() {
-                cluster
-                    .may_resume_below_histories()
-                    .await
-                    .map_err(|error| SignerError::Conflict(error.to_string()))?;
-            }
             proposal::resume(max_floor)
         };
 

@@ -84,7 +84,7 @@ impl Signer {
         request: &SignRequest,
     ) -> Result<Signature, NotSigned> {
         let duty = request.signable.object.duty();
-        let mut permitted = keyholder::SignRequest {
+        let permitted = keyholder::SignRequest {
             public_key: *permit.public_key(),
             signable: request.signable,
             signing_root: *permit.signing_root(),
@@ -102,7 +102,6 @@ impl Signer {
             return Ok(Box::pin(threshold.batcher.sign(permitted)).await?);
         }
 
-        permitted.signable = permitted.signable.for_whole_key();
         Ok(self.keys.loader.keyring().sign(permitted).await?)
     }
 

@@ -301,7 +301,6 @@ impl Parts {
             liveness: Arc::clone(liveness),
             rejoin: Arc::clone(rejoin),
             tasks: Arc::clone(tasks),
-            reporter: reporter.clone(),
             network_watch: network_watch.clone(),
             proposer: proposer.clone(),
             gossip: gossip.clone(),

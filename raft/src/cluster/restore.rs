@@ -53,11 +53,4 @@ impl Cluster {
     pub async fn check_sole_signer(&self) -> Result<(), Error> {
         self.parts.resume_check.check_sole_signer().await
     }
-
-    /// Checks that every member accepts a floor that is lower than some validator's history. Older
-    /// releases, recognisable by not reporting their network, reject such a floor, so their state
-    /// would diverge.
-    pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
-        self.parts.resume_check.may_resume_below_histories().await
-    }
 }

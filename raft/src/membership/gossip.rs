@@ -13,14 +13,12 @@ use crate::liveness::Liveness;
 use crate::local::LocalNode;
 use crate::membership::identify::Identifier;
 use crate::membership::view::MembersView;
-use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use crate::rejoin::guard::MembershipClaim;
 use crate::types::Member;
-use http::StatusCode;
 use openraft::Membership;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,21 +76,11 @@ impl Gossip {
     /// Sends the membership to a member. Returns `false` if it should be sent again.
     pub async fn send_membership(&self, node: u64, member: &Member) -> bool {
         let gossip = self.membership_with_current_addresses();
-        let response = self
-            .peers
+        self.peers
             .links
-            .call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_TIMEOUT)
-            .await;
-
-        // An older version does not know the call.
-        matches!(
-            response,
-            Ok(())
-                | Err(CallError::Refused {
-                    status: StatusCode::NOT_FOUND,
-                    ..
-                })
-        )
+            .call::<_, ()>((node, member), wire::MEMBERS, &gossip, ANNOUNCE_TIMEOUT)
+            .await
+            .is_ok()
     }
 
     /// Handles a membership sent by another node.

@@ -10,7 +10,6 @@
 use crate::consensus::raft_types::{self, SnapshotMeta, TypeConfig};
 use openraft::error::{InstallSnapshotError, RaftError, SnapshotMismatch};
 use openraft::{EntryPayload, SnapshotSegmentId};
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Serializes a field of openraft's type as the message `M`.
@@ -315,10 +314,6 @@ pub enum Error<E> {
 /// Why a peer's Raft no longer runs. The peer's own log has the details.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Fatal {
-    /// Only version 0.1 sends this, with openraft's description of the error.
-    #[serde(skip_serializing)]
-    #[error("the peer's Raft has stopped after a storage error")]
-    StorageError(IgnoredAny),
     #[error("the peer's Raft has panicked")]
     Panicked,
     #[error("the peer's Raft has stopped")]

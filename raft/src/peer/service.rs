@@ -13,7 +13,6 @@ use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::refusal::Refusal;
 use crate::peer::relay::accept_tunnel;
 use crate::peer::wire;
-use crate::rejoin::announced_floor::accept_announced_floor;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -362,12 +361,6 @@ impl PeerService {
                 Err(refusal) => Err(self.handle_refusal(caller_name, refusal)),
             },
             wire::LOG_STATUS => encode_response(&parts.greeter.log_status()),
-            wire::FLOOR_DUE => {
-                let floor = decode_request(&body)?;
-                let is_accepted = from.is_member
-                    && accept_announced_floor(&cluster.local, &parts.proposer, floor).await;
-                encode_response(&is_accepted)
-            }
             wire::KEYHOLDER if from.is_member => encode_response(
                 &cluster
                     .keyring

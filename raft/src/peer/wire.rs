@@ -116,21 +116,17 @@ pub const MEMBERS: &str = "/cluster/members";
 /// Asks which boot of a node serves at its address. The answer is in the headers; the body is
 /// empty.
 pub const SERVING_BOOT: &str = "/cluster/who";
-/// Asks what a node's disk holds, after a boot. Unknown to 0.1 before rollback detection.
+/// Asks what a node's disk holds, after a boot.
 pub const LOG_STATUS: &str = "/cluster/holdings";
-/// A floor that the caller wants set before anything is signed. Only 0.2.0 and earlier send it.
-pub const FLOOR_DUE: &str = "/cluster/floor-due";
-/// The record of the restore that created the cluster, with named fields. Unknown to builds of 0.1
-/// that predate such records.
+/// The record of the restore that created the cluster, with named fields.
 pub const RESTORED: &str = "/cluster/restored";
-/// Rows of a member's outbox, for a member that lacks some. Unknown to builds of 0.1 that predate
-/// the archive.
+/// Rows of a member's outbox, for a member that lacks some.
 pub const OUTBOX_ROWS: &str = "/cluster/recorded";
-/// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
+/// A question of one keyholder to another.
 pub const KEYHOLDER: &str = "/cluster/keyholder";
-/// Questions to a holder of threshold keys. Unknown to 0.2.0 and earlier.
+/// Questions to a holder of threshold keys.
 pub const HOLDER: &str = "/cluster/holder";
-/// A search of a member's audit log. Unknown to the released builds of 0.1.
+/// A search of a member's audit log.
 pub const AUDIT_SEARCH: &str = "/cluster/audit-search";
 
 /// An append together with what its follower needs to notice a leader that lost its disk.
@@ -157,7 +153,7 @@ pub const STATUS_FORM_ACTIVITY: u32 = 3;
 pub fn requires_admitted_boot(path: &str) -> bool {
     !matches!(
         path,
-        HELLO | LOG_STATUS | MEMBERS | FLOOR_DUE | SERVING_BOOT | STATUS | IDENTIFY | TUNNEL
+        HELLO | LOG_STATUS | MEMBERS | SERVING_BOOT | STATUS | IDENTIFY | TUNNEL
     )
 }
 

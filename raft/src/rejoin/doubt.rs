@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// it.
 pub const DOUBTED: &str = "floor-due";
 
-/// 0.2.0 must be able to read the file. It raises this floor itself.
+/// Only the file's existence counts. This is what every release has written into it.
 const BODY: &str = "slot 0\nsource 0\ntarget 0\n";
 
 const IS_COPY: &str = "this disk may lack records, so a floor is being set";

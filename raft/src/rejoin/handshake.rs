@@ -15,7 +15,6 @@ use crate::proposals::propose::Proposer;
 use crate::rejoin::Rejoin;
 use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::same_network::compare::NetworkWatch;
-use crate::status::StatusReporter;
 use crate::tasks::Tasks;
 use crate::types::Member;
 use consigner_base::backoff::Backoff;
@@ -65,7 +64,6 @@ pub struct Rejoiner {
     pub liveness: Arc<Liveness>,
     pub rejoin: Arc<Rejoin>,
     pub tasks: Arc<Tasks>,
-    pub reporter: StatusReporter,
     pub network_watch: NetworkWatch,
     pub proposer: Proposer,
     pub gossip: Gossip,
@@ -217,47 +215,22 @@ impl Rejoiner {
 
     /// Requests a member's log status; `None` if the request fails.
     async fn request_log_status(&self, node: u64, member: &Member) -> Option<LogStatus> {
-        let response = self
+        let reply: wire::LogStatusReply = self
             .peers
             .links
             .call((node, member), wire::LOG_STATUS, &(), HELLO_TIMEOUT)
-            .await;
+            .await
+            .ok()?;
 
-        match response {
-            Ok(wire::LogStatusReply {
-                last,
-                is_complete,
-                is_doubted,
-                clock_ms,
-            }) => {
-                let ahead_ms =
-                    i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
-                Some(LogStatus {
-                    last,
-                    is_complete,
-                    is_doubted,
-                    quiet_for_ms: self.peers.links.clocks.quiet_for_ms(node),
-                    ahead_ms,
-                })
-            }
-            // The peer runs an older release without this call, so use its readiness instead: it is
-            // ready only while its lease is alive, and then it holds every record.
-            Err(CallError::Refused {
-                status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY,
-                ..
-            }) => {
-                let status = self
-                    .reporter
-                    .status_within(node, member, HELLO_TIMEOUT)
-                    .await
-                    .ok()?;
-                Some(LogStatus {
-                    is_complete: status.ready,
-                    ..LogStatus::default()
-                })
-            }
-            Err(_) => None,
-        }
+        let ahead_ms =
+            i64::try_from(reply.clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
+        Some(LogStatus {
+            last: reply.last,
+            is_complete: reply.is_complete,
+            is_doubted: reply.is_doubted,
+            quiet_for_ms: self.peers.links.clocks.quiet_for_ms(node),
+            ahead_ms,
+        })
     }
 
     /// Waits until no other member objects to this sole voter; `false` if it is expelled instead.

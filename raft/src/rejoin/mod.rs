@@ -16,7 +16,6 @@
 //! single-node cluster. The gap rule ([`consigner_safety::timeline`]) covers those cases.
 
 pub mod acked;
-pub mod announced_floor;
 pub mod completeness;
 pub mod doubt;
 pub mod greet;

@@ -4,7 +4,6 @@
 use crate::consensus::Consensus;
 use crate::disk::storage::OpenStorage;
 use crate::local::LocalNode;
-use crate::peer::error::CallError;
 use crate::peer::headers::sender_id;
 use crate::peer::strangers::{notice_header, refusing_cluster};
 use crate::peer::{Peers, wire};
@@ -23,7 +22,7 @@ use consigner_rules::slashing::FloorCause;
 use consigner_rules::{Command, State};
 use consigner_safety::succession::{Answer, Descent, Encounters, Notice, is_at_work};
 use consigner_storage::backup::Restored;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -278,12 +277,7 @@ impl Lookout {
         for (node, answer) in futures::future::join_all(calls).await {
             match answer {
                 Ok(Some(record)) => return Ok(Some(record)),
-                // An older release answers 404 to this call, and never has the record.
-                Ok(None)
-                | Err(CallError::Refused {
-                    status: StatusCode::NOT_FOUND,
-                    ..
-                }) => {}
+                Ok(None) => {}
                 Err(error) => unreachable_member = Some((node, error)),
             }
         }

@@ -54,23 +54,4 @@ impl ResumeCheck {
             ),
         }
     }
-
-    /// See [`crate::Cluster::may_resume_below_histories`].
-    pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
-        let mut members = self.reporter.cluster_status().await.into_iter();
-        let incompatible = members.find(|(_, status)| {
-            !status
-                .as_ref()
-                .is_ok_and(|status| status.description.network.is_some())
-        });
-
-        let Some((node, _)) = incompatible else {
-            return Ok(());
-        };
-        bail!(
-            "some validators have records above the floor, which older versions cannot resume \
-             with, and node {node} does not answer or runs such a version. Start, upgrade or \
-             remove that node, and retry"
-        )
-    }
 }

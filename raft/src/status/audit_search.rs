@@ -1,12 +1,10 @@
 //! Relays searches of the members' audit logs. This crate does not interpret them.
 
 use crate::consensus::Consensus;
-use crate::peer::error::CallError;
 use crate::peer::{Peers, wire};
 use crate::status::StatusReporter;
 use crate::types::{OnAuditSearch, Unavailable};
 use consigner_base::error::one_line;
-use http::StatusCode;
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -54,7 +52,7 @@ impl AuditSearch {
                         .links
                         .call((id, &member), wire::AUDIT_SEARCH, &request, timeout)
                         .await;
-                    call.unwrap_or_else(|error| Err(describe(&error)))
+                    call.unwrap_or_else(|error| Err(one_line(&error)))
                 };
                 (
                     id,
@@ -73,19 +71,4 @@ impl AuditSearch {
         let answer = search(request.into_vec()).await;
         answer.map(ByteBuf::from).map_err(|error| error.to_string())
     }
-}
-
-fn describe(error: &CallError) -> String {
-    if matches!(
-        error,
-        CallError::Refused {
-            status: StatusCode::NOT_FOUND,
-            ..
-        }
-    ) {
-        return "the node runs an earlier version; use `consigner audit show` on its host"
-            .to_owned();
-    }
-
-    one_line(error)
 }

@@ -228,10 +228,6 @@ pub enum Rejection {
     /// The cluster was not restored, or was resumed already.
     #[error("the cluster is not waiting for a floor: it is already signing")]
     NotAwaitingFloor,
-    /// The floor is below something already signed. Only a leader running an older version returns
-    /// this.
-    #[error("the floor is below the signing history of {0}")]
-    FloorBelowHistory(PublicKey),
     /// The archive cursor is not where the proposer expected, or would not advance.
     #[error(
         "the archive is at log index {index}, but the proposed cursor does not advance from that \

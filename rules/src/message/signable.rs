@@ -117,15 +117,6 @@ impl Signable {
             },
         }
     }
-
-    /// The same message in a form that the keyholder of an earlier release can read.
-    #[must_use]
-    pub fn for_whole_key(mut self) -> Self {
-        if let SignedObject::Registration { .. } = self.object {
-            self.object = self.object.root().into();
-        }
-        self
-    }
 }
 
 impl From<Chunk> for SignedObject {

@@ -71,15 +71,6 @@ fn every_type_has_a_known_root() {
             _ => Purpose::Duty,
         };
         assert_eq!(request.signable.purpose(), purpose, "{name}");
-        let for_whole_key = request.signable.for_whole_key();
-        assert_eq!(for_whole_key.signing_root(), request.signing_root, "{name}");
-        if request.particulars.timestamp.is_some() {
-            assert_eq!(
-                for_whole_key.purpose(),
-                Purpose::Other,
-                "it hides its timestamp"
-            );
-        }
         missing.retain(|signing_type| *signing_type != request.signing_type);
     }
 

@@ -5,7 +5,6 @@
 //! because the member needs it anyway; so is any data key in a cluster without keys, where the
 //! member has nothing to lose.
 
-use crate::keys::describe::BEING_OPENED;
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
 
@@ -105,13 +104,10 @@ impl MemberViews {
     /// Whether the member that sent `report` can be expected to open a new data key.
     fn can_open_new(&self, report: &Result<Description, String>) -> bool {
         match report {
-            Ok(Description {
-                sealing: Some(sealing),
-                ..
-            }) => sealing.error.is_none(),
-            // A member on an older release does not report its master key, so try a new data key
-            // only if no existing one is usable.
-            Ok(_) => self.best_data_key().is_none(),
+            Ok(description) => {
+                let sealing = description.sealing.as_ref();
+                sealing.is_some_and(|sealing| sealing.error.is_none())
+            }
             Err(_) => !self.has_keys(),
         }
     }
@@ -218,25 +214,7 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
         ))
     };
     let Some(sealing) = &description.sealing else {
-        // An older release reports only whether all data keys of a sealer are unsealed, and how
-        // many validator keys are still sealed.
-        let Some(sealer) = description
-            .sealers
-            .iter()
-            .find(|sealer| sealer.kind == data_key.sealer)
-        else {
-            return not_received();
-        };
-
-        let reason = sealer
-            .error
-            .clone()
-            .filter(|_| data_key.keys == 0 || description.keys_waiting > 0)?;
-        return Some(if reason == BEING_OPENED {
-            Obstacle::Opening
-        } else {
-            Obstacle::Closed(reason)
-        });
+        return not_received();
     };
 
     if let Some(reason) = &sealing.keyholder_error {
@@ -264,7 +242,6 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_raft::SealerHealth;
 
     type Member = Result<Description, String>;
 
@@ -296,18 +273,6 @@ mod tests {
         })
     }
 
-    fn earlier(error: Option<&str>, keys_waiting: u64) -> Member {
-        let sealers = vec![SealerHealth {
-            kind: "local".to_owned(),
-            error: error.map(str::to_owned),
-        }];
-        Ok(Description {
-            sealers,
-            keys_waiting,
-            ..Description::default()
-        })
-    }
-
     fn survey(keys: &[usize], members: [Member; 2]) -> MemberViews {
         let held = (0..).zip(keys).map(|(id, keys)| DataKeyUsage {
             id: [id; 16],
@@ -323,7 +288,7 @@ mod tests {
     #[test]
     fn only_what_every_member_can_open_is_chosen() {
         let down = || Err("no answer".to_owned());
-        let cases: [(_, &[usize], _, _, _); 17] = [
+        let cases: [(_, &[usize], _, _, _); 13] = [
             (
                 "all alike",
                 &[9],
@@ -415,34 +380,6 @@ mod tests {
                 None,
                 false,
             ),
-            (
-                "an earlier version",
-                &[9],
-                [member(1, "o"), earlier(None, 0)],
-                Some(0),
-                false,
-            ),
-            (
-                "that opens the new one",
-                &[9, 0],
-                [member(1, "oo"), earlier(None, 0)],
-                Some(1),
-                false,
-            ),
-            (
-                "that does not",
-                &[9, 0],
-                [member(1, "oo"), earlier(Some("denied"), 0)],
-                Some(0),
-                false,
-            ),
-            (
-                "that opens nothing",
-                &[9],
-                [member(0, "o"), earlier(Some("denied"), 9)],
-                None,
-                false,
-            ),
         ];
 
         for (case, keys, members, best, wants_new) in cases {
@@ -459,9 +396,6 @@ mod tests {
     #[test]
     fn a_member_that_is_opening_is_waited_for_and_one_that_cannot_is_named() {
         assert!(survey(&[9, 0], [member(1, "oo"), member(1, "ob")]).is_better_key_opening());
-        assert!(
-            survey(&[0], [member(0, "o"), earlier(Some(BEING_OPENED), 0)]).is_better_key_opening()
-        );
         let refusal = survey(&[9], [member(1, "c"), member(0, "o")]).explain_no_usable_key(None);
         assert!(
             refusal

@@ -5,7 +5,7 @@ use consigner_raft::{DataKeyHealth, Description, SealerHealth, Sealing};
 
 /// The [`consigner_raft::SealerHealth::error`] of a member that is still making its first attempt
 /// to unseal a data key.
-pub(crate) const BEING_OPENED: &str = "being opened";
+const BEING_OPENED: &str = "being opened";
 
 pub(crate) fn describe_keys(key_loader: &KeyLoader) -> Description {
     let status = key_loader.status();

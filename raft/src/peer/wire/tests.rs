@@ -7,7 +7,7 @@ use crate::consensus::raft_types::{
     StoredMembership, VoteRequest, VoteResponse,
 };
 use crate::election::messages::PreVote;
-use crate::peer::raft_messages::{Error, Fatal, InstallRejection, Reply};
+use crate::peer::raft_messages::{Error, InstallRejection, Reply};
 use consigner_rules::codec;
 use openraft::error::{Infallible, InstallSnapshotError, RaftError, SnapshotMismatch};
 use openraft::{EntryPayload, Membership, StorageIOError};
@@ -209,7 +209,7 @@ fn both_versions_read_that_a_peer_has_stopped() {
     for (fatal, expected) in [
         (Stopped, stopped),
         (Panicked, panicked),
-        (full_disk.clone(), stopped),
+        (full_disk, stopped),
     ] {
         let reply: Reply<()> = raft_messages::reply(failure(fatal));
         assert!(matches!(
@@ -219,9 +219,6 @@ fn both_versions_read_that_a_peer_has_stopped() {
     }
     assert_eq!(hex::encode(codec::encode(&failure(Stopped))), stopped);
     assert_eq!(hex::encode(codec::encode(&failure(Panicked))), panicked);
-
-    let reply: Reply<()> = codec::decode(&codec::encode(&failure(full_disk))).unwrap();
-    assert!(matches!(reply, Err(Error::Fatal(Fatal::StorageError(_)))));
 }
 
 #[test]
