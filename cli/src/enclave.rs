@@ -193,13 +193,13 @@ impl Trust {
         &self,
         KeyholderEvidence { nonce, report }: &KeyholderEvidence,
     ) -> Result<Accepted, TrustError> {
-        let Some(report) = report.as_ref().filter(|report| report.configured) else {
+        if !report.configured {
             return if self.wants_enclave {
                 Err(TrustError::NoKeyholder)
             } else {
                 Ok(Accepted::Node)
             };
-        };
+        }
 
         let keyholder_down = || {
             TrustError::Down(

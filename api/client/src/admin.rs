@@ -7,7 +7,7 @@ use consigner_api::wire::{
     path,
 };
 use consigner_api::{CLUSTER_HEADER, INSTANCE_HEADER};
-use http::{Method, StatusCode};
+use http::Method;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -63,25 +63,21 @@ pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> 
         .json()
 }
 
-/// Fetches the status and the overview, which older nodes lack. If `alive` is not empty, only those
-/// endpoints are asked, because a frozen one would hold up every call.
+/// Fetches the status and the overview. If `alive` is not empty, only those endpoints are asked,
+/// because a frozen one would hold up every call.
 pub async fn overview(
     client: &ClusterClient,
     alive: &[Endpoint],
-) -> Result<(ClusterStatus, Option<Overview>), CallError> {
+) -> Result<(ClusterStatus, Overview), CallError> {
     let mut client = client.clone();
     client
         .endpoints
         .retain(|url| alive.is_empty() || alive.iter().any(|endpoint| endpoint.url == *url));
 
-    match client.get_json(path::CLUSTER_OVERVIEW, QUICK_TIMEOUT).await {
-        Ok(answer) => Ok((answer.json()?, Some(answer.json()?))),
-        Err(CallError::Status {
-            status: StatusCode::NOT_FOUND,
-            ..
-        }) => Ok((status(&client).await?, None)),
-        Err(error) => Err(error),
-    }
+    let answer = client
+        .get_json(path::CLUSTER_OVERVIEW, QUICK_TIMEOUT)
+        .await?;
+    Ok((answer.json()?, answer.json()?))
 }
 
 /// Asks every endpoint for its cluster, all at once; those that do not answer are left out.

@@ -2,9 +2,7 @@
 
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, admin};
 use bytes::Bytes;
-use consigner_api::wire::{
-    KeyholderReport, KeyholderStatus, MemberStatus, Unlock, WRONG_BODY, path,
-};
+use consigner_api::wire::{KeyholderReport, KeyholderStatus, MemberStatus, Unlock, path};
 use consigner_base::error::one_line;
 use consigner_rules::Root;
 use futures::future::join_all;
@@ -21,8 +19,7 @@ pub const BALANCER_TRIES: usize = 8;
 pub struct KeyholderEvidence {
     /// The nonce that the attestation document must contain.
     pub nonce: Root,
-    /// `None` if the node runs a release without keyholder support.
-    pub report: Option<KeyholderReport>,
+    pub report: KeyholderReport,
 }
 
 /// Asks a node for its keyholder, with a new nonce.
@@ -31,20 +28,10 @@ pub async fn show(node: &ClusterClient) -> Result<KeyholderEvidence, CallError> 
     getrandom::fill(&mut nonce.0)
         .map_err(|error| CallError::Crypto(format!("cannot get random bytes: {error}")))?;
 
-    match node
+    let report = node
         .get(&format!("{}?nonce={nonce}", path::KEYHOLDER))
-        .await
-    {
-        Ok(report) => Ok(KeyholderEvidence {
-            nonce,
-            report: Some(report),
-        }),
-        Err(error) if error.is_unknown_path() => Ok(KeyholderEvidence {
-            nonce,
-            report: None,
-        }),
-        Err(error) => Err(error),
-    }
+        .await?;
+    Ok(KeyholderEvidence { nonce, report })
 }
 
 /// Gives a keyholder a master key, and returns its status once the keys are unsealed.
@@ -68,11 +55,7 @@ pub(super) async fn post_parcels(
 ) -> Result<Answer, CallError> {
     let mut tries = 1;
     loop {
-        let mut answer = node.post_json(path, body.clone(), LONG_TIMEOUT).await?;
-        if is_from_earlier_release(answer.response.status, &answer.message()) {
-            answer.response.status = StatusCode::MISDIRECTED_REQUEST;
-        }
-
+        let answer = node.post_json(path, body.clone(), LONG_TIMEOUT).await?;
         if answer.response.status != StatusCode::MISDIRECTED_REQUEST || tries == BALANCER_TRIES {
             return answer.ok();
         }
@@ -80,12 +63,6 @@ pub(super) async fn post_parcels(
         tries += 1;
         node.reconnect();
     }
-}
-
-/// Whether the node does not know the path, or encrypted keys in a body.
-fn is_from_earlier_release(status: StatusCode, message: &str) -> bool {
-    status == StatusCode::NOT_FOUND
-        || (status == StatusCode::BAD_REQUEST && message.starts_with(WRONG_BODY))
 }
 
 /// One node of [`visit_all`].
@@ -126,18 +103,13 @@ pub async fn visit_all<T>(
             }
         };
 
-        let node = evidence
-            .report
-            .as_ref()
-            .map(|report| report.node)
-            .or(member);
-        let is_already_visited = node.is_some_and(|node| !visited_nodes.borrow_mut().insert(node));
-        if is_already_visited {
+        let node = evidence.report.node;
+        if !visited_nodes.borrow_mut().insert(node) {
             return None;
         }
 
         Some(Visit {
-            node,
+            node: Some(node),
             url: Some(url),
             outcome: Ok(visit(&node_client, evidence).await),
         })
@@ -246,29 +218,4 @@ fn one_visit_per_node<T>(
 fn advertised_url(member: &MemberStatus) -> Option<String> {
     let url = member.status.as_ref()?.member.api_url.trim_end_matches('/');
     (!url.is_empty()).then(|| url.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_earlier_release_is_known_by_how_it_refuses_the_body() {
-        // The beginning is that of every released version.
-        let unknown_field = "the body is not {\"keys\": [..]}: missing field `secret`";
-
-        assert!(is_from_earlier_release(
-            StatusCode::BAD_REQUEST,
-            unknown_field
-        ));
-        assert!(is_from_earlier_release(StatusCode::NOT_FOUND, ""));
-        assert!(!is_from_earlier_release(
-            StatusCode::BAD_REQUEST,
-            "too many keys"
-        ));
-        assert!(!is_from_earlier_release(
-            StatusCode::CONFLICT,
-            unknown_field
-        ));
-    }
 }

@@ -111,7 +111,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether the node does not know the path, for example because it runs an older release. A
+    /// Whether the node does not know the path, for example because it runs the last release. A
     /// node that serves the path on another port also answers 404, but its message names that
     /// port's setting.
     pub fn is_unknown_path(&self) -> bool {

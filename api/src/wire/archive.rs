@@ -68,9 +68,6 @@ pub struct ExporterStatus {
     /// checks.
     #[serde(default)]
     pub gaps: Vec<(u64, u64)>,
-    /// Set only by earlier releases, and kept for programs that read the field.
-    #[serde(default)]
-    pub warning: Option<String>,
 }
 
 /// A series of failures of one class.

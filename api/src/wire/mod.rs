@@ -27,8 +27,7 @@ pub use policy::*;
 
 use serde::{Deserialize, Serialize};
 
-/// Begins the message of a 400 for a body that has the wrong shape. Clients recognize by it a node
-/// of an earlier release, which lacks a field that they send, so the text must not change.
+/// Begins the message of a 400 for a body that has the wrong shape.
 pub const WRONG_BODY: &str = "the body is not";
 
 /// A response that is a list.

@@ -19,7 +19,7 @@ use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{
-    CAN_WAIT_HEADER, HAS_WAITED_HEADER, OWN_SETTING_HEADER, WAIT_MAX, WAIT_MS_HEADER, error_body,
+    CAN_WAIT_HEADER, HAS_WAITED_HEADER, OWN_SETTING_HEADER, WAIT_MAX, WAIT_MS_HEADER,
     error_response,
 };
 use consigner_net::{
@@ -31,7 +31,6 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -426,23 +425,8 @@ fn forwarded_headers(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
         .collect()
 }
 
-/// Fills in the fields that older releases leave out of an error body.
-fn normalized_error_body(response: &Response) -> Option<Bytes> {
-    if response.status.is_success() {
-        return None;
-    }
-
-    let body: Value = serde_json::from_slice(&response.body).ok()?;
-    if !body.is_object() {
-        return None;
-    }
-
-    Some(error_body(response.status, body).to_string().into())
-}
-
 fn client_response(upstream: Response) -> http::Response<Full<Bytes>> {
-    let body = normalized_error_body(&upstream).unwrap_or(upstream.body);
-    let mut response = http::Response::new(Full::new(body));
+    let mut response = http::Response::new(Full::new(upstream.body));
     *response.status_mut() = upstream.status;
 
     for name in RESPONSE_HEADERS {

@@ -262,7 +262,6 @@ mod tests {
             trouble: None,
             last_trouble: None,
             gaps: Vec::new(),
-            warning: None,
         };
         ArchiveView {
             node: 2,

@@ -115,7 +115,7 @@ struct Status {
     /// Which cluster answers at each endpoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     endpoints: Vec<Endpoint>,
-    /// Absent if the node runs an older release; included in JSON only with `--watch`.
+    /// Absent if it was not fetched; included in JSON only with `--watch`.
     #[serde(flatten)]
     overview: Option<Overview>,
     /// What only the holders of threshold keys have told.
@@ -265,7 +265,7 @@ async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
     Ok(Status {
         cluster,
         endpoints,
-        overview,
+        overview: Some(overview),
         holder_findings: Vec::new(),
     })
 }
@@ -352,11 +352,7 @@ fn render_watch(status: &Status, layout: Layout, now: i64) -> String {
                 overview::render_facts(facts)
             )
         }
-        None => {
-            format!(
-                "{tables}\n{origin}, which runs an older version and reports no further details\n"
-            )
-        }
+        None => format!("{tables}\n{origin}\n"),
     }
 }
 

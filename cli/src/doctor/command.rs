@@ -77,7 +77,7 @@ async fn fetch_verdict(args: &DoctorArgs) -> Option<String> {
     let client = args.access.admin_client().ok()?;
     let endpoints = admin::endpoints(&client).await;
     let (_, facts) = admin::overview(&client, &endpoints).await.ok()?;
-    facts.as_ref().map(overview::render_verdict)
+    Some(overview::render_verdict(&facts))
 }
 
 async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {

@@ -71,31 +71,20 @@ async fn query_responsive_node(client: &ClusterClient, path: &str) -> Result<Ans
     nodes.retain(|(_, status)| status.is_some());
     nodes.sort_by_key(|(_, status)| *status != Some(StatusCode::OK));
 
-    let mut last_error = None;
-    for (url, _) in nodes {
-        match client.only(url).get_json(path, TIMEOUT).await {
-            Err(error) if error.is_unknown_path() => last_error = Some(error),
-            result => return result,
-        }
-    }
-
-    match last_error {
-        Some(error) => Err(error),
+    match nodes.first() {
+        Some((url, _)) => client.only(url).get_json(path, TIMEOUT).await,
         // Ask anyway, so that the error says why each node is unreachable.
         None => client.get_json(path, PROBE_TIMEOUT).await,
     }
 }
 
 fn with_advice(error: CallError) -> CommandError {
-    let advice = if error.is_unknown_path() {
-        "the nodes run an earlier version: upgrade one, or use `consigner audit show` on their hosts"
-    } else if error.is_transient() {
-        "a cluster without a quorum can neither sign nor explain duties; `consigner cluster \
-         status` says what is wrong"
-    } else {
+    if !error.is_transient() {
         return error.into();
-    };
+    }
 
+    let advice = "a cluster without a quorum can neither sign nor explain duties; `consigner cluster \
+        status` says what is wrong";
     failed(format!("{}\n{advice}", one_line(&error)))
 }
 

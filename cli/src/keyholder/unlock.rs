@@ -126,8 +126,6 @@ impl Unlocker {
     /// if it has restarted since `evidence` was fetched.
     async fn unlock(&self, node: &ClusterClient, mut evidence: KeyholderEvidence) -> NodeReport {
         let started = Instant::now();
-        let node_id =
-            |evidence: &KeyholderEvidence| evidence.report.as_ref().map(|report| report.node);
 
         loop {
             match self.try_unlock(node, &evidence).await {
@@ -137,7 +135,7 @@ impl Unlocker {
             }
 
             match keyholder::show(node).await {
-                Ok(latest) if node_id(&latest) == node_id(&evidence) => evidence = latest,
+                Ok(latest) if latest.report.node == evidence.report.node => evidence = latest,
                 // The request failed, or a load balancer routed it to another node; try a new
                 // connection.
                 Ok(_) | Err(_) => node.reconnect(),
@@ -151,10 +149,7 @@ impl Unlocker {
         node: &ClusterClient,
         evidence: &KeyholderEvidence,
     ) -> Result<NodeReport, String> {
-        let current_status = evidence
-            .report
-            .as_ref()
-            .and_then(|report| report.status.as_ref());
+        let current_status = evidence.report.status.as_ref();
 
         let accepted = match self.trust.verify_evidence(evidence) {
             Ok(accepted) => accepted,

@@ -235,12 +235,7 @@ async fn rewrap_shares(
 
     holders.inspect(&[], true).await.all()?;
     if args.force_new_data_key {
-        for name in holders.renew_own_keys().await? {
-            output::stderr_line(&format!(
-                "warning: holder {name} runs an earlier release, and keeps the key that seals its \
-                 shares. Upgrade the node and repeat the command"
-            ));
-        }
+        holders.renew_own_keys().await?;
     }
 
     let view = retry(args.patience, CallError::is_transient, || {
@@ -341,11 +336,6 @@ async fn erase_on_members(
         };
         match retry_and_explain(timeout, || keys::erase_data_keys(&member)).await {
             Ok(()) => report.erased_on.push(node),
-            Err(error) if error.is_unknown_path() => output::stderr_line(&format!(
-                "warning: node {node} runs an earlier release and cannot erase old data keys, so \
-                 a retired master key can still decrypt the keys on its disk. Upgrade the node \
-                 and repeat the command"
-            )),
             Err(error) => failures.push(format!("node {node}: {}", one_line(&error))),
         }
     }

@@ -134,22 +134,6 @@ fn another_program_runs_with_every_setting_that_its_init_writes() {
     assert!(dir.path().join("ran-connect").exists(), "its own sidecar");
 }
 
-#[test]
-#[ignore = "slow"]
-fn a_program_without_init_is_compared_on_development_clusters() {
-    let dir = tempfile::tempdir().unwrap();
-    let as_0_1 =
-        "case $* in --version) exec echo consigner 0.1.0;; init*|*--keyholder*) exit 2;; esac";
-    let columns = columns_against(dir.path(), as_0_1, &[]);
-
-    for column in columns {
-        assert_eq!(
-            column["conditions"],
-            json!({"keyholder": false, "policy": false, "at_leader": true})
-        );
-    }
-}
-
 /// Our column, and that of a program that runs `prelude` before it does what ours does.
 fn columns_against(dir: &Path, prelude: &str, flags: &[&str]) -> [Value; 2] {
     let other = script(dir, &format!("{prelude}\nexec '{}' \"$@\"", binary()));

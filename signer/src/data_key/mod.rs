@@ -179,26 +179,14 @@ async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberVie
 
         // An unused data key may be new: a member's report on it counts only once the member has
         // received it.
-        let mut caught_up_members = None;
         if held.iter().any(|data_key| data_key.keys == 0) {
-            caught_up_members = Some(
-                cluster
-                    .settle(ARRIVAL_DEADLINE)
-                    .await
-                    .map(|settlement| settlement.settled)
-                    .unwrap_or_default(),
-            );
+            // A member that is late reports that it lacks the data key.
+            drop(cluster.settle(ARRIVAL_DEADLINE).await);
         }
 
         let to_description = |(id, status): (u64, Result<NodeStatus, Unavailable>)| {
-            let is_behind = caught_up_members
-                .as_ref()
-                .is_some_and(|caught_up_members| !caught_up_members.contains(&id));
             let description = match status {
                 _ if id == cluster.node_id() => Ok(describe_keys(key_loader)),
-                Ok(status) if is_behind && status.description.sealing.is_none() => {
-                    Err("the node is behind the leader".to_owned())
-                }
                 Ok(status) => Ok(status.description),
                 Err(error) => Err(error.reason),
             };

@@ -23,8 +23,6 @@ pub struct Census {
     pub keys: BTreeMap<PublicKey, Vec<Option<Report>>>,
     /// Each holder's state, or the first error of a call to it.
     pub holders: Answers,
-    /// The holders that run 0.3.0, and so only count the keys that nobody has named.
-    with_unnamed_keys: Vec<String>,
 }
 
 impl Holders<'_> {
@@ -37,25 +35,15 @@ impl Holders<'_> {
         }
 
         let mut keys = BTreeSet::from_iter(named);
-        let mut without_list = Vec::new();
         let lists = join_all(self.listed.iter().map(HolderClient::list)).await;
         for (position, list) in lists.into_iter().enumerate() {
             match list {
                 // No honest holder lists that record, which is not a validator's.
                 Ok(list) => keys.extend(list.into_iter().filter(|it| *it != ALL_KEYS)),
-                Err(error) if error.is_unknown_path() => without_list.push(position),
                 Err(error) => census.record_failure(position, error),
             }
         }
         self.add_reports(&mut census, keys).await;
-
-        for position in without_list {
-            if census.has_unnamed_keys(position) {
-                census
-                    .with_unnamed_keys
-                    .push(self.listed[position].name.clone());
-            }
-        }
         census
     }
 
@@ -169,16 +157,7 @@ impl HolderClient {
 
 impl Census {
     pub(crate) fn doubts(&self) -> Vec<String> {
-        let mut doubts = self.holders.failures(None);
-        // One such holder cannot sign alone. Most likely it has only missed a deletion.
-        if self.with_unnamed_keys.len() > 1 {
-            doubts.push(format!(
-                "the holders {} have shares of keys that the log lacks, and name them only after \
-                 an upgrade",
-                self.with_unnamed_keys.join(", ")
-            ));
-        }
-        doubts
+        self.holders.failures(None)
     }
 
     pub(crate) fn is_forbidden(&self) -> bool {
@@ -196,16 +175,5 @@ impl Census {
         if answer.is_ok() {
             *answer = Err(error);
         }
-    }
-
-    fn has_unnamed_keys(&self, position: usize) -> bool {
-        let reports = self.keys.values().flat_map(|reports| &reports[position]);
-        let named = reports.filter(|it| it.record.imported_among().is_some());
-        let (_, answer) = &self.holders.0[position];
-        answer.as_ref().is_ok_and(|answer| {
-            let counts = answer.counts;
-            let counted = counts.open.saturating_add(counts.sealed);
-            counted.saturating_add(counts.awaited) > named.count() as u64
-        })
     }
 }

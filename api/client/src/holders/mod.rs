@@ -116,18 +116,12 @@ impl Holders<'_> {
         self.order_all(Order::Inspect { keys, rewrap }).await
     }
 
-    /// Has each holder seal its shares under a new key of its own. Returns the names of those that
-    /// run 0.3.0, which cannot.
-    pub async fn renew_own_keys(&self) -> Result<Vec<&str>, CallError> {
-        let mut unable = Vec::new();
+    /// Has each holder seal its shares under a new key of its own.
+    pub async fn renew_own_keys(&self) -> Result<(), CallError> {
         for holder in &self.listed {
-            match holder.post(path::HOLDER_OWN_KEY, &json!({})).await {
-                Ok(IgnoredAny) => {}
-                Err(error) if error.is_unknown_path() => unable.push(holder.name.as_str()),
-                Err(error) => return Err(error),
-            }
+            let IgnoredAny = holder.post(path::HOLDER_OWN_KEY, &json!({})).await?;
         }
-        Ok(unable)
+        Ok(())
     }
 
     async fn order_all(&self, order: Order) -> Answers {

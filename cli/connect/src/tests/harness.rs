@@ -54,7 +54,11 @@ pub enum Manner {
 }
 
 pub const SIGNED: Manner = Manner::Answer(200, "application/json", r#"{"signature":"0x01"}"#);
-pub const NOT_NOW: Manner = Manner::Answer(503, "application/json", r#"{"error":"no leader"}"#);
+pub const NOT_NOW: Manner = Manner::Answer(
+    503,
+    "application/json",
+    r#"{"code":503,"message":"no leader","error":"no leader"}"#,
+);
 
 /// A request below `/api` that a node received.
 #[derive(Debug, Clone)]

@@ -15,7 +15,6 @@ use consigner_node::config::tree::Tree;
 use consigner_rules::Root;
 use consigner_rules::command::Floor;
 use rustix::process::Signal;
-use std::path::Path;
 use std::time::Duration;
 use tokio::process::Command;
 
@@ -42,17 +41,8 @@ pub enum Keys {
 #[derive(Clone, Copy)]
 pub enum Origin {
     Init,
-    /// For a fair comparison with a running `consigner dev`, or with a program of version 0.1.
+    /// For a fair comparison with a running `consigner dev`.
     Dev,
-}
-
-/// Whether a program may lack `init` and keyholders.
-pub async fn is_version_0_1(program: &Path, scratch: &mut Scratch) -> Result<bool> {
-    let mut command = Command::new(program);
-    command.arg("--version");
-    let process = scratch.spawn(command, Signal::TERM)?;
-    process.wait().await?;
-    Ok(process.output().starts_with("consigner 0.1."))
 }
 
 /// A cluster to start.

@@ -253,7 +253,7 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
 
     assert!(
         render_watch(&all, Layout::Wide, 0).starts_with("NODE")
-            && render_watch(&all, Layout::Wide, 0).contains("runs an older version")
+            && render_watch(&all, Layout::Wide, 0).ends_with("from node 1\n")
     );
 
     let minute = |signed, complete| Minute {

@@ -172,7 +172,6 @@ mod tests {
             trouble,
             last_trouble: None,
             gaps: Vec::new(),
-            warning: None,
         };
         let view = ArchiveView {
             node: 1,

@@ -100,10 +100,7 @@ pub fn check_configured(config: &Config, expected: &Measurements) -> CheckResult
 
 /// Checks the keyholder of a running node against an attestation document made for this run.
 pub fn check_running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
-    let status = evidence
-        .report
-        .as_ref()
-        .and_then(|report| report.status.as_ref());
+    let status = evidence.report.status.as_ref();
 
     let mut weaknesses = Vec::new();
     let (kind_text, is_enclave) = match trust.verify_evidence(evidence) {

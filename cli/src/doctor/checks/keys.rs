@@ -270,11 +270,6 @@ pub fn check_unsealing(health: &ClusterHealth<'_>) -> CheckResult {
             );
             results.push(CheckResult::fail(reason, "see the log of that node"));
         }
-        if description.sealing.is_none() {
-            results.push(CheckResult::skip(format!(
-                "node {id} has an earlier version, which does not test its sealers"
-            )));
-        }
     }
 
     CheckResult::worst_of(

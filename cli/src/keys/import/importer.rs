@@ -149,7 +149,11 @@ impl Importer {
             }
         };
         let evidence = join_all(self.nodes.iter().map(fetch_evidence)).await;
-        if evidence.iter().flatten().any(holds_shares) {
+        if evidence
+            .iter()
+            .flatten()
+            .any(|evidence| evidence.report.holds_shares)
+        {
             return Err(SendError::refused(LACKS_MARK));
         }
 
@@ -357,7 +361,9 @@ impl Importer {
                     .await
                     .map(|evidence| (self.trust.verify_evidence(&evidence), evidence));
                 let call_result = match trust_check {
-                    Ok((_, evidence)) if self.threshold.is_none() && holds_shares(&evidence) => {
+                    Ok((_, evidence))
+                        if self.threshold.is_none() && evidence.report.holds_shares =>
+                    {
                         return Err(SendError::refused(LACKS_MARK));
                     }
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
@@ -424,18 +430,11 @@ fn final_error(
     }
 }
 
-fn holds_shares(evidence: &KeyholderEvidence) -> bool {
-    evidence.report.as_ref().is_some_and(|it| it.holds_shares)
-}
-
 fn describe_rejection(
     node: &ClusterClient,
     evidence: &KeyholderEvidence,
     rejection: &TrustError,
 ) -> String {
     let url = node.endpoints().concat();
-    match &evidence.report {
-        Some(report) => format!("node {} at {url}: {rejection}", report.node),
-        None => format!("{url}, which runs an earlier release: {rejection}"),
-    }
+    format!("node {} at {url}: {rejection}", evidence.report.node)
 }

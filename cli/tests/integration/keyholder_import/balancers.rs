@@ -28,7 +28,7 @@ pub struct ByRequest {
     pub url: String,
     /// The body of each `POST`.
     pub posted: Arc<Mutex<Vec<String>>>,
-    /// Answers 404 for the keyholder, as an earlier release does.
+    /// Answers 404 for the keyholder, as a node that was taken over might.
     hides_keyholder: bool,
 }
 

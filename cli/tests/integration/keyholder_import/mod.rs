@@ -202,7 +202,7 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
 
     let named = ["--pcr0", &pcr0, "--root-ca", &root];
     let proxy = ByRequest::to(vec![site.client(1)], false).await;
-    let earlier = ByRequest::to(vec![site.client(1)], true).await;
+    let hiding = ByRequest::to(vec![site.client(1)], true).await;
     let files = site.key_files("keys", &secrets(0..1));
     let chain = mainnet().network().genesis_validators_root().unwrap();
     let history = site.write("history.json", &Interchange::new(chain).to_json());
@@ -273,7 +273,7 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
         "{code}: {printed}"
     );
 
-    refused(&site, &earlier, &named, "has no keyholder");
+    refused(&site, &hiding, &named, "404");
 
     device.set_clock_offset_ms(-3_600_000);
     fails(&site, &named, "s old");
@@ -383,7 +383,6 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
         .await
         .unwrap()
         .report
-        .unwrap()
         .identity
         .unwrap()
         .recipient;

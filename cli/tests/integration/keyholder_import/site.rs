@@ -170,7 +170,7 @@ impl Site {
                 keyholder::show(&client)
                     .await
                     .ok()?
-                    .report?
+                    .report
                     .identity
                     .is_some(),
             )

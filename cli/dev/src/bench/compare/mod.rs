@@ -16,7 +16,7 @@ use super::report::{self, Kills, LoneVote, Report};
 use super::scratch::Scratch;
 use super::sidecar::Sidecar;
 use super::slot::{Cluster, Conditions, Measurements, Route, Shape};
-use super::temporary::{Keys, Origin, Temporary, is_version_0_1};
+use super::temporary::{Keys, Origin, Temporary};
 use super::{BenchOptions, cpu, lone_vote, running_deployment};
 use crate::dev::{Program, THRESHOLD_NODES};
 use consigner_base::bail;
@@ -202,13 +202,6 @@ async fn compare(
     } else {
         // Scripts know the twin's columns as those with keyholders.
         if others.twin == Some(Twin::Keyholder) {
-            ours.keys = Keys::InNodes;
-        }
-        if let Some(program) = &others.against
-            && is_version_0_1(program, scratch).await?
-        {
-            say("the other program is of version 0.1, so development clusters are compared");
-            ours.origin = Origin::Dev;
             ours.keys = Keys::InNodes;
         }
         ours.start(scratch, say).await?
