@@ -16,14 +16,6 @@ pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Parses like [`parse_seconds`], but also accepts a bare number of seconds, as earlier releases
-/// did.
-pub(crate) fn parse_seconds_or_number(text: &str) -> Result<Duration, String> {
-    text.parse()
-        .map(Duration::from_secs)
-        .or_else(|_| parse_seconds(text))
-}
-
 /// Parses a time in whole days, or a bare number of them.
 pub(crate) fn parse_days(text: &str) -> Result<u16, String> {
     let seconds = time::parse_duration(text).map(|duration| duration.as_secs());
@@ -90,11 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_that_took_a_bare_number_take_a_unit_too() {
-        assert_eq!(
-            parse_seconds_or_number("600"),
-            parse_seconds_or_number("10min")
-        );
+    fn days_are_a_bare_number_or_a_time() {
         assert_eq!(
             ["90", "90d", "2160h"].map(parse_days),
             [Ok(90), Ok(90), Ok(90)]

@@ -72,7 +72,7 @@ pub(super) struct DbArgs {
     #[arg(long, requires = "url", conflicts_with = "db_ca")]
     db_insecure_no_tls: bool,
     /// Timeout of each database call
-    #[arg(long, value_name = "TIME", default_value = "5min", value_parser = crate::durations::parse_seconds_or_number)]
+    #[arg(long, value_name = "TIME", default_value = "5min", value_parser = crate::durations::parse_seconds)]
     db_deadline: Duration,
 }
 

@@ -21,7 +21,7 @@ pub(super) struct ShowArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["data_dir", "config"])]
     dir: Option<PathBuf>,
     /// Lines about this validator
-    #[arg(long = "pubkey", visible_alias = "key", value_name = "PUBKEY", value_parser = parse_pubkey)]
+    #[arg(long = "pubkey", value_name = "PUBKEY", value_parser = parse_pubkey)]
     key: Option<String>,
     /// Start time: a date (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)
     #[arg(long, value_name = "TIME", value_parser = parse_time_or_age)]

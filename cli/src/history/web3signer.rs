@@ -64,7 +64,7 @@ pub(crate) struct DbArgs {
         default_value = "10min",
         requires = "web3signer_db"
     )]
-    #[arg(value_parser = crate::durations::parse_seconds_or_number)]
+    #[arg(value_parser = crate::durations::parse_seconds)]
     db_timeout: Duration,
 }
 

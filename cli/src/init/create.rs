@@ -51,7 +51,7 @@ pub(super) struct CreateArgs {
     /// Hosts of the 1, 3, 5 or 7 nodes, comma-separated. HOST is a DNS name or an IP address. PORT
     /// is the API port (default 9000); peers and metrics use the next two ports. IP is the address
     /// to listen on, if it differs from HOST
-    #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
+    #[arg(long = "host", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
     /// Split each validator key among the hosts, so that none of them has a whole key. Takes 3 to 7
@@ -62,7 +62,6 @@ pub(super) struct CreateArgs {
     /// client's machine, `apply` installs its sidecar there and keeps it current
     #[arg(
         long = "client",
-        alias = "clients",
         value_name = "NAME[=HOST]",
         default_value = "validator"
     )]
@@ -78,11 +77,7 @@ pub(super) struct CreateArgs {
     no_policy: bool,
     /// The only addresses to which validator clients may direct builders' payments,
     /// comma-separated, or `any`. A public network needs this flag
-    #[arg(
-        long = "fee-recipient",
-        alias = "fee-recipients",
-        value_name = "ADDRESS|any"
-    )]
+    #[arg(long = "fee-recipient", value_name = "ADDRESS|any")]
     #[arg(value_delimiter = ',', value_parser = FeeRecipient::parse)]
     fee_recipients: Vec<FeeRecipient>,
     /// Do without the daily backups that `apply` starts on its own machine for whole keys

@@ -43,7 +43,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "DIR")]
     pub to: PathBuf,
     /// All hosts of the new cluster, as for `init --host` [default: those of the lost one]
-    #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", num_args = 1..)]
+    #[arg(long = "host", value_name = "HOST[:PORT][=IP]", num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
     #[command(flatten)]

@@ -39,7 +39,7 @@ struct RewrapTerms {
     #[arg(long)]
     force_new_data_key: bool,
     /// How long to wait for a member that does not answer or cannot decrypt the new data key
-    #[arg(long, value_name = "TIME", default_value = "10min", value_parser = crate::durations::parse_seconds_or_number)]
+    #[arg(long, value_name = "TIME", default_value = "10min", value_parser = crate::durations::parse_seconds)]
     patience: Duration,
 }
 

@@ -1,39 +1,20 @@
 //! `consigner policy check`.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_api::wire::{CheckPolicy, PolicyChecked, path};
 use consigner_client::QUICK_TIMEOUT;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
-use std::path::PathBuf;
 
 /// `consigner policy check`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct CheckArgs {
-    /// URL of a node; comma-separated, tried in this order
-    #[arg(long, value_name = "URL", value_delimiter = ',')]
-    endpoint: Vec<String>,
-    /// CA certificates that issued the nodes' certificates, PEM
-    #[arg(long, value_name = "FILE")]
-    ca: Option<PathBuf>,
-    /// The operator's certificate, PEM
-    #[arg(long, value_name = "FILE")]
-    cert: Option<PathBuf>,
-    /// YAML file with endpoint, ca, cert and key, as for every other command; the CONSIGNER_*
-    /// variables also apply
-    #[arg(long, value_name = "FILE|NAME")]
-    profile: Option<PathBuf>,
-    /// Directory of `consigner init` or `consigner dev`, instead of --endpoint, --ca, --cert and
-    /// the operator's --key
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert"])]
-    dir: Option<PathBuf>,
-    /// Print JSON for scripts
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    access: AccessArgs,
     /// The caller's credential: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate,
     /// token:ID, or jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
     #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = parse_credential)]
@@ -41,9 +22,6 @@ pub(super) struct CheckArgs {
     /// The validator to check the operation for
     #[arg(long, value_name = "PUBKEY")]
     pubkey: Option<PublicKey>,
-    /// The operator's private key, PEM. A public key given here is treated as --pubkey
-    #[arg(long, value_name = "FILE")]
-    key: Vec<String>,
     /// A signing type (ATTESTATION), list-keys, or a verb (keymanager.delete, admin.policy-write)
     #[arg(long, value_name = "OPERATION", value_parser = parse_operation)]
     operation: Operation,
@@ -78,8 +56,8 @@ fn parse_credential(text: &str) -> Result<String, String> {
 }
 
 pub(super) async fn main(args: CheckArgs) -> CommandResult {
-    let (access, public_key) = args.split_key_flag().map_err(usage)?;
-    let key = public_key.map(|key| key.to_string());
+    let access = args.access;
+    let key = args.pubkey.map(|key| key.to_string());
     let request = CheckPolicy {
         r#as: args.credentials,
         key,
@@ -99,38 +77,6 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
     } else {
         Exit::Failed
     })
-}
-
-impl CheckArgs {
-    /// Splits `--key` into the operator's key file and the validator's public key.
-    fn split_key_flag(&self) -> Result<(AccessArgs, Option<PublicKey>), &'static str> {
-        let public_key = |text: &String| text.parse::<PublicKey>().ok();
-        let (validators, files): (Vec<_>, Vec<_>) =
-            self.key.iter().partition(|text| public_key(text).is_some());
-
-        if validators.len() + usize::from(self.pubkey.is_some()) > 1 || files.len() > 1 {
-            return Err("specify at most one validator (--pubkey) and one private key (--key)");
-        }
-        if files.iter().any(|file| {
-            self.dir.is_some() || (file.starts_with("0x") && !PathBuf::from(file).exists())
-        }) {
-            return Err("--key: not a public key (0x and 96 hexadecimal digits)");
-        }
-
-        let access = AccessArgs {
-            endpoint: self.endpoint.clone(),
-            ca: self.ca.clone(),
-            cert: self.cert.clone(),
-            key: files.first().map(PathBuf::from),
-            profile: self.profile.clone(),
-            dir: self.dir.clone(),
-            json: self.json,
-        };
-        Ok((
-            access,
-            self.pubkey.or_else(|| public_key(validators.first()?)),
-        ))
-    }
 }
 
 fn describe_decision(checked: &PolicyChecked) -> String {
@@ -161,53 +107,6 @@ fn describe_decision(checked: &PolicyChecked) -> String {
 mod tests {
 
     use super::*;
-    use clap::{Command, FromArgMatches as _};
-
-    fn parsed(line: &str) -> CheckArgs {
-        let command = CheckArgs::augment_args(Command::new("check").no_binary_name(true));
-        CheckArgs::from_arg_matches(
-            &command
-                .try_get_matches_from(line.split_whitespace())
-                .unwrap(),
-        )
-        .unwrap()
-    }
-
-    #[test]
-    fn a_public_key_and_a_private_key_file_share_a_flag() {
-        let validator = PublicKey([7; 48]);
-        let rest = "--as cn:a --operation ATTESTATION";
-
-        let (access, key) = parsed(&format!("--dir d --key {validator} {rest}"))
-            .split_key_flag()
-            .unwrap();
-        assert_eq!((access.key, key), (None, Some(validator)));
-
-        let line =
-            format!("--endpoint https://a:1 --ca c --cert d --key k.pem --key {validator} {rest}");
-        let (access, key) = parsed(&line).split_key_flag().unwrap();
-        assert_eq!((access.key, key), (Some("k.pem".into()), Some(validator)));
-
-        assert!(
-            parsed(&format!("--dir d --key 0x1234 {rest}"))
-                .split_key_flag()
-                .is_err()
-        );
-        assert!(
-            parsed(&format!(
-                "--dir d --key {validator} --key {validator} {rest}"
-            ))
-            .split_key_flag()
-            .is_err()
-        );
-        assert_eq!(
-            parsed(&format!("--dir d {rest}"))
-                .split_key_flag()
-                .unwrap()
-                .1,
-            None
-        );
-    }
 
     #[test]
     fn a_decision_is_one_sentence() {

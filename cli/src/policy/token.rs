@@ -58,7 +58,7 @@ struct CreateArgs {
     )]
     roles: Vec<String>,
     /// When it expires: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
-    #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = parse_expiry)]
+    #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
     expires: Option<Duration>,
     /// Write the token to this new file, readable only by its owner, instead of standard output
     #[arg(long, value_name = "FILE")]

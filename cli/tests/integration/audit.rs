@@ -109,7 +109,7 @@ fn lines_of_each_node(dir: &Path, deleted: &[PublicKey]) {
         let lines = shown(&[
             "--data-dir",
             data.to_str().unwrap(),
-            "--key",
+            "--pubkey",
             &key,
             "--since",
             "1h",
@@ -355,7 +355,7 @@ fn what_cannot_be_meant_is_a_usage_error() {
         &["audit", "show", "--data-dir", empty],
         &["audit", "show", "--dir", empty],
         &["audit", "show", "--data-dir", empty, "--since", "yesterday"],
-        &["audit", "show", "--data-dir", empty, "--key", "0x12"],
+        &["audit", "show", "--data-dir", empty, "--pubkey", "0x12"],
         &["audit", "verify", "--data-dir", empty, "--public-key", "12"],
     ] {
         let (code, stdout, stderr) = output(arguments);

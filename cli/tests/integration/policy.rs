@@ -69,7 +69,7 @@ impl Site {
 
     fn check(&self, proofs: &[&str], key: Option<&str>, operation: &str) -> (i32, Value) {
         let mut more: Vec<&str> = proofs.iter().flat_map(|proof| ["--as", proof]).collect();
-        more.extend(key.into_iter().flat_map(|key| ["--key", key]));
+        more.extend(key.into_iter().flat_map(|key| ["--pubkey", key]));
         more.extend(["--operation", operation, "--json"]);
         let (code, stdout, stderr) = self.policy(&["check"], &more);
         (code, json(&format!("{stdout}{stderr}")))

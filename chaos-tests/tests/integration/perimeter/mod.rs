@@ -205,7 +205,7 @@ async fn why_was_it_refused(scene: &Scene) {
             "audit",
             "show",
             &dir,
-            "--key",
+            "--pubkey",
             &second,
             "--outcome",
             "refused",

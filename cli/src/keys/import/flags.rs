@@ -137,8 +137,7 @@ struct AwsArgs {
     /// AWS region [default: from the standard AWS provider chain]
     #[arg(long, value_name = "REGION", requires = "aws_secrets")]
     region: Option<String>,
-    /// Profile in the AWS configuration files. If --aws-secrets is used without this flag,
-    /// --profile names the AWS profile
+    /// Profile in the AWS configuration files
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
     aws_profile: Option<String>,
     /// Endpoint to use instead of the region's
@@ -247,15 +246,6 @@ Exit codes: 0 every holder has a share of every key, 1 nothing was done, 2 usage
 are missing.";
 
 impl SourceArgs {
-    /// With `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and
-    /// `--aws-profile` is absent.
-    pub(in crate::keys) fn take_aws_profile(&mut self, access: &mut AccessArgs) {
-        let is_cluster_named = access.dir.is_some() || !access.endpoint.is_empty();
-        if self.aws.aws_secrets && self.aws.aws_profile.is_none() && is_cluster_named {
-            self.aws.aws_profile = access.profile.take().map(|name| name.display().to_string());
-        }
-    }
-
     /// The sources that the flags name.
     pub(in crate::keys) fn config(&self) -> Result<SourceConfig, String> {
         let keystores = self.from.clone().map(|keystores| DirectorySource {

@@ -75,9 +75,8 @@ pub(super) async fn repair(args: RepairArgs) -> CommandResult {
     run(args.common, &AdditionArgs::default(), scope).await
 }
 
-async fn run(mut args: CommonArgs, additions: &AdditionArgs, scope: Scope) -> CommandResult {
+async fn run(args: CommonArgs, additions: &AdditionArgs, scope: Scope) -> CommandResult {
     harden_or_warn();
-    args.source.take_aws_profile(&mut args.access);
     let config = args.source.config().map_err(usage)?;
 
     let history = additions

@@ -70,9 +70,8 @@ pub(in crate::keys) struct TakeOverArgs {
     source: SourceArgs,
 }
 
-pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
+pub(in crate::keys) async fn main(args: TakeOverArgs) -> CommandResult {
     harden_or_warn();
-    args.source.take_aws_profile(&mut args.sides.access);
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
 
