@@ -5,7 +5,7 @@
 //! retry: anything but a signature or a redirect is a failure.
 
 use crate::common::balancer;
-use crate::common::balancer::{Balancer, HAPROXY, HAPROXY_LEADER, NGINX, Shipped};
+use crate::common::balancer::{Balancer, HAPROXY, NGINX, Shipped};
 use crate::common::harness::{Harness, LONG_LEASE, NODES, key, until_signed};
 use crate::common::keyholder;
 use consigner_chaos::fleet::Setup;
@@ -48,7 +48,7 @@ async fn cluster(follower_requests: &str, validators: u64) -> Harness {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs HAProxy and nginx"]
 async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
-    let shipped = [HAPROXY, HAPROXY_LEADER, NGINX];
+    let shipped = [HAPROXY, NGINX];
     let harness = cluster("forward", CLIENTS * shipped.len() as u64).await;
     let lines: Vec<Line> = Line::all(&harness, &shipped).await;
 
@@ -80,45 +80,6 @@ async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
     println!("redirected: {redirected}");
 
     finish(lines).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs HAProxy"]
-async fn new_connections_follow_the_leader() {
-    let program = HAPROXY_LEADER.need();
-    let harness = cluster("forward", 1).await;
-    let nodes = NODES.map(|node| harness.api(node));
-    let health = harness.fleet.health_checker();
-    let balancer = Balancer::start(nodes, &health, HAPROXY_LEADER, &program);
-    until_only_the_leader_answers(&harness, &balancer).await;
-
-    let frozen = harness.leader(&NODES).await;
-    harness.signal(frozen, Signal::STOP);
-    until_only_the_leader_answers(&harness, &balancer).await;
-
-    harness.signal(frozen, Signal::CONT);
-    harness.until_ready(&[frozen]).await;
-    until_only_the_leader_answers(&harness, &balancer).await;
-}
-
-/// Waits until more connections in a row reach the leader than would if the nodes took turns.
-async fn until_only_the_leader_answers(harness: &Harness, balancer: &Balancer) {
-    let url = format!("https://{}", balancer.address());
-    let signer = harness.fleet.signer();
-    let deadline = Deadline::default();
-
-    // Each client keeps its connection, so that the leader is never the node with the fewest.
-    let mut at_leader = Vec::new();
-    while at_leader.len() < 2 * NODES.len() {
-        let client = harness.fleet.recorder_for(&signer, Vec::new()).unwrap();
-        let answer = client.look(&url, "/leader").await;
-        if answer.is_ok_and(|answer| answer.status == 200) {
-            at_leader.push(client);
-        } else {
-            at_leader.clear();
-            deadline.pause("connections miss the leader").await;
-        }
-    }
 }
 
 /// A client's pooled connection through HAProxy to one node.

@@ -261,7 +261,7 @@ impl ApplyArgs {
     }
 
     fn repair(&self, scope: Scope, has_threshold_keys: bool) -> CommandResult<Repair> {
-        // `join.sh` has always ended with a repair.
+        // The `join.sh` in directories of 0.5.0 relies on a repair after `--only joins`.
         let is_ordered =
             self.repair.wants_fresh_shares || (has_threshold_keys && scope == Scope::Joins);
         if self.repair.words.is_empty() && !is_ordered {

@@ -2,7 +2,7 @@
 //! operator has edited.
 
 use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY};
-use super::{released, revoke, scripts, shared, sidecar, texts, threshold};
+use super::{migrate, revoke, shared, sidecar, texts, threshold};
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use consigner_apply::checksum;
@@ -123,23 +123,15 @@ pub(super) fn regenerate_files(
         .transpose()?
         .unwrap_or_default();
     former.check_same_meaning(plan, batch)?;
+    if let Some(old_plan) = old_plan {
+        migrate::retire_scripts(old_plan, batch.dir())?;
+    }
 
     let mut edited = 0;
     let mut checksums = BTreeMap::new();
     for (file, new_text) in derived_texts(plan, batch)? {
         checksums.insert(file.clone(), checksum(&new_text));
         let text = batch.read(&file);
-        // Any command of `init` may be the one that replaces it.
-        if text
-            .as_ref()
-            .is_ok_and(|text| former.is_released_balancer(&file, text))
-        {
-            output::stderr_line(&format!(
-                "note: {} is new in this version. Install it again and reload HAProxy: with the \
-                 former file, clients keep asking a node that is down",
-                batch.path(&file).display()
-            ));
-        }
         let is_generated = text.is_ok_and(|text| former.has(&file, &text) || *text == new_text);
 
         if is_generated || !batch.path(&file).exists() {
@@ -156,12 +148,11 @@ pub(super) fn regenerate_files(
         batch.replace(
             &format!("{}/install.sh", node.name()),
             include_str!("install.sh"),
-            scripts::MODE,
+            texts::EXECUTABLE,
         );
     }
 
     sidecar::add_installers(plan, batch);
-    scripts::add(plan, batch);
     revoke::copy_crls(plan, batch)?;
     revoke::list_retired(plan, batch)?;
 
@@ -180,7 +171,6 @@ pub(super) fn regenerate_files(
 pub(super) struct Generated {
     current: BTreeMap<String, String>,
     released: BTreeMap<String, String>,
-    released_balancers: Vec<String>,
     /// Pairs of a file and a checksum.
     checksums: Vec<(String, String)>,
 }
@@ -189,13 +179,12 @@ impl Generated {
     pub(super) fn new(plan: &Plan, batch: &Batch) -> Result<Self> {
         let mut checksums = Vec::from_iter(plan.checksums.clone());
         if checksums.is_empty() {
-            checksums = released::checksums(plan)?;
+            checksums = migrate::checksums(plan)?;
         }
         Ok(Self {
             current: derived_texts(plan, batch)?,
-            released: released::node_configs(plan)?,
+            released: migrate::node_configs(plan)?,
             checksums,
-            released_balancers: released::haproxy_configs(plan, batch.dir()),
         })
     }
 
@@ -217,7 +206,7 @@ impl Generated {
             .map(texts::config_file)
             .any(is_from_release)
         {
-            released::check_no_ignored_removal(plan)?;
+            migrate::check_no_ignored_removal(plan)?;
         }
         Ok(())
     }
@@ -226,12 +215,7 @@ impl Generated {
         [&self.current, &self.released]
             .into_iter()
             .any(|texts| texts.get(file).is_some_and(|known| known == text))
-            || self.is_released_balancer(file, text)
             || self.checksums.contains(&(file.to_owned(), checksum(text)))
-    }
-
-    fn is_released_balancer(&self, file: &str, text: &str) -> bool {
-        file == texts::HAPROXY_FILE && self.released_balancers.iter().any(|known| known == text)
     }
 }
 
@@ -243,9 +227,9 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
         let file = texts::config_file(node);
         let is_expanded = batch
             .read(&file)
-            .is_ok_and(|text| text.starts_with(&released::expanded_head(node)));
+            .is_ok_and(|text| text.starts_with(&migrate::expanded_head(node)));
         let config = if is_expanded {
-            released::expanded_config(plan, node, shared::node_overlay(plan, node)?.tree)?
+            migrate::expanded_config(plan, node, shared::node_overlay(plan, node)?.tree)?
         } else {
             shared::node_config(plan, node)?
         };
@@ -278,12 +262,6 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
         texts::HAPROXY_FILE.to_owned(),
         texts::haproxy_config(plan, batch.dir()),
     );
-    if !plan.is_trial() {
-        derived.insert(
-            scripts::HAND_OUT.to_owned(),
-            scripts::HAND_OUT_TEXT.to_owned(),
-        );
-    }
     Ok(derived)
 }
 

@@ -1,14 +1,13 @@
 //! Prepares the directory for a first node that runs in its folder, as the stand-in for Web3Signer
 //! does.
 
-use super::derive;
 use super::host::Host;
 use super::plan::Plan;
-use super::scripts::{HAND_OUT, JOIN};
 use super::shared;
+use super::{derive, migrate};
 use crate::exit::{CommandResult, usage};
 use consigner_net::IpAllowlist;
-use consigner_node::batch::{self, Batch};
+use consigner_node::batch::Batch;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
@@ -62,7 +61,7 @@ pub(crate) fn place_first_node(dir: &Path, host: Option<&ContainerHost>) -> Comm
     shared::read_settings(&mut plan, dir)?;
 
     if !old_plan.is_trial() {
-        remove_scripts(dir)?;
+        migrate::remove_scripts(dir)?;
     }
 
     let mut batch = Batch::new(dir);
@@ -70,16 +69,4 @@ pub(crate) fn place_first_node(dir: &Path, host: Option<&ContainerHost>) -> Comm
     derive::regenerate_files(Some(&old_plan), &plan, &mut batch)?;
     batch.write()?;
     Ok(host.name)
-}
-
-/// The scripts for a node with a host of its own would install a second node 1.
-fn remove_scripts(dir: &Path) -> CommandResult<()> {
-    for name in batch::list(dir)? {
-        if name == "scripts" {
-            std::fs::remove_dir_all(dir.join(name))?;
-        } else if [HAND_OUT, JOIN].contains(&name.as_str()) {
-            std::fs::remove_file(dir.join(name))?;
-        }
-    }
-    Ok(())
 }

@@ -1,5 +1,4 @@
-//! The marker files that record what the hosts may not have yet. `consigner apply` deletes them, and
-//! so does a `hand-out.sh` of 0.4.0, which also reads them.
+//! The marker files that record what the hosts may not have yet. `consigner apply` deletes them.
 
 use super::plan::Plan;
 use super::shared;
@@ -13,7 +12,6 @@ use std::path::Path;
 
 /// Names the last step with keys or CAs.
 pub(super) const CERTIFICATES: &str = "ca/not-handed-out";
-pub(super) const EXITS: &str = "exits-not-handed-out";
 pub(super) const RESTART: &str = "not-restarted";
 
 const ADVICE: &str = "The nodes may lack the newest settings: run `consigner apply`.\n";
@@ -22,7 +20,6 @@ const ADVICE: &str = "The nodes may lack the newest settings: run `consigner app
 pub(crate) fn clear(dir: &Path, rest: &consigner_apply::plan::Plan) -> Result<()> {
     for (marker, is_due) in [
         (CERTIFICATES, rest.misses_files),
-        (EXITS, rest.misses_files),
         (RESTART, rest.misses_settings),
     ] {
         let file = dir.join(marker);
@@ -56,9 +53,6 @@ pub(super) fn mark_changes(old: &Plan, plan: &Plan, batch: &mut Batch) -> Result
     let mut after = shared::overlay(plan)?.values();
     let has_new_exits =
         before.remove(EXITS_SETTING) != after.remove(EXITS_SETTING) && plan.has_threshold_keys;
-    if has_new_exits && !plan.is_trial() {
-        batch.replace(EXITS, ADVICE, PUBLIC);
-    }
 
     // Without a policy, the names of clients and administrators are settings.
     let has_new_names = !shared::admits_by_policy(plan) && !plan.names().eq(old.names());

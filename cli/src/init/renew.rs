@@ -4,7 +4,7 @@ use super::certificates::{Issuers, install_certificate, read_certificates, repla
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
 use super::steps::Steps;
-use super::{pending, replace_ca, revoke, scripts};
+use super::{migrate, pending, replace_ca, revoke};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -77,7 +77,7 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
     if let Some(step) = &ca_step {
         pending::check_none_pending(dir, step)?;
     }
-    scripts::add_hand_out_if_missing(&plan, dir)?;
+    migrate::retire_scripts(&plan, dir)?;
 
     let exit = if let Some(ca) = args.add_ca {
         replace_ca::add(&plan, ca, dir)?;

@@ -2,7 +2,7 @@
 
 use super::host::Host;
 use super::plan::{Plan, parse_holder_name};
-use super::{scripts, shared, texts};
+use super::{shared, texts};
 use crate::exit::{CommandResult, usage};
 use crate::{output, sidecar_metrics};
 use consigner_base::error::Error;
@@ -140,8 +140,8 @@ pub(super) fn add_installers(plan: &Plan, batch: &mut Batch) {
     for name in plan.active_clients() {
         batch.replace(
             &format!("clients/{name}/install.sh"),
-            include_str!("scripts/install-sidecar.sh"),
-            scripts::MODE,
+            include_str!("install-sidecar.sh"),
+            texts::EXECUTABLE,
         );
     }
 }

@@ -5,6 +5,7 @@ use super::holder::{API_CRL, PEER_CRL, api_name};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
 use crate::output::shell_word;
 use consigner_api::ClientPolicy;
+use consigner_base::durable::Mode;
 use consigner_rules::primitives::Address;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -16,22 +17,22 @@ pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 /// The example is the only source of the balancer's timeouts and checks.
 const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
 
+pub(super) const EXECUTABLE: Mode = Mode::Exact(0o755);
+
 /// Where the example expects the balancer's certificates.
 pub(super) const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
 
 /// Repeated on each `server` line, because HAProxy 2.6 ignores it in `default-server`.
-pub(super) const HAPROXY_ACK_TIMEOUT: &str = "tcp-ut 2s";
+const HAPROXY_ACK_TIMEOUT: &str = "tcp-ut 2s";
 
-/// Appended after the `server` lines if any node is addressed by a DNS name.
+/// Appended after the `server` lines if any node is addressed by a DNS name. 24 days is about the longest
+/// time that HAProxy accepts.
 const HAPROXY_RESOLVERS: &str = "    # HAProxy's resolver follows DNS, but reads neither /etc/hosts nor search domains.
     # The backups cover such names, and an outage of DNS, with the addresses that they had at the start.
     option allbackups
 
 resolvers dns
-    parse-resolv-conf";
-
-/// Follows [`HAPROXY_RESOLVERS`]. 24 days is about the longest time that HAProxy accepts.
-pub(super) const HAPROXY_HOLD: &str = "
+    parse-resolv-conf
     # While DNS fails, keep each node's last address. The default forgets it after 30 s.
     hold timeout 24d
     hold refused 24d
@@ -333,12 +334,8 @@ pub(crate) fn first_roles(fee_recipients: &BTreeSet<Address>) -> String {
     roles
 }
 
+/// The example HAProxy configuration, adapted to this cluster's addresses.
 pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
-    adapted_haproxy_example(HAPROXY_EXAMPLE, plan, dir)
-}
-
-/// An example HAProxy configuration, adapted to this cluster's addresses.
-pub(super) fn adapted_haproxy_example(example: &str, plan: &Plan, dir: &Path) -> String {
     let balancer = &plan.balancer;
     let bind = match balancer.listen_ip() {
         Some(address) => SocketAddr::new(address, balancer.port()).to_string(),
@@ -380,11 +377,11 @@ pub(super) fn adapted_haproxy_example(example: &str, plan: &Plan, dir: &Path) ->
     };
 
     let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
-    let body = example
+    let body = HAPROXY_EXAMPLE
         .lines()
         .skip_while(|line| line.starts_with('#'))
         .filter_map(adapt_line);
-    let resolvers = has_names.then(|| [HAPROXY_RESOLVERS, HAPROXY_HOLD].concat());
+    let resolvers = has_names.then(|| HAPROXY_RESOLVERS.to_owned());
 
     let lines = [head.to_owned()]
         .into_iter()

@@ -41,14 +41,6 @@ pub const HAPROXY: Shipped = Shipped {
     lost_by_a_stop: 0,
 };
 
-/// The file of 0.3.0, which may still be installed: the leader, and any node while there is none.
-pub const HAPROXY_LEADER: Shipped = Shipped {
-    name: "haproxy, leader only",
-    program: "haproxy",
-    file: "../cli/src/init/released/haproxy-leader.cfg",
-    lost_by_a_stop: 0,
-};
-
 /// Any node that accepts connections. A handshake in progress when the listener closes is lost, at
 /// most one per client.
 pub const NGINX: Shipped = Shipped {

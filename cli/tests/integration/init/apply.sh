@@ -2,6 +2,7 @@
 # Runs in machines.sh, and apply.rs sets the function sign. The planner has tests of its own; these are for the machines.
 
 apply() { consigner apply --dir=cluster --yes "$@"; }
+hand_out() { consigner apply --dir "$1" --yes --only files; }
 pids() { for n in 1 2 3 8; do ssh 10.0.0.$n 'cat /run/consigner*.pid'; done; }
 files() { find cluster machines/10.*/etc -type f -exec sha256sum {} + | sort; }
 has_certificate() { cmp "cluster/node$1/tls/node$1-api.pem" "machines/10.0.0.$1/etc/consigner/tls/node$1-api.pem"; }
@@ -26,10 +27,10 @@ consigner init renew --dir cluster
 mv machines/10.0.0.1.pid unreachable
 ends 3 "node 1 on 10.0.0.1 is left as it is" apply
 has_certificate 3
-ends 1 "10.0.0.1" sh cluster/hand-out.sh
+ends 3 "10.0.0.1" hand_out cluster
 mv unreachable machines/10.0.0.1.pid
 files >before
-ends 1 "of another copy" sh early/hand-out.sh --restart
+ends 1 "of another copy" consigner apply --dir early --yes --only settings --restart
 ends 1 "outdated" ssh 10.0.0.2 sh "$PWD/early/node2/install.sh" --update
 ends 1 "outdated" ssh 10.0.0.8 sh "$PWD/early/clients/validator/install.sh" --update
 files | cmp - before
@@ -69,19 +70,19 @@ grep -qF 'log.format: (not set) -> json' shown
 # Neither a damaged key nor a restore that has not begun reaches the sidecar.
 files >before
 consigner init restore --dir cluster --to restored --host 10.0.0.4
-ends 1 "is not on 10.0.0.4" sh restored/hand-out.sh
+ends 3 "is not on 10.0.0.4" hand_out restored
 cp -a cluster damaged
 cp damaged/admin/key.pem damaged/clients/validator/
-ends 1 "is not the certificate of" sh damaged/hand-out.sh
+ends 1 "is not the certificate of" hand_out damaged
 files | cmp - before
 
 # The newest copy is lost, and is found again.
 consigner init renew --dir second
-sh second/hand-out.sh
+hand_out second
 ends 1 "--overwrite" apply
 apply --overwrite
 has_certificate 2
-ends 1 "is outdated" sh second/hand-out.sh
+ends 1 "is outdated" hand_out second
 
 ends 0 "may stop now" consigner cluster status --dir cluster --may-stop 10.0.0.2 --wait 2min
 ssh 10.0.0.1 systemctl disable --now consigner

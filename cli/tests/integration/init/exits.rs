@@ -262,7 +262,6 @@ fn only_a_change_beside_the_exits_asks_for_a_restart() {
     let asks_for_a_restart = |settings: &str| {
         site.write("cluster/shared.yaml", settings);
         site.ends(0, "init update --dir cluster");
-        assert!(site.path("cluster/exits-not-handed-out").exists());
         site.path("cluster/not-restarted").exists()
     };
 

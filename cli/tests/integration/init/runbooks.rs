@@ -195,7 +195,7 @@ fn a_threshold_key_exits_without_a_restart() {
         "sed -i /exits/d cluster/shared.yaml
         consigner init update --dir cluster
         for n in 1 2; do ssh root@10.0.0.$n 'echo log.level: info >>/etc/consigner/consigner.yaml'; done
-        sh cluster/hand-out.sh >edited
+        consigner apply --dir=cluster --yes --only files >edited
         if consigner keys exit --dir cluster --beacon-url $BEACON $PUBKEY --out exits --yes; then exit 1; fi
         ssh root@10.0.0.1 grep -q log.level /etc/consigner/consigner.yaml
         ssh root@10.0.0.3 cat /etc/consigner/consigner.yaml | cmp - cluster/node3/consigner.yaml

@@ -1,4 +1,4 @@
-//! `apply`, `join.sh` and `restore.sh`: what they refuse, and that they may be killed at any step.
+//! `apply` and `restore`: what they refuse, and that they may be killed at any step.
 
 use super::machines::{Machines, curl_for_a_signature};
 use super::site::{Site, assert_says, ended};

@@ -202,13 +202,11 @@ fn files_as_0_2_0_wrote_them_count_as_generated_and_keep_their_form() {
 }
 
 #[test]
-fn a_released_balancer_file_is_replaced_and_must_be_installed_again() {
-    const FILE: &str = "cluster/haproxy/haproxy.cfg";
+fn the_balancer_follows_names_and_keeps_their_addresses_while_dns_fails() {
     let site = Site::new();
     site.ends(0, "init --to cluster --network hoodi --host a,b,10.0.0.3");
-    let current = site.read(FILE);
     assert_says(
-        &current,
+        &site.read("cluster/haproxy/haproxy.cfg"),
         &[
             "verifyhost node3-api check-sni node3-api",
             "hold timeout",
@@ -217,34 +215,33 @@ fn a_released_balancer_file_is_replaced_and_must_be_installed_again() {
             "hold other",
         ],
     );
-    assert!(!current.contains("use-server"));
+}
 
-    let plan: serde_json::Value = serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
-    let for_whole_keys = include_str!("../../released/45e3510c.haproxy.cfg")
-        .replace("CLUSTER_ID", plan["cluster_id"].as_str().unwrap());
-    let start = for_whole_keys.find("    # Each ready node tells").unwrap();
-    let end = for_whole_keys.find("    # Out after two").unwrap();
-    let for_shares = for_whole_keys
-        .replace(&for_whole_keys[start..end], "")
-        .replace("the leader or else ", "");
-    let (without_hold, _) = for_shares.split_once("    # While DNS fails").unwrap();
-    let of_0_2_0 = without_hold.replace("tcp-ut 2s verifyhost", "verifyhost");
+#[test]
+fn only_scripts_from_before_the_revisions_are_taken_out_of_use() {
+    for (has_checksums, command) in [
+        (true, UPDATE),
+        (false, UPDATE),
+        (false, "init renew --dir cluster"),
+    ] {
+        let site = initialised();
+        assert!(!site.path("cluster/hand-out.sh").exists());
+        site.write("cluster/hand-out.sh", "as a release wrote it");
+        if !has_checksums {
+            let mut plan: serde_json::Value =
+                serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
+            plan.as_object_mut().unwrap().remove("checksums").unwrap();
+            site.write("cluster/plan.json", &plan.to_string());
+        }
 
-    for released in [&for_whole_keys, &for_shares, &of_0_2_0] {
-        site.write(FILE, released);
-        assert_says(
-            &site.ends(0, UPDATE),
-            &["Install it again", "consigner apply --dir cluster"],
+        site.ends(0, command);
+
+        assert_eq!(site.path("cluster/hand-out.sh").exists(), has_checksums);
+        assert_eq!(
+            site.path("cluster/hand-out.sh.old").exists(),
+            !has_checksums
         );
-        assert_eq!(site.read(FILE), current);
     }
-    assert!(!site.ends(0, UPDATE).contains("HAProxy"));
-
-    site.write(FILE, &for_whole_keys);
-    assert_says(
-        &site.ends(0, "init client --dir cluster teku"),
-        &["Install it again"],
-    );
 }
 
 #[test]
@@ -447,7 +444,6 @@ in cluster/node1: data
 in cluster/node2: join-token
 cluster/plan.json and restored/plan.json differ
 in restored: restore.json
-in restored: restore.sh
 ";
     assert_eq!(differences, expected);
 

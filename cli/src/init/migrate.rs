@@ -1,25 +1,23 @@
-//! The generated files as released versions wrote them, where today's differ. Such a file must not
-//! be taken for one that the operator has edited. Versions after 0.4.0 record checksums instead.
+//! Reads the directories of releases up to 0.4.0, which recorded no checksums of their generated files.
+//! A node's configuration from such a release must not be taken for one that the operator has edited.
 
-mod hand_out;
-
-use super::holder::api_name;
 use super::plan::{Node, Plan};
 use super::shared::{self, SETTINGS_FILE};
-use super::{scripts, texts};
+use super::texts;
 use crate::exit::{CommandResult, usage};
 use consigner_apply::checksum;
 use consigner_apply::settings::overlay::Overlay;
-use consigner_base::error::Result;
+use consigner_base::error::{Context as _, Result};
+use consigner_node::batch;
 use consigner_node::config::tree::{Tree, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+const SCRIPTS: [&str; 3] = ["hand-out.sh", "join.sh", "restore.sh"];
+
 /// What 0.3.0 and 0.4.0 would have recorded, as pairs of a file and a checksum.
 pub(super) fn checksums(plan: &Plan) -> Result<Vec<(String, String)>> {
-    let scripts = hand_out::scripts(plan).into_iter();
-    let mut checksums =
-        Vec::from_iter(scripts.map(|it| (scripts::HAND_OUT.to_owned(), checksum(it))));
+    let mut checksums = Vec::new();
 
     // They did not add a node's name to the hosts of its metrics.
     let overlay = shared::overlay(plan)?;
@@ -33,33 +31,30 @@ pub(super) fn checksums(plan: &Plan) -> Result<Vec<(String, String)>> {
     Ok(checksums)
 }
 
-/// The balancer's file as 0.2.0 generated it, and as 0.3.0 did for threshold keys and for whole keys.
-pub(super) fn haproxy_configs(plan: &Plan, dir: &Path) -> Vec<String> {
-    let adapt = |example| {
-        let mut config = texts::adapted_haproxy_example(example, plan, dir);
-        for node in &plan.nodes {
-            config = config.replace(&format!(" check-sni {}\n", api_name(node)), "\n");
-        }
-        config
-    };
-
-    let to_any_node = adapt(include_str!("released/haproxy-any-node.cfg"));
-    let of_0_2_0 = to_any_node
-        .replace(
-            &format!("{} verifyhost", texts::HAPROXY_ACK_TIMEOUT),
-            "verifyhost",
-        )
-        .replace(texts::HAPROXY_HOLD, "");
-
-    let mut to_leader = adapt(include_str!("released/haproxy-leader.cfg"))
-        .replace("routes to any", "routes to the leader or else any");
-    if plan.nodes.iter().any(|node| node.host.address().is_none()) {
-        let rule = |suffix| {
-            format!("    use-server node%[var(proc.leader)]{suffix} if {{ be_conn le 512 }}\n")
-        };
-        to_leader = to_leader.replace(&rule(""), &(rule("") + &rule("-fixed")));
+/// Takes the scripts of such a release out of use. They check no revision, so they could bring back a
+/// revoked certificate.
+pub(super) fn retire_scripts(plan: &Plan, dir: &Path) -> Result<()> {
+    if !plan.checksums.is_empty() {
+        return Ok(());
     }
-    vec![of_0_2_0, to_any_node, to_leader]
+    for name in SCRIPTS.into_iter().filter(|name| dir.join(name).exists()) {
+        std::fs::rename(dir.join(name), dir.join(format!("{name}.old")))
+            .with_context(|| format!("{name} cannot be renamed in {}", dir.display()))?;
+    }
+    Ok(())
+}
+
+/// For a first node that runs in its folder. Up to 0.5.0, it also got the scripts for a node with a host of
+/// its own, which would install a second node 1.
+pub(super) fn remove_scripts(dir: &Path) -> Result<()> {
+    for name in batch::list(dir)? {
+        if name == "scripts" {
+            std::fs::remove_dir_all(dir.join(name))?;
+        } else if SCRIPTS.contains(&name.as_str()) {
+            std::fs::remove_file(dir.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 /// The nodes' configurations as 0.2.0 generated them, keyed by their paths in the directory.
