@@ -1080,7 +1080,6 @@ components:
           type: array
           items: {type: array, items: {type: integer}}
           description: "Log ranges whose rows the database records as lost, each as `(after, upto]`; only the leader checks."
-        warning: {type: [string, "null"], description: "Set only by earlier releases, and kept for programs that read the field."}
 
     Finding:
       description: Something that needs attention.

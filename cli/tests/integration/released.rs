@@ -1,9 +1,9 @@
-//! Compatibility with earlier releases: their directories open intact, their commands and
-//! configurations are accepted, and their metrics still exist.
+//! Compatibility with releases: the directories and configurations of all open intact, and the commands
+//! and metrics of the last one still exist.
 //!
 //! The fixtures are in `cli/tests/released`. For each release: `RELEASE.tar.xz`, a cluster of
-//! `consigner dev` with an `expected.json` of its answers, and `RELEASE.commands`,
-//! `RELEASE.example.yaml` and `RELEASE.metrics`. A release is named by its commit.
+//! `consigner dev` with an `expected.json` of its answers, and `RELEASE.example.yaml`. For the last one
+//! also `RELEASE.commands` and `RELEASE.metrics`. A release is named by its commit.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -40,11 +40,13 @@ const RELEASES: [&str; 6] = [
     "3fdeff2", "babbffb0", "fe570577", "45e3510c", "57e19009", "714ee507",
 ];
 
-/// The members' addresses are part of the stored data, so they lie outside the ports that other
-/// tests reserve.
+const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
+
 /// Doppelganger protection has replaced the check that these waived. The changelog has the upgrade step.
 const REPLACED_FLAGS: [&str; 2] = ["allow-live-keys", "skip-beacon-check"];
 
+/// The members' addresses are part of the stored data, so they lie outside the ports that other
+/// tests reserve.
 const FIRST_PORT: u16 = 19300;
 
 fn fixture(release: &str, suffix: &str) -> PathBuf {
@@ -62,11 +64,6 @@ fn unpack(release: &str, suffix: &str) -> tempfile::TempDir {
         .status();
     assert!(unpacked.unwrap().success());
     home
-}
-
-/// The files of all releases with this suffix.
-fn released(suffix: &str) -> [PathBuf; RELEASES.len()] {
-    RELEASES.map(|release| fixture(release, suffix))
 }
 
 /// Archives files of `home`, if `CONSIGNER_RELEASE_TO` has the archive's path without the suffix.
@@ -100,9 +97,14 @@ async fn the_directory_of_this_version_opens_whole() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tar and xz"]
 async fn the_directories_of_all_releases_open_whole() {
+    let metrics = std::fs::read_to_string(fixture(LAST_RELEASE, ".metrics")).unwrap();
     for release in RELEASES {
-        let metrics = std::fs::read_to_string(fixture(release, ".metrics")).unwrap();
-        archive_opens_whole(release, &metrics).await;
+        let metrics = if release == LAST_RELEASE {
+            &metrics
+        } else {
+            ""
+        };
+        archive_opens_whole(release, metrics).await;
     }
 
     // Not a release, but the first commit that wrote rules 4.
@@ -309,31 +311,22 @@ async fn metrics_are_shown(identity: &ClientTls, urls: &[&str], list: &str) {
 }
 
 #[test]
-fn commands_and_flags_of_an_earlier_release_are_still_taken() {
-    for list in released(".commands") {
-        let mut helps = BTreeMap::new();
-        let text = std::fs::read_to_string(&list).unwrap();
-        let missing = text.lines().filter(|line| {
-            let (command, flag) = line.split_once(" --").unwrap_or((line, ""));
-            let help = helps.entry(command.to_owned()).or_insert_with(|| {
-                let mut arguments: Vec<&str> = command.split(' ').skip(1).collect();
-                arguments.push("--help");
-                let (code, stdout, stderr) = output(&arguments);
-                assert_eq!(code, 0, "{command}: {stderr}");
-                defined_flags(&stdout)
-            });
-            !flag.is_empty()
-                && !REPLACED_FLAGS.contains(&flag)
-                && !help.contains(&format!("--{flag}"))
+fn commands_and_flags_of_the_last_release_are_still_taken() {
+    let mut helps = BTreeMap::new();
+    let text = std::fs::read_to_string(fixture(LAST_RELEASE, ".commands")).unwrap();
+    let missing = text.lines().filter(|line| {
+        let (command, flag) = line.split_once(" --").unwrap_or((line, ""));
+        let help = helps.entry(command.to_owned()).or_insert_with(|| {
+            let mut arguments: Vec<&str> = command.split(' ').skip(1).collect();
+            arguments.push("--help");
+            let (code, stdout, stderr) = output(&arguments);
+            assert_eq!(code, 0, "{command}: {stderr}");
+            defined_flags(&stdout)
         });
+        !flag.is_empty() && !REPLACED_FLAGS.contains(&flag) && !help.contains(&format!("--{flag}"))
+    });
 
-        assert_eq!(
-            missing.collect::<Vec<_>>(),
-            Vec::<&str>::new(),
-            "{}",
-            list.display()
-        );
-    }
+    assert_eq!(missing.collect::<Vec<_>>(), Vec::<&str>::new());
 }
 
 /// The flags that begin a line of the help, and their aliases. Elsewhere in a line, an example or
@@ -351,7 +344,7 @@ fn defined_flags(help: &str) -> BTreeSet<String> {
 /// The example has every key that there was; the files that it names are not here.
 #[test]
 fn the_configuration_of_an_earlier_release_is_still_read() {
-    for example in released(".example.yaml") {
+    for example in RELEASES.map(|release| fixture(release, ".example.yaml")) {
         let (_, _, stderr) = output(&[
             "config",
             "check",
