@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// it.
 pub const DOUBTED: &str = "floor-due";
 
-/// Only the file's existence counts. This is what every release has written into it.
+/// A floor that covers nothing, in the form in which 0.2.0 kept its floor there.
 const BODY: &str = "slot 0\nsource 0\ntarget 0\n";
 
 const IS_COPY: &str = "this disk may lack records, so a floor is being set";
