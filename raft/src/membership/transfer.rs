@@ -1,13 +1,18 @@
 //! Leader transfer as a membership change.
 
 use super::{MembershipChanger, MembershipError, MembershipRefusal};
+use crate::election::transfer::TransferError;
 use crate::membership::view::MembersView;
 use consigner_base::error::one_line;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long the leadership may take to move.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a leader that is being removed waits before it asks the successors again.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(500);
 
 impl MembershipChanger {
     /// Returns the new leader.
@@ -44,7 +49,17 @@ impl MembershipChanger {
     /// A leader that is being removed transfers leadership; the change continues at its successor.
     pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
         let node = self.consensus.node_id;
-        let result = self.handover.hand_over(None, HAND_OVER_TIMEOUT).await;
+
+        // A voter that has just been added may not lead until it has opened its keys.
+        let deadline = Instant::now() + HAND_OVER_TIMEOUT;
+        let result = loop {
+            match self.handover.hand_over(None, HAND_OVER_TIMEOUT).await {
+                Err(TransferError::Refused) if Instant::now() < deadline => {
+                    tokio::time::sleep(REFUSAL_PAUSE).await;
+                }
+                result => break result,
+            }
+        };
         result.map_err(|error| MembershipError::HandOver(one_line(&error)))?;
         Err(MembershipError::NotLeader { node })
     }
