@@ -4,6 +4,7 @@
 //! With `?cluster=ID`, all but `/upcheck` answer 503 on a node of another cluster or instance.
 
 use crate::admission::instance::check_cluster_query;
+use crate::admission::order::NO_HOLDER;
 use crate::app::{App, ListenerState, NodeReadiness};
 use crate::error::ApiError;
 use crate::json::Json;
@@ -147,9 +148,13 @@ pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> 
         .ready_to_sign()
         .map_err(|unavailable| unavailable.reason)?;
 
-    let key_count = app
+    let (all_keys, shared_keys) = app
         .cluster
-        .read(|state| state.key_count() - state.shared_key_count());
+        .read(|state| (state.key_count(), state.shared_key_count()));
+    let key_count = all_keys - shared_keys;
+    if key_count == 0 && shared_keys > 0 && app.signer.keys().share_counts().is_none() {
+        return Err(format!("all keys are threshold keys, and {NO_HOLDER}"));
+    }
     if key_count > 0 && app.signer.keys().open_count() == 0 {
         let reason = app
             .signer

@@ -18,7 +18,7 @@ pub(crate) mod key_access;
 mod manager;
 pub(crate) mod memory;
 pub(crate) mod middleware;
-mod order;
+pub(crate) mod order;
 pub(crate) mod own_refusal;
 pub(crate) mod path;
 pub(crate) mod permission;

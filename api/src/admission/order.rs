@@ -7,7 +7,7 @@ use crate::wire::THRESHOLD_MARK;
 use http::HeaderMap;
 use http::header::ORIGIN;
 
-const NO_HOLDER: &str =
+pub(crate) const NO_HOLDER: &str =
     "this node holds no shares: set keys.threshold.admins in its configuration, and restart it";
 
 const FROM_BROWSER: &str = "a holder takes no orders from a browser (see Sec-Fetch-Site or Origin): use \

@@ -5,7 +5,7 @@ use crate::support::{LONG, Node, ask, get, post};
 use consigner_api::{CLUSTER_HEADER, INSTANCE_HEADER, router_with_readiness};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
-use consigner_rules::command::HighWatermark;
+use consigner_rules::command::{Floor, HighWatermark, SealedKey};
 use consigner_rules::{Command, Network, PublicKey, Root};
 use consigner_testkit::wait::Deadline;
 use http::Method;
@@ -525,4 +525,23 @@ async fn a_process_that_is_not_ready_says_so_wherever_a_load_balancer_asks() {
             "{path}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_shares_is_not_ready_among_threshold_keys() {
+    let node = Node::with_keys(network(), ROOT, &[]).await;
+    assert_eq!(get("/ready").of(&node).await.status, 200);
+
+    let import = Command::ImportKeyWithFloor {
+        sealed: SealedKey::shared(interop_secret(0).public_key()),
+        history: None,
+        deletions_seen: 0,
+        floor: Floor::default(),
+    };
+    let commands = vec![Command::RaiseRules { version: 8 }, import];
+    node.committer.propose(commands, LONG).await.unwrap();
+
+    let ready = get("/ready").of(&node).await;
+    assert_eq!(ready.status, 503);
+    assert!(ready.error().contains("set keys.threshold.admins"));
 }
