@@ -287,8 +287,8 @@ groups:
           summary: "{{ $value }} keys of cluster {{ $labels.cluster_id }} have been held for too long"
           description: >-
             After an outage, an import or a restore, a key is held until a beacon node has watched a whole epoch without seeing it. These
-            keys have waited for six epochs or more, and miss their duties. `consigner cluster status` says what is wrong with the beacon
-            nodes. Repair one, and the hold ends by itself. If you are sure that no other signer has these keys, `consigner cluster resume
+            keys will not start without you, and miss their duties. `consigner cluster status` says what is wrong with the beacon nodes or
+            the clocks. Repair that, and the hold ends by itself. If you are sure that no other signer has these keys, `consigner cluster resume
             --no-other-signer` ends it at once. See docs/concepts/doppelganger.md#a-hold-that-does-not-end.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholdneedsoperator
       - alert: ConsignerBeaconNodeUnusable

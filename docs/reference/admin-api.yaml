@@ -1124,7 +1124,7 @@ components:
       properties:
         is_on: {type: boolean, description: Whether the protection is on.}
         waiting: {type: integer, description: "Keys that wait for a beacon node's evidence, and are not overdue."}
-        overdue: {type: integer, description: Keys that have waited for six epochs or more.}
+        overdue: {type: integer, description: "Keys that have waited for six epochs or more, or wait because every vote is ahead of the clock."}
         blocked: {type: integer, description: "Keys that wait for the operator, because another signer was seen."}
         groups:
           description: "Up to 16 groups of keys that are held together, the most urgent first."

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_safety::clock::SlotClock;
-use consigner_safety::hold::outage::{EarlyVote, KeyReport, Outage, signs_nothing};
+use consigner_safety::hold::outage::{EarlyVotes, KeyReport, Outage, signs_nothing};
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
 use consigner_safety::hold::{Hold, HoldCause, KeyKind, Standing};
 use consigner_safety::primitives::{Epoch, Root, Slot};
@@ -51,6 +51,8 @@ enum Rule {
     NoClocks,
     /// Learns nothing from a vote that is ahead of all its clocks.
     NoEarlyVote,
+    /// Ends a hold while every vote is early.
+    NoEarlyBar,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -62,7 +64,15 @@ enum Condition {
     /// All its clocks are two epochs behind, without a jump. To it, its client is ahead, and so is its beacon
     /// node, which it therefore does not use.
     Behind,
+    /// Only its client's clock is two epochs ahead, so its beacon node can end a hold.
+    ClientAhead,
     Off,
+}
+
+impl Condition {
+    const fn has_early_votes(self) -> bool {
+        matches!(self, Self::Behind | Self::ClientAhead)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -80,7 +90,7 @@ struct Signer {
     condition: Condition,
     timeline: Timeline,
     outage: Option<Outage>,
-    early_vote: Option<EarlyVote>,
+    early_votes: Option<EarlyVotes>,
     key_floor: Option<ActiveFloor>,
     hold: Option<Hold>,
     last_vote: Option<Epoch>,
@@ -121,20 +131,22 @@ impl Signer {
             .advance((now_ms, Edition::Current), Some(note), |_| None);
 
         if let Some(silence) = silence {
+            let current = clock().epoch_at(now_ms);
+            self.hold = self.hold.map(|hold| hold.after_silence(current));
             let last = self.outage.filter(|_| rule != Rule::NoSum);
             let (outage, holds) = Outage::after_silence(last, silence);
             self.outage = (rule != Rule::NoSum).then_some(outage);
             if holds && self.hold.is_none() {
-                self.begin_hold(rule, HoldCause::Outage, now_ms);
+                self.begin_hold(rule, HoldCause::of_outage(self.early_votes), now_ms);
             }
         }
 
-        let is_due = |vote: &mut EarlyVote| vote.holds_keys(clock(), now_ms);
-        if rule != Rule::NoEarlyVote
-            && self.early_vote.take_if(is_due).is_some()
-            && self.hold.is_none()
-        {
-            self.begin_hold(rule, HoldCause::EarlyVote, now_ms);
+        if let Some(run) = self.early_votes.filter(|_| rule != Rule::NoEarlyVote) {
+            let holds;
+            (self.early_votes, holds) = run.at(clock(), now_ms);
+            if holds && self.hold.is_none() {
+                self.begin_hold(rule, HoldCause::of_outage(self.early_votes), now_ms);
+            }
         }
 
         let known_clock = (rule != Rule::NoClocks).then(clock);
@@ -142,7 +154,7 @@ impl Signer {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
             self.outage = Some(outage);
             if holds && self.hold.is_none() {
-                self.begin_hold(rule, HoldCause::Outage, now_ms);
+                self.begin_hold(rule, HoldCause::of_outage(self.early_votes), now_ms);
             }
         } else if let Some(outage) = self.outage.filter(|outage| outage.is_reported()) {
             let floor_target = self.timeline.floor().map(|floor| floor.marks.target);
@@ -159,7 +171,8 @@ impl Signer {
             | Rule::NoSum
             | Rule::NoHeldTime
             | Rule::NoClocks
-            | Rule::NoEarlyVote => cause,
+            | Rule::NoEarlyVote
+            | Rule::NoEarlyBar => cause,
         };
         self.hold = Some(Hold::renewed(self.hold, clock().epoch_at(now_ms), cause));
     }
@@ -185,7 +198,11 @@ impl Signer {
         let by_outage = self
             .outage
             .and_then(|outage| outage.barred_through(clock(), now_ms));
-        let barred_through = by_outage.max(floor.map(|floor| floor.marks.target));
+        let early_votes = self.early_votes.filter(|_| rule != Rule::NoEarlyBar);
+        let by_early_votes = early_votes.and_then(EarlyVotes::barred_through);
+        let barred_through = by_outage
+            .max(by_early_votes)
+            .max(floor.map(|floor| floor.marks.target));
         match evidence.conclude(hold.group, clock(), now_ms) {
             Conclusion::Wait => {}
             Conclusion::Block => {
@@ -210,7 +227,7 @@ impl Signer {
     }
 
     fn votes(&mut self, slot: Slot) -> bool {
-        let epoch = slot / SLOTS + u64::from(self.condition == Condition::Behind) * 2;
+        let epoch = slot / SLOTS + u64::from(self.condition.has_early_votes()) * 2;
         let vote = AgreedDuty::Attestation {
             source_epoch: epoch - 1,
             target_epoch: epoch,
@@ -225,7 +242,8 @@ impl Signer {
             (&vote, &Root([0; 32])),
             None,
         );
-        self.early_vote = EarlyVote::after(self.early_vote, &vote, &ruling, slot * SLOT_MS);
+        self.early_votes =
+            EarlyVotes::after_ruling(self.early_votes, (&vote, &ruling), clock(), slot * SLOT_MS);
         ruling == Ruling::Safe && self.condition == Condition::Healthy
     }
 }
@@ -236,7 +254,7 @@ struct World {
     signers: Vec<Signer>,
     changes_of_condition: u8,
     has_lost_keys: bool,
-    was_behind: bool,
+    had_early_votes: bool,
     /// The slots in which the first signer could not sign, whatever the cause.
     slots_lost: u64,
     other_faults: u8,
@@ -311,22 +329,34 @@ impl World {
             && first.outage.is_some()
             && first.last_vote < Some(self.slot / SLOTS - 1);
         match (self.changes_of_condition, first.condition, may_lose_keys) {
-            (0, _, true) => vec![Condition::Off, Condition::WithoutKeys, Condition::Behind],
+            (0, _, true) => vec![
+                Condition::Off,
+                Condition::WithoutKeys,
+                Condition::Behind,
+                Condition::ClientAhead,
+            ],
             (0, _, false) => vec![Condition::Off],
             (2, Condition::Healthy, _) if is_about_to_vote => vec![Condition::Off],
             (_, Condition::Healthy, _) => Vec::new(),
             (1, Condition::Off, true) => vec![Condition::WithoutKeys, Condition::Healthy],
             (1, Condition::WithoutKeys, true) => vec![Condition::Off, Condition::Healthy],
-            (_, Condition::Off | Condition::WithoutKeys | Condition::Behind, _) => {
+            (
+                _,
+                Condition::Off
+                | Condition::WithoutKeys
+                | Condition::Behind
+                | Condition::ClientAhead,
+                _,
+            ) => {
                 vec![Condition::Healthy]
             }
         }
     }
 
     /// The first limit. An outage of the keys is dated by the reports within it, so it seems a slot shorter.
-    /// Clocks that are all behind need the wait for the next vote, and two epochs after it.
+    /// Early votes need the wait for the next vote, and two epochs after it.
     fn had_short_outage(&self) -> bool {
-        let longest = if self.was_behind {
+        let longest = if self.had_early_votes {
             3 * SLOTS - 1
         } else {
             SLOTS + 1
@@ -392,8 +422,8 @@ impl Model for Rule {
                     signer.forget();
                 }
                 world.changes_of_condition += 1;
-                world.was_behind |= condition == Condition::Behind;
-                world.has_lost_keys |= condition == Condition::WithoutKeys || world.was_behind;
+                world.had_early_votes |= condition.has_early_votes();
+                world.has_lost_keys |= condition == Condition::WithoutKeys || world.had_early_votes;
             }
             Action::Failover(index) => {
                 world.signers[index].forget();
@@ -451,6 +481,7 @@ fn each_weaker_rule_gives_two_signers() {
         Rule::NoHeldTime,
         Rule::NoClocks,
         Rule::NoEarlyVote,
+        Rule::NoEarlyBar,
     ] {
         let checker = rule.checker().spawn_dfs().join();
         assert!(checker.discovery(ONE_SIGNER).is_some(), "{rule:?}");

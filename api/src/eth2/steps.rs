@@ -227,14 +227,14 @@ fn with_advice(mut error: ApiError, key: &PublicKey, app: &App) -> ApiError {
         let floor = app
             .cluster
             .read(|state| state.floor_of(state.validator(key)?));
-        let barred_through = app
-            .cluster
-            .read(|state| state.barred_through(key, clock, now_ms));
         // A clock was ahead, and the floor's correction brings the hold back too.
         *advice = if hold.group.since > clock.epoch_at(now_ms) {
             floor.and_then(floor_cure)
         } else {
-            Some(GroupStatus::waiting(hold.group, 1, barred_through, clock, now_ms).cure)
+            Some(app.cluster.read(|state| {
+                let barred_through = state.barred_through(key, clock, now_ms);
+                GroupStatus::waiting(state, hold.group, 1, barred_through, clock, now_ms).cure
+            }))
         };
     }
     error

@@ -3,7 +3,7 @@
 use consigner_base::time::format_clock_time;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::protection::Wish;
-use consigner_rules::hold::{Group, HoldCause, Standing};
+use consigner_rules::hold::{Group, Standing};
 use consigner_rules::{Epoch, PublicKey, State};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -18,7 +18,8 @@ const SEEN_KEYS_MAX: usize = 3;
 const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved to it (`consigner keys list` marks \
      those that were seen). Then run `consigner cluster resume`, without --at-epoch";
 
-const CHECK_CLOCKS: &str = "Check the clocks of the hosts and of the validator client first.";
+const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: every vote is refused as ahead \
+     of the cluster's clock. The keys start by themselves once votes come in time.";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
      wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \
@@ -30,7 +31,7 @@ pub struct HoldsStatus {
     pub is_on: bool,
     /// How many keys wait for a beacon node's evidence, and may still get it in time.
     pub waiting: u64,
-    /// How many have waited too long.
+    /// How many have waited too long, or wait for a clock to be set.
     pub overdue: u64,
     /// How many wait for the operator, because another signer was seen.
     pub blocked: u64,
@@ -133,7 +134,14 @@ impl HoldsStatus {
             let group = if is_blocked {
                 GroupStatus::blocked(group, &members, status.is_on)
             } else {
-                GroupStatus::waiting(group, members.count, members.barred_through, clock, now_ms)
+                GroupStatus::waiting(
+                    state,
+                    group,
+                    members.count,
+                    members.barred_through,
+                    clock,
+                    now_ms,
+                )
             };
             *match group.state {
                 GroupState::Waiting => &mut status.waiting,
@@ -163,6 +171,7 @@ impl GroupStatus {
     /// For so many keys that are not blocked, given their [`State::barred_through`].
     #[must_use]
     pub fn waiting(
+        replicated: &State,
         group: Group,
         keys: u64,
         barred_through: Option<Epoch>,
@@ -172,7 +181,9 @@ impl GroupStatus {
         let epoch = group.earliest_start(barred_through, clock, now_ms);
         let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
         let until = format!("{start} (epoch {epoch})");
-        let (state, mut cure) = if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
+        let (state, cure) = if replicated.has_only_early_votes() {
+            (GroupState::Overdue, SET_CLOCKS.to_owned())
+        } else if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
             (GroupState::Overdue, MEND_OR_OVERRIDE.to_owned())
         } else {
             let cure = format!(
@@ -181,9 +192,6 @@ impl GroupStatus {
             );
             (GroupState::Waiting, cure)
         };
-        if group.cause == HoldCause::EarlyVote {
-            cure = format!("{CHECK_CLOCKS} {cure}");
-        }
 
         Self {
             keys,

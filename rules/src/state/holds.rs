@@ -7,7 +7,7 @@ use super::apply::BatchApplier;
 use super::{State, records};
 use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
-use crate::hold::outage::{EarlyVote, Outage};
+use crate::hold::outage::{EarlyVotes, Outage};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{AgreedDuty, Ruling};
@@ -34,6 +34,12 @@ impl State {
     #[must_use]
     pub fn outage(&self, kind: KeyKind) -> Option<Outage> {
         self.outages.get(&kind).copied()
+    }
+
+    /// Whether keys stay held because every vote is refused as ahead of the clock.
+    #[must_use]
+    pub const fn has_only_early_votes(&self) -> bool {
+        matches!(self.early_votes, Some(EarlyVotes::Lasting { .. }))
     }
 
     fn kind_of(&self, public_key: &PublicKey) -> KeyKind {
@@ -67,7 +73,7 @@ impl State {
         blocked.map(|(_, keys)| keys.len() as u64).sum()
     }
 
-    /// The last epoch in which no watch could start this key, because of a floor or an outage.
+    /// The last epoch in which no watch could start this key, because of a floor, an outage or early votes.
     #[must_use]
     pub fn barred_through(
         &self,
@@ -79,7 +85,10 @@ impl State {
         let by_outage = self
             .outage(self.kind_of(public_key))
             .and_then(|outage| outage.barred_through(clock, now_ms));
-        by_outage.max(floor.map(|floor| floor.marks.target))
+        let by_early_votes = self.early_votes.and_then(EarlyVotes::barred_through);
+        by_outage
+            .max(by_early_votes)
+            .max(floor.map(|floor| floor.marks.target))
     }
 
     pub(super) fn set_hold(&mut self, public_key: &PublicKey, hold: Option<Hold>) {
@@ -126,12 +135,15 @@ impl State {
         }
     }
 
-    fn set_early_vote(&mut self, early_vote: Option<EarlyVote>) {
-        if let Some(before) = std::mem::replace(&mut self.early_vote, early_vote) {
-            self.digest.remove(&records::early_vote_record(before));
+    fn set_early_votes(&mut self, early_votes: Option<EarlyVotes>) {
+        if self.early_votes == early_votes {
+            return;
         }
-        if let Some(early_vote) = early_vote {
-            self.digest.add(&records::early_vote_record(early_vote));
+        if let Some(before) = std::mem::replace(&mut self.early_votes, early_votes) {
+            self.digest.remove(&records::early_votes_record(before));
+        }
+        if let Some(early_votes) = early_votes {
+            self.digest.add(&records::early_votes_record(early_votes));
         }
     }
 
@@ -207,25 +219,32 @@ impl BatchApplier<'_> {
         }
     }
 
+    /// The chain's clock and the log's newest time. Older rules have no protection, and no record of early votes.
+    fn protected_time(&self) -> Option<(SlotClock, u64)> {
+        let timeline = &self.state.timeline;
+        let rules = timeline.rules().filter(|_| self.state.is_protected)?;
+        Some((rules.clock, timeline.newest_ms().unwrap_or(self.now_ms)))
+    }
+
     pub(super) fn record_ruling(&mut self, duty: &AgreedDuty, ruling: &Ruling) {
-        // Older rules have no such record, and no protection.
-        if self.state.is_protected {
-            let newest_ms = self.state.timeline.newest_ms().unwrap_or(self.now_ms);
-            let early_vote = EarlyVote::after(self.state.early_vote, duty, ruling, newest_ms);
-            self.state.set_early_vote(early_vote);
+        if let Some((clock, newest_ms)) = self.protected_time() {
+            let run = self.state.early_votes;
+            let run = EarlyVotes::after_ruling(run, (duty, ruling), clock, newest_ms);
+            self.state.set_early_votes(run);
         }
     }
 
-    pub(super) fn hold_after_early_vote(&mut self) {
-        let (Some(early_vote), Some(rules)) = (self.state.early_vote, self.state.timeline.rules())
+    pub(super) fn hold_after_early_votes(&mut self) {
+        let Some((run, (clock, newest_ms))) = self.state.early_votes.zip(self.protected_time())
         else {
             return;
         };
-        if early_vote.holds_keys(rules.clock, self.now_ms) {
+        let (run, holds) = run.at(clock, newest_ms);
+        self.state.set_early_votes(run);
+        if holds {
             for kind in KeyKind::ALL {
                 self.hold_running_keys(kind);
             }
-            self.state.set_early_vote(None);
         }
     }
 
@@ -236,13 +255,7 @@ impl BatchApplier<'_> {
         let running = validators
             .filter(|(key, validator)| validator.hold.is_none() && self.state.kind_of(key) == kind);
         let keys: Vec<_> = running.map(|(key, _)| *key).collect();
-
-        // After an early vote, the clocks may be wrong, whatever has begun the hold.
-        let cause = match self.state.early_vote {
-            Some(_) => HoldCause::EarlyVote,
-            None => HoldCause::Outage,
-        };
-        self.hold(&keys, cause, None);
+        self.hold(&keys, HoldCause::of_outage(self.state.early_votes), None);
     }
 
     pub(super) fn hold_all(&mut self, cause: HoldCause, floor: Option<Floor>) {
@@ -303,7 +316,7 @@ impl BatchApplier<'_> {
                     });
             }
             HoldChange::Override => {
-                self.state.set_early_vote(None);
+                self.state.set_early_votes(None);
                 self.state
                     .replace_holds(|hold| !hold.is_blocked(), |_, _, _| None);
             }

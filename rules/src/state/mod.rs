@@ -28,7 +28,7 @@ use crate::command::{
 };
 use crate::hold::Hold;
 use crate::hold::KeyKind;
-use crate::hold::outage::{EarlyVote, Outage};
+use crate::hold::outage::{EarlyVotes, Outage};
 use crate::key_sources::KeySources;
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
@@ -63,7 +63,7 @@ pub struct State {
     is_protected: bool,
     has_met_predecessor: bool,
     outages: BTreeMap<KeyKind, Outage>,
-    early_vote: Option<EarlyVote>,
+    early_votes: Option<EarlyVotes>,
     /// Derived from the validators, like `key_counts`.
     held_keys: HeldKeys,
     policy: Option<StoredPolicy>,

@@ -35,7 +35,7 @@ use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
 use crate::hold::Hold;
 use crate::hold::KeyKind;
-use crate::hold::outage::{EarlyVote, Outage};
+use crate::hold::outage::{EarlyVotes, Outage};
 use crate::key_sources::KeySources;
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
@@ -47,7 +47,7 @@ use std::sync::Arc;
 const AUDIT_ANCHOR: u8 = b'a';
 const CLUSTER: u8 = b'c';
 const DATA_KEY: u8 = b'd';
-const EARLY_VOTE: u8 = b'e';
+const EARLY_VOTES: u8 = b'e';
 const FLOOR: u8 = b'f';
 const TIMELINE: u8 = b'g';
 const HISTORY: u8 = b'h';
@@ -104,10 +104,10 @@ pub(super) fn cluster_record(cluster: &Cluster) -> Record {
     }
 }
 
-pub(super) fn early_vote_record(early_vote: EarlyVote) -> Record {
+pub(super) fn early_votes_record(early_votes: EarlyVotes) -> Record {
     Record {
-        key: vec![EARLY_VOTE],
-        value: codec::encode(&early_vote),
+        key: vec![EARLY_VOTES],
+        value: codec::encode(&early_votes),
     }
 }
 
@@ -321,7 +321,7 @@ impl State {
             .chain(mark_record(MET_PREDECESSOR, self.has_met_predecessor))
             .chain(mark_record(PROTECTION, self.is_protected))
             .chain(outages_record(&self.outages))
-            .chain(self.early_vote.map(early_vote_record))
+            .chain(self.early_votes.map(early_votes_record))
     }
 
     /// Builds a state from records in any order. One unreadable record fails the whole load.
@@ -411,7 +411,7 @@ impl State {
             }
             (MET_PREDECESSOR, 0) => self.has_met_predecessor = true,
             (PROTECTION, 0) => self.is_protected = true,
-            (EARLY_VOTE, 0) => self.early_vote = Some(decode_value(*kind, value)?),
+            (EARLY_VOTES, 0) => self.early_votes = Some(decode_value(*kind, value)?),
             (OUTAGES, 0) => self.outages = decode_value(*kind, value)?,
             (KEY_SOURCES, PublicKey::LENGTH) => {
                 self.key_sources

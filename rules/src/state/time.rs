@@ -113,7 +113,7 @@ impl BatchApplier<'_> {
         if let Some(silence) = silence {
             self.record_silence(silence);
         }
-        self.hold_after_early_vote();
+        self.hold_after_early_votes();
     }
 
     /// Updates the digest if the timeline has a record, and emits a change if the cluster's floor

@@ -26,11 +26,19 @@ pub enum HoldCause {
     Restore,
     /// A long silence of the log or of all keys of a kind, or a pause.
     Outage,
-    /// See [`outage::EarlyVote`].
+    /// An outage with [`outage::EarlyVotes`].
     EarlyVote,
 }
 
 impl HoldCause {
+    /// Why an outage holds keys. During a run of early votes the clocks may be wrong, whatever has begun the hold.
+    pub const fn of_outage(early_votes: Option<outage::EarlyVotes>) -> Self {
+        match early_votes {
+            Some(_) => Self::EarlyVote,
+            None => Self::Outage,
+        }
+    }
+
     /// Whether the keys have signed in this cluster before, and return.
     const fn is_return(self) -> bool {
         matches!(self, Self::Outage | Self::EarlyVote)

@@ -77,39 +77,89 @@ pub fn signs_nothing(
     }
 }
 
-/// When a vote was first refused as ahead of the clock, if none has been signed since.
+/// A run of votes that were refused as ahead of the clock, with none in time between them.
 ///
 /// Clocks that are all behind, as after a power cut, agree with each other and leave no gap in the log. Only
-/// the clients show that the chain has gone on.
+/// the clients show that the chain has gone on. A client whose own clock is ahead silences its keys just as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct EarlyVote {
-    pub refused_at_ms: u64,
+pub enum EarlyVotes {
+    /// It is still too short to hold the keys.
+    Begun { at_ms: u64 },
+    /// It has held the keys. None starts while it lasts, because no other signer would see it.
+    Lasting { barred_through: Epoch },
+    /// A vote has come in time in this epoch, but others before it may have been refused.
+    Ended { barred_through: Epoch },
 }
 
-impl EarlyVote {
-    /// What becomes of the `first` one with this ruling. Other duties are too rare to show that keys run.
+impl EarlyVotes {
+    /// The `run` after this ruling. Other duties than votes are too rare to show that keys run.
     ///
     /// `newest_ms` is the log's newest time. A clock that has gone back for a moment would count its correction.
-    pub fn after(
-        first: Option<Self>,
-        duty: &AgreedDuty,
-        ruling: &Ruling,
+    pub fn after_ruling(
+        run: Option<Self>,
+        (duty, ruling): (&AgreedDuty, &Ruling),
+        clock: SlotClock,
         newest_ms: u64,
     ) -> Option<Self> {
-        match (duty, ruling) {
-            (AgreedDuty::Attestation { .. }, Ruling::Safe) => None,
-            (AgreedDuty::Attestation { .. }, Ruling::Refused(Violation::AboveCeiling(_))) => first
-                .or(Some(Self {
-                    refused_at_ms: newest_ms,
-                })),
-            _ => first,
+        if !matches!(duty, AgreedDuty::Attestation { .. }) {
+            return run;
+        }
+        let is_early = match ruling {
+            Ruling::Refused(Violation::AboveCeiling(_)) => true,
+            Ruling::Safe | Ruling::Refused(Violation::Held(_)) => false,
+            Ruling::Repeat
+            | Ruling::Refused(_)
+            | Ruling::Stale { .. }
+            | Ruling::UnknownKey
+            | Ruling::AwaitingFloor => return run,
+        };
+
+        let current = clock.epoch_at(newest_ms);
+        match (run, is_early) {
+            (None, true) => Some(Self::Begun { at_ms: newest_ms }),
+            (Some(Self::Begun { .. }), false) => None,
+            (Some(Self::Lasting { .. }), true) => Some(Self::lasting_in(current)),
+            (Some(Self::Lasting { .. }), false) => Some(Self::Ended {
+                barred_through: current,
+            }),
+            (None, false) | (Some(Self::Begun { .. }), true) | (Some(Self::Ended { .. }), _) => run,
         }
     }
 
-    /// Whether to hold the keys now. The votes of a running key are less than two epochs apart, so a client
-    /// with a wrong clock gets no other client's key held.
-    pub fn holds_keys(self, clock: SlotClock, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.refused_at_ms) > 2 * limit_ms(clock)
+    /// The run at the log's newest time, and whether to hold the keys now.
+    ///
+    /// The votes of a running key are less than two epochs apart, so a client with a wrong clock gets no
+    /// other client's key held.
+    pub fn at(self, clock: SlotClock, newest_ms: u64) -> (Option<Self>, bool) {
+        let current = clock.epoch_at(newest_ms);
+        match self {
+            Self::Begun { at_ms } if newest_ms.saturating_sub(at_ms) > 2 * limit_ms(clock) => {
+                (Some(Self::lasting_in(current)), true)
+            }
+            Self::Begun { .. } => (Some(self), false),
+            Self::Lasting { barred_through } | Self::Ended { barred_through } => {
+                // A bar beyond the next epoch comes from a clock that was ahead, and has been corrected.
+                let applies = (current..=current.saturating_add(1)).contains(&barred_through);
+                (applies.then_some(self), false)
+            }
+        }
+    }
+
+    /// The last epoch in which it keeps a watch from ending a hold.
+    pub const fn barred_through(self) -> Option<Epoch> {
+        match self {
+            Self::Begun { .. } => None,
+            Self::Lasting { barred_through } | Self::Ended { barred_through } => {
+                Some(barred_through)
+            }
+        }
+    }
+
+    /// A hold would end at the start of the next epoch, before the client has asked again.
+    const fn lasting_in(current: Epoch) -> Self {
+        Self::Lasting {
+            barred_through: current.saturating_add(1),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::outage::{EarlyVote, KeyReport, Outage, signs_nothing};
+use super::outage::{EarlyVotes, KeyReport, Outage, signs_nothing};
 use super::protection::{Wish, refuses_new_keys, turns_off, turns_on};
 use super::watch::{Conclusion, Evidence, Streak, has_no_deposit};
 use super::*;
@@ -330,37 +330,72 @@ fn a_holder_with_a_wrong_clock_is_lost_only_around_the_votes_that_it_refuses() {
     assert_eq!((silent.len(), held[0]), (320, 33));
 }
 
+const BEGUN: EarlyVotes = EarlyVotes::Begun { at_ms: 5 };
+
+const fn lasting(barred_through: u64) -> EarlyVotes {
+    EarlyVotes::Lasting { barred_through }
+}
+
+const fn ended(barred_through: u64) -> EarlyVotes {
+    EarlyVotes::Ended { barred_through }
+}
+
 #[test]
-fn the_first_early_vote_counts_until_a_vote_is_signed() {
-    let vote = AgreedDuty::Attestation {
+fn a_run_of_early_votes_lasts_until_one_comes_in_time() {
+    let vote = &AgreedDuty::Attestation {
         source_epoch: 1,
         target_epoch: 2,
     };
-    let block = AgreedDuty::Block { slot: 64 };
+    let block = &AgreedDuty::Block { slot: 64 };
     let early = &Ruling::Refused(Violation::AboveCeiling(Floor::default()));
     let held = &Ruling::Refused(Violation::Held(Hold::waiting(IMPORTED)));
+    let at_ms = 9 * EPOCH_MS;
 
-    for (first, duty, ruling, expected) in [
-        (None, vote, early, Some(9)),
-        (None, vote, held, None),
-        (None, block, early, None),
-        (Some(5), vote, early, Some(5)),
-        (Some(5), vote, &Ruling::Repeat, Some(5)),
-        (Some(5), block, &Ruling::Safe, Some(5)),
-        (Some(5), vote, &Ruling::Safe, None),
+    for (run, request, expected) in [
+        (None, (vote, early), Some(EarlyVotes::Begun { at_ms })),
+        (None, (vote, held), None),
+        (None, (block, early), None),
+        (Some(BEGUN), (vote, early), Some(BEGUN)),
+        (Some(BEGUN), (vote, &Ruling::Repeat), Some(BEGUN)),
+        (Some(BEGUN), (block, &Ruling::Safe), Some(BEGUN)),
+        (Some(BEGUN), (vote, &Ruling::Safe), None),
+        (Some(BEGUN), (vote, held), None),
+        (Some(lasting(9)), (vote, early), Some(lasting(10))),
+        (Some(lasting(10)), (vote, held), Some(ended(9))),
+        (Some(ended(9)), (vote, early), Some(ended(9))),
     ] {
-        let at = |time_ms: Option<u64>| time_ms.map(|refused_at_ms| EarlyVote { refused_at_ms });
-        let after = EarlyVote::after(at(first), &duty, ruling, 9);
-        assert_eq!(after, at(expected), "{duty:?} {ruling:?}");
+        let after = EarlyVotes::after_ruling(run, request, clock(), at_ms);
+        assert_eq!(after, expected, "{run:?} {request:?}");
     }
 }
 
 #[test]
-fn an_early_vote_holds_keys_only_after_the_longest_wait_for_a_duty() {
-    let early_vote = EarlyVote { refused_at_ms: 7 };
-    assert!(!early_vote.holds_keys(clock(), 7 + 2 * EPOCH_MS));
-    assert!(early_vote.holds_keys(clock(), 8 + 2 * EPOCH_MS));
-    assert!(!early_vote.holds_keys(clock(), 0));
+fn early_votes_hold_keys_only_after_the_longest_wait_for_a_duty() {
+    assert_eq!(BEGUN.at(clock(), 0), (Some(BEGUN), false));
+    assert_eq!(BEGUN.at(clock(), 5 + 2 * EPOCH_MS), (Some(BEGUN), false));
+    assert_eq!(
+        BEGUN.at(clock(), 6 + 2 * EPOCH_MS),
+        (Some(lasting(3)), true)
+    );
+    assert_eq!(BEGUN.barred_through(), None);
+}
+
+#[test]
+fn early_votes_bar_no_more_than_this_epoch_and_the_next() {
+    for run in [lasting(9), ended(9)] {
+        assert_eq!(run.barred_through(), Some(9));
+        let runs = [7, 8, 9, 10].map(|epoch| run.at(clock(), epoch * EPOCH_MS));
+        assert_eq!(
+            runs,
+            [None, Some(run), Some(run), None].map(|run| (run, false))
+        );
+    }
+}
+
+#[test]
+fn an_outage_during_early_votes_has_their_cause() {
+    assert_eq!(HoldCause::of_outage(None), HoldCause::Outage);
+    assert_eq!(HoldCause::of_outage(Some(BEGUN)), HoldCause::EarlyVote);
 }
 
 #[test]

@@ -255,7 +255,9 @@ impl Timeline {
                 // Also for a held key, so that a stalled chain is reported before the hold ends.
                 let bounds = self.check_bounds(entry, key.floor, duty);
                 let is_exit = matches!(duty, AgreedDuty::VoluntaryExit { .. });
-                if let Some(hold) = key.hold.filter(|_| !is_exit) {
+                // The log must learn of a wrong clock while keys are held, or they would start unseen.
+                let is_early = matches!(bounds, Err(Violation::AboveCeiling(_)));
+                if let Some(hold) = key.hold.filter(|_| !is_exit && !is_early) {
                     if let Err(Violation::BelowFloor(floor)) = bounds {
                         self.record_stalled_vote(floor, duty);
                     }

@@ -18,6 +18,7 @@ use consigner_testkit::ports::{reserve_nodes, reserve_port};
 use consigner_testkit::postgres::{Postgres, ROLE};
 use consigner_testkit::wait::until;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 const OVERRIDE: &str = "cluster resume --dir cluster --no-other-signer";
 const LIST: &str = "keys list --dir cluster";
@@ -531,14 +532,25 @@ async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it
     }
 
     // The next leader knows of that vote only from the log.
-    watched.cluster.kill(&leader(&watched));
+    let killed = leader(&watched);
+    watched.cluster.kill(&killed);
     watched
         .until_holds("the hold", |holds| holds.held() == 2)
         .await;
-    watched
-        .cluster
-        .until_status_says("Check the clocks of the hosts")
-        .await;
+
+    // A key that started now would stay silent, and so be hidden from a signer that replaces this one.
+    let cluster = &watched.cluster;
+    let client = cluster.validator(if killed == "node1" { 2 } else { 1 });
+    let last = cluster.epoch() + 5;
+    while cluster.epoch() < last {
+        let answer = patiently(&client, &cluster.vote(early, cluster.epoch() + 2, 1)).await;
+        assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    assert_says(
+        &cluster.site.ends(3, STATUS),
+        &["has held 2 validators", "Check the clocks of the hosts"],
+    );
     watched
         .until_holds("its end", |holds| holds.held() == 0)
         .await;

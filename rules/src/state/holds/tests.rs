@@ -406,12 +406,61 @@ fn an_early_vote_holds_both_kinds_of_key_once_if_none_is_signed_for_two_epochs()
     log.run_until(103);
     assert_eq!(log.state.held_key_count(), 2);
 
-    // The votes of held keys do not count, or the next hold could begin before the first signed one.
-    log.vote_early(KEY);
+    // No more votes come, so the hold ends as after any outage.
     log.run_until(105);
     log.watched(log.state.hold_of(&KEY).unwrap().group, 104);
     log.run_until(108);
     assert_eq!(log.state.held_key_count(), 0);
+}
+
+/// The epoch in which [`KEY`] starts, if `ask` runs early in each epoch and a beacon node sees nobody.
+fn first_start(log: &mut Log, ask: impl Fn(&mut Log, u64)) -> Option<u64> {
+    (101..120).find(|&epoch| {
+        log.run_until(epoch);
+        let Some(hold) = log.state.hold_of(&KEY) else {
+            ask(log, epoch);
+            return false;
+        };
+        log.watched(hold.group, epoch - 1);
+        if log.state.hold_of(&KEY).is_some() {
+            log.now_ms += 12_000;
+            ask(log, epoch);
+            log.watched(hold.group, epoch - 1);
+        }
+        log.state.hold_of(&KEY).is_none()
+    })
+}
+
+#[test]
+fn no_hold_ends_while_every_vote_is_early() {
+    // The key is held in epoch 103. After a vote in time, it starts in the next odd epoch.
+    for (mended_in, start) in [(108, Some(109)), (109, Some(111)), (120, None)] {
+        let ask = |log: &mut Log, epoch| {
+            if epoch < mended_in {
+                log.vote_early(KEY);
+            } else {
+                log.vote(KEY);
+            }
+        };
+        let mut log = Log::new();
+        log.vote_early(KEY);
+        assert_eq!(first_start(&mut log, ask), start, "{mended_in}");
+        assert_eq!(log.state.has_only_early_votes(), start.is_none());
+    }
+}
+
+#[test]
+fn a_client_that_is_ahead_does_not_prolong_the_hold_of_another_clients_key() {
+    let mut log = Log::new();
+    log.import(SealedKey::shared(OTHER));
+    log.change(HoldChange::Begin(vec![KEY]));
+    log.run_until(101);
+    log.change(HoldChange::Begin(vec![KEY]));
+    let ask = |log: &mut Log, _| {
+        log.vote(KEY);
+        log.vote_early(OTHER);
+    };
+    assert_eq!(first_start(&mut log, ask), Some(104));
 }
 
 #[test]
@@ -472,7 +521,7 @@ fn an_early_vote_leaves_no_record_without_the_protection() {
     let mut log = Log::new();
     log.apply(Command::SetProtection(false));
     log.vote_early(KEY);
-    assert_eq!(log.state.early_vote, None);
+    assert_eq!(log.state.early_votes, None);
 }
 
 /// A number of slots in the life of a cluster.
