@@ -20,7 +20,6 @@ TESTS = """
 #[test] #[ignore = "slow"] fn sum() { panic!("{:?}", std::process::Command::new("nice").output()) }
 """
 TIERS = """
-reminders = {}
 excuses = [{ tests = ["lab::needy"], lacks = "a service", when = '[ -z "$LAB_SERVICE" ]' }]
 groups.short = { tier = "commit", tests = ["lab::good", "lab::needy"] }
 groups.long = { tier = "scheduled", tests = ["lab::fails_at_first", "lab::sum"] }
@@ -88,7 +87,7 @@ class Run(Lab):
         self.write(".ci/install", '#!/bin/sh\n[ "$*" = toolchain ] || exit 69')
         self.write(".ci/verify", "#!/bin/sh")
         checks = 'groups.lints = { tier = "commit", checks = [".ci/verify fmt"], needs = ["vectors"] }'
-        self.write(".ci/tiers.toml", TIERS.replace("scheduled", "changed") + checks)
+        self.write(".ci/tiers.toml", TIERS.replace("scheduled", "standard") + checks)
         self.write("src/main.rs", "fn main() {}")
         subprocess.run("git init && cargo generate-lockfile", shell=True, cwd=self.root, capture_output=True, check=True)
 

@@ -1,4 +1,4 @@
-"""No test drops out of CI unnoticed, and a change is reminded of its scheduled tests."""
+"""No test drops out of CI unnoticed."""
 
 import re
 import runpy
@@ -13,18 +13,16 @@ HERE = Path(__file__).resolve().parent
 plan = runpy.run_path(str(HERE / "plan"))
 
 EXAMPLE = """
-reminders = { ".ci/everything" = ["raft/*"] }
-
 [groups]
 always = { tier = "commit", tests = ["raft::disk::*"], checks = [".ci/check-docs --all"] }
-raft = { tier = "changed", tests = ["raft::disk::full::*"] }
-api = { tier = "changed", tests = ["api::page::*"] }
+raft = { tier = "standard", tests = ["raft::disk::full::*"] }
+api = { tier = "standard", tests = ["api::page::*"] }
 long = { tier = "scheduled", tests = ["raft::disk::full::x"] }
 platform = { tier = "scheduled", checks = [".ci/check-systemd"] }
 """
 TABLE = tiers.parse(EXAMPLE)
 TESTS = ["raft::disk::a", "raft::disk::full::x", "raft::disk::full::y", "api::page::a"]
-FILES = ["raft/lib.rs", ".ci/check-docs", ".ci/check-systemd"]
+FILES = [".ci/check-docs", ".ci/check-systemd"]
 SCHEDULED = "part_systemd() { .ci/check-systemd; }"
 
 
@@ -69,10 +67,8 @@ class Faults(unittest.TestCase):
             with self.subTest(wrong):
                 self.assert_one(tiers.faults_of_form(tiers.parse(EXAMPLE.replace(right, wrong))), text)
 
-    def test_a_path_or_check_that_is_gone(self):
-        for gone, text in [("raft/lib.rs", "raft/* matches no file"), (".ci/check-docs", "is not there")]:
-            files = [file for file in FILES if file != gone]
-            self.assert_one(tiers.faults_against_files(TABLE, files, SCHEDULED), text)
+    def test_a_check_that_is_gone(self):
+        self.assert_one(tiers.faults_against_files(TABLE, FILES[1:], SCHEDULED), "is not there")
 
     def test_a_check_that_nothing_runs(self):
         self.assert_one(tiers.faults_against_files(TABLE, [*FILES, ".ci/check-new"], SCHEDULED), "check-new belongs to no")
@@ -82,64 +78,15 @@ class Faults(unittest.TestCase):
 class Choice(unittest.TestCase):
     def test_tiers_can_be_asked_for(self):
         self.assertEqual(chosen("commit"), ["always"])
-        self.assertEqual(chosen("changed"), ["always", "raft", "api"])
+        self.assertEqual(chosen("standard"), ["always", "raft", "api"])
         self.assertEqual(chosen("scheduled"), ["always", "raft", "api", "long"])
 
     def test_run_gets_groups_and_checks_by_tier(self):
         with tempfile.TemporaryDirectory() as directory:
-            plan["write_lists"](Path(directory), TABLE.groups[:3], ["jq"], [])
+            plan["write_lists"](Path(directory), TABLE.groups[:3], ["jq"])
             written = {file.name: text for file in Path(directory).iterdir() if (text := file.read_text())}
-        groups = {"commit.groups": "always\n", "changed.groups": "raft\napi\n"}
+        groups = {"commit.groups": "always\n", "standard.groups": "raft\napi\n"}
         self.assertEqual(written, {**groups, "commit.checks": ".ci/check-docs --all\n", "needs": "jq\n"})
-
-
-class Base(unittest.TestCase):
-    def setUp(self):
-        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.origin, self.clone = directory / "origin", directory / "clone"
-        self.git(directory, "init", "origin")
-        for name in ["a", "b", "c"]:
-            self.commit(self.origin, name)
-        self.git(directory, "clone", "origin", "clone")
-
-    def git(self, directory, *arguments):
-        settings = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
-        subprocess.run(["git", "-C", directory, *settings, *arguments], check=True, capture_output=True)
-
-    def commit(self, directory, name):
-        (directory / name).write_text(name)
-        self.git(directory, "add", name)
-        self.git(directory, "commit", "--message", name)
-
-    def changed(self, given=""):
-        return plan["changed_files"](self.clone, given)
-
-    def test_nothing_has_changed_in_a_fresh_clone_and_without_an_upstream(self):
-        self.assertEqual(self.changed(), [])
-        self.git(self.clone, "checkout", "--detach")
-        self.commit(self.clone, "d")
-        self.assertEqual(self.changed(), [])
-
-    def test_one_that_is_given_counts_if_it_is_there(self):
-        self.commit(self.clone, "d")
-        self.assertEqual(self.changed("HEAD~2"), ["c", "d"])
-        self.assertEqual(self.changed("HEAD"), [])
-        self.assertEqual(self.changed("0" * 40), [])
-
-    def test_commits_edits_and_new_files_count_but_not_those_of_the_upstream(self):
-        self.commit(self.origin, "theirs")
-        self.git(self.clone, "fetch")
-        self.commit(self.clone, "d")
-        (self.clone / "a").write_text("edited")
-        (self.clone / "new").write_text("new")
-        self.assertEqual(self.changed(), ["a", "d", "new"])
-
-    def test_deleted_files_and_both_names_of_a_renamed_one_count(self):
-        self.git(self.clone, "mv", "a", "moved")
-        self.git(self.clone, "commit", "--message", "move")
-        (self.clone / "b").unlink()
-        self.assertEqual(self.changed(), ["a", "b", "moved"])
-        self.assertEqual(plan["files_in"](self.clone), ["c", "moved"])
 
 
 class ProjectTable(unittest.TestCase):
@@ -155,7 +102,7 @@ class ProjectTable(unittest.TestCase):
         # The part `upgrade` runs the group `last-release`.
         suites = [part.removeprefix("suites/") for part in listed if part.startswith("suites/")]
         groups = [group.name for group in tiers.read().groups if group.tier == "scheduled" and group.tests]
-        self.assertCountEqual([*suites, "last-release"], ["quick", "commit", "changed", *groups])
+        self.assertCountEqual([*suites, "last-release"], ["quick", "commit", "standard", *groups])
 
     def test_only_vectors_that_cannot_be_had_are_excused(self):
         for folder, variable, expected in [
@@ -173,11 +120,6 @@ class ProjectTable(unittest.TestCase):
                     if subprocess.call(["bash", "-c", excuse.when], cwd=clone, env={"CONSIGNER_VECTORS": variable}) == 0:
                         excused.update(excuse.groups)
                 self.assertEqual(excused, expected)
-
-    def test_a_change_to_the_core_asks_for_its_long_runs(self):
-        for file in ["safety/src/lib.rs", "raft/src/lib.rs", "storage/src/log/mod.rs"]:
-            self.assertIn("`.ci/scheduled model simulation partitions`", "".join(plan["reminders"](tiers.read(), [file])))
-        self.assertEqual(plan["reminders"](tiers.read(), ["api/src/lib.rs"]), [])
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 TABLE = Path(__file__).resolve().with_name("tiers.toml")
-TIERS = ["commit", "changed", "scheduled"]
+TIERS = ["commit", "standard", "scheduled"]
 
 # The exit code when all chosen tests are excused. Automake and Meson use it for a skipped test.
 CANNOT_RUN = 77
@@ -42,7 +42,6 @@ class Excuse:
 
 @dataclass(frozen=True)
 class Table:
-    reminders: dict[str, list[str]]
     groups: list[Group]
     excuses: list[Excuse]
 
@@ -77,10 +76,6 @@ def refuse(faults: Iterable[str]) -> None:
     """Ends the program if there is a fault."""
     if lines := [f".ci/tiers.toml: {fault}" for fault in faults]:
         sys.exit("\n".join(lines))
-
-
-def matches(file: str, patterns: list[str]) -> bool:
-    return any(fnmatchcase(file, pattern) for pattern in patterns)
 
 
 def faults_of_form(table: Table) -> Iterator[str]:
@@ -122,10 +117,6 @@ def faults_against_tests(table: Table, tests: list[str]) -> Iterator[str]:
 
 def faults_against_files(table: Table, files: list[str], scheduled_script: str) -> Iterator[str]:
     """`files` are all of the checkout, and `scheduled_script` is the text of .ci/scheduled."""
-    for pattern in sorted({pattern for patterns in table.reminders.values() for pattern in patterns}):
-        if not any(fnmatchcase(file, pattern) for file in files):
-            yield f"the path {pattern} matches no file; correct or remove it"
-
     tier_of = {check.split()[0]: group.tier for group in table.groups for check in group.checks}
     called = re.findall(r"\.ci/[\w-]+", re.sub(r"(?m)^\s*#.*", "", scheduled_script))
     for script, tier in tier_of.items():

@@ -38,12 +38,10 @@ jobs:
           "scheduled --except advisories fuzz lies mutants planted systemd kubernetes"]'
           || '["run"]') }}
     timeout-minutes: ${{ startsWith(matrix.script, 'run') && 90 || 300 }}
-    env:
-      CONSIGNER_CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
     steps:
       - uses: actions/checkout@v5
         with:
-          # The base and the last release are in the history.
+          # The last release is in the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Make room, as nodes stop signing on a disk that is 95 % full
@@ -53,7 +51,6 @@ jobs:
       - name: Run .ci/${{ matrix.script }} on Debian
         run: >-
           docker run --rm --init --privileged --cgroupns=host --volume /dev:/dev --volume /tmp
-          --env CONSIGNER_CI_BASE
           --volume "$PWD:/source" "$(docker build --quiet - <.ci/Dockerfile)"
           sh -c '.ci/install vectors && .ci/${{ matrix.script }}'
 
