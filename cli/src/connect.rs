@@ -4,16 +4,16 @@ use super::access::AccessArgs;
 use super::exit::{CommandResult, Exit, usage};
 use super::{output, sidecar_metrics};
 use clap::Args;
-use consigner_connect::{
-    self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen,
-    MetricsOptions,
-};
 use consigner_dev::deployment::Deployment;
 use consigner_keys::keystore::MemoryLimit;
 use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::config::{LogConfig, LogFormat, values};
 use consigner_node::serve::logging;
 use consigner_node::serve::token::read_token;
+use consigner_sidecar::{
+    self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen,
+    MetricsOptions,
+};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -3,12 +3,12 @@
 //! It stands beside the profile, because earlier releases refuse a profile with further keys.
 
 use consigner_base::error::{Context as _, Result};
-use consigner_connect::MetricsOptions;
 use consigner_net::{HostAllowlist, IpAllowlist};
 use consigner_node::batch;
 use consigner_node::config::tree::Tree;
 use consigner_node::config::{self, values};
 use consigner_node::serve::logging;
+use consigner_sidecar::MetricsOptions;
 use std::path::Path;
 
 pub(crate) const FILE: &str = "metrics.yaml";

@@ -55,13 +55,13 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
         ],
     ),
     (
-        "apply",
+        "hosts",
         7,
         &[
             "base", "safety", "rules", "net", "storage", "raft", "api", "client", "node",
         ],
     ),
-    ("connect", 3, &["base", "rules", "net"]),
+    ("sidecar", 3, &["base", "rules", "net"]),
     (
         "dev",
         7,
@@ -95,8 +95,8 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "api",
             "client",
             "node",
-            "apply",
-            "connect",
+            "hosts",
+            "sidecar",
             "dev",
         ],
     ),

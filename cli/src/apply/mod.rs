@@ -1,4 +1,4 @@
-//! The flags and the exit code of `consigner apply`. The work is in [`consigner_apply`].
+//! The flags and the exit code of `consigner apply`. The work is in [`consigner_hosts`].
 
 mod repair_flags;
 mod report;
@@ -13,9 +13,9 @@ use crate::init::{Directory, pending};
 use crate::overview::join_escaped;
 use crate::{durations, output};
 use clap::{Args, ValueEnum};
-use consigner_apply::goal::{Goal, LOCALHOST, Orders, Repair, Scope, Service};
-use consigner_apply::package::{Build, Package};
-use consigner_apply::{Outcome, Stop};
+use consigner_hosts::goal::{Goal, LOCALHOST, Orders, Repair, Scope, Service};
+use consigner_hosts::package::{Build, Package};
+use consigner_hosts::{Outcome, Stop};
 use report::Terminal;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -145,7 +145,7 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
         json: args.json,
         answer: Ok(()),
     };
-    *outcome = consigner_apply::run(&tools, goal, orders, args.dry_run, &mut terminal).await;
+    *outcome = consigner_hosts::run(&tools, goal, orders, args.dry_run, &mut terminal).await;
     terminal.answer?;
     if let Some(stop) = &outcome.stop {
         return Err(explain_stop(stop, !outcome.done.is_empty()));

@@ -4,8 +4,8 @@ use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::overview::join_escaped;
-use consigner_apply::plan::{Plan, Step};
-use consigner_apply::{Operator, Outcome};
+use consigner_hosts::plan::{Plan, Step};
+use consigner_hosts::{Operator, Outcome};
 use serde_json::json;
 
 pub(super) struct Terminal {

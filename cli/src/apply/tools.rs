@@ -3,8 +3,8 @@
 use crate::exit::{CommandResult, usage};
 use crate::init::Directory;
 use clap::Args;
-use consigner_apply::Tools;
-use consigner_apply::remote::Login;
+use consigner_hosts::Tools;
+use consigner_hosts::remote::Login;
 use consigner_node::batch;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;

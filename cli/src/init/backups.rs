@@ -4,8 +4,8 @@ use super::certificates::random_hex;
 use super::plan::Plan;
 use super::shared;
 use crate::exit::{CommandResult, usage};
-use consigner_apply::goal::BACKUP_PASSPHRASE;
 use consigner_base::durable::SECRET;
+use consigner_hosts::goal::BACKUP_PASSPHRASE;
 use consigner_node::batch::Batch;
 
 /// Not `backup`, which operators give to an administrator that they make themselves.

@@ -3,7 +3,7 @@
 use super::plan::{Node, Plan};
 use super::texts::config_file;
 use crate::output::{self, shell_path};
-use consigner_apply::remote::PRINTED_SSH;
+use consigner_hosts::remote::PRINTED_SSH;
 use std::path::Path;
 
 /// One command for each node that does not run in its folder.

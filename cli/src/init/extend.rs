@@ -10,7 +10,7 @@ use super::steps::Steps;
 use super::{derive, lockout, pending, revoke, shared, threshold};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
-use consigner_apply::goal::NO_MEMBER;
+use consigner_hosts::goal::NO_MEMBER;
 use consigner_net::IpAllowlist;
 use consigner_node::batch::Batch;
 use consigner_node::serve::sources::register::REGISTER_FILE;

@@ -8,16 +8,16 @@ use crate::output::shell_path;
 use crate::retired::Retired;
 use crate::sidecar_metrics;
 use consigner_api::wire::HOLDER_LIST_FILE;
-use consigner_apply::formation::{self, Formation};
-use consigner_apply::goal::{
-    self, BACKUP_PASSPHRASE, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, MasterKey,
-    NO_MEMBER, NODE_FOLDER, NODE_SETTINGS, Service, Target,
-};
-use consigner_apply::revisions::Revisions;
-use consigner_apply::{checksum, restore, settings};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem};
 use consigner_client::ClusterClient;
+use consigner_hosts::formation::{self, Formation};
+use consigner_hosts::goal::{
+    self, BACKUP_PASSPHRASE, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, MasterKey,
+    NO_MEMBER, NODE_FOLDER, NODE_SETTINGS, Service, Target,
+};
+use consigner_hosts::revisions::Revisions;
+use consigner_hosts::{checksum, restore, settings};
 use consigner_net::tls::CertificateInfo;
 use consigner_node::batch;
 use consigner_node::certs::Key;

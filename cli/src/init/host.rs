@@ -1,7 +1,7 @@
 //! Hosts as operators write them: a DNS name or an IP address, with or without a port.
 
-use consigner_apply::goal::LOCALHOST;
 use consigner_base::host;
+use consigner_hosts::goal::LOCALHOST;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

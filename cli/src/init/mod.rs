@@ -44,7 +44,7 @@ use crate::exit::{CommandResult, run_async};
 use crate::output;
 use clap::{Args, Subcommand};
 use consigner_api::wire::DataKeys;
-use consigner_apply::formation::{self, Formation};
+use consigner_hosts::formation::{self, Formation};
 use plan::{PLAN_FILE, Plan};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

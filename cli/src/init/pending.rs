@@ -17,7 +17,7 @@ pub(super) const RESTART: &str = "not-restarted";
 const ADVICE: &str = "The nodes may lack the newest settings: run `consigner apply`.\n";
 
 /// Deletes the markers of what every machine has, according to the last plan of a run.
-pub(crate) fn clear(dir: &Path, rest: &consigner_apply::plan::Plan) -> Result<()> {
+pub(crate) fn clear(dir: &Path, rest: &consigner_hosts::plan::Plan) -> Result<()> {
     for (marker, is_due) in [
         (CERTIFICATES, rest.misses_files),
         (RESTART, rest.misses_settings),

@@ -4,10 +4,10 @@ use super::plan::{Node, Plan};
 use super::shared;
 use crate::exit::{CommandResult, usage};
 use clap::Args;
-use consigner_apply::goal::Protection;
-use consigner_apply::settings::overlay::Overlay;
 use consigner_base::error::Result;
 use consigner_beacon::check_url;
+use consigner_hosts::goal::Protection;
+use consigner_hosts::settings::overlay::Overlay;
 use consigner_node::config::keys::TABLE;
 use consigner_node::config::tree::Tree;
 use consigner_node::config::{self, Config};
@@ -97,7 +97,7 @@ pub(super) fn check_is_chosen(plan: &Plan, network: &Network) -> CommandResult<(
 pub(super) fn with_beacon_urls(plan: &Plan, node_config: &str) -> Result<Option<String>> {
     let setting = TABLE.beacon.url.path;
     if plan.beacon_urls.is_empty()
-        || consigner_apply::settings::values(node_config)?.contains_key(setting)
+        || consigner_hosts::settings::values(node_config)?.contains_key(setting)
     {
         return Ok(None);
     }

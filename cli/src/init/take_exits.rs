@@ -3,10 +3,10 @@
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_apply::settings::exits::merge;
 use consigner_base::durable::{Replacement, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{file, text};
+use consigner_hosts::settings::exits::merge;
 use consigner_node::config::FILE_BYTES_MAX;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, fchown};

@@ -1,4 +1,4 @@
-//! The flags and the exit code of `consigner restore`. The work is in [`consigner_apply::restore`].
+//! The flags and the exit code of `consigner restore`. The work is in [`consigner_hosts::restore`].
 
 mod report;
 
@@ -8,11 +8,11 @@ use crate::exit::{CommandResult, failed, usage};
 use crate::init::Directory;
 use crate::{durations, history, output, policy};
 use clap::{Args, ValueEnum};
-use consigner_apply::goal::{Orders, Scope};
-use consigner_apply::package::Package;
-use consigner_apply::restore::{self, Backup, Job, Record, Told};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
+use consigner_hosts::goal::{Orders, Scope};
+use consigner_hosts::package::Package;
+use consigner_hosts::restore::{self, Backup, Job, Record, Told};
 use consigner_raft::restore::Source;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
@@ -262,7 +262,7 @@ impl RestoreArgs {
         let name = file.display().to_string();
         let (source, _summary) = Source::from_backup(&name, &content).context(&name)?;
         Ok(Some(Backup {
-            checksum: consigner_apply::checksum(&content),
+            checksum: consigner_hosts::checksum(&content),
             file,
             passphrase_file,
             source,

@@ -7,9 +7,9 @@ use crate::exit::{CommandResult, Exit, failed};
 use crate::init::Directory;
 use crate::output::{self, shell_path};
 use crate::overview::join_escaped;
-use consigner_apply::Stop;
-use consigner_apply::restore::{End, Job, Operator, Plan, Step};
 use consigner_base::time::now_ms;
+use consigner_hosts::Stop;
+use consigner_hosts::restore::{End, Job, Operator, Plan, Step};
 
 pub(super) struct Terminal<'a> {
     pub job: &'a Job,

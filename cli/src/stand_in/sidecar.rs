@@ -10,9 +10,9 @@ use crate::output;
 use clap::{Args as _, Command, FromArgMatches as _};
 use consigner_base::error::one_line;
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, retry};
-use consigner_connect::{ConnectError, ConnectOptions, Sidecar};
 use consigner_node::config::Config;
 use consigner_rules::PublicKey;
+use consigner_sidecar::{ConnectError, ConnectOptions, Sidecar};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ pub(super) async fn serve(
         connect_options(options, volume, config)
             .map_err(|error| ConnectError::Usage(error.to_string()))
     };
-    consigner_connect::until_stopped(sidecar, read_again, announce)
+    consigner_sidecar::until_stopped(sidecar, read_again, announce)
         .await
         .map_err(|error| match error {
             ConnectError::Usage(reason) => usage(reason),

@@ -254,7 +254,7 @@ fn only_the_top_layer_of_raft_names_the_cluster() {
 
 /// The modules that decide about keys, with their submodules.
 const DECIDING: &[&str] = &[
-    "apply::restore::act",
+    "hosts::restore::act",
     "cli::beacon",
     "cli::cluster::needed_holder",
     "cli::cluster::resume",

@@ -5,10 +5,10 @@ use super::super::backup;
 use super::archive;
 use super::flags::RestoreArgs;
 use crate::history::read_histories;
-use consigner_apply::restore::PREDECESSORS_FILE;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
+use consigner_hosts::restore::PREDECESSORS_FILE;
 use consigner_node::batch;
 use consigner_raft::restore::{
     Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch,

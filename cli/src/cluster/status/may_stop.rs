@@ -4,9 +4,9 @@ use super::{POLL_INTERVAL, Status, StatusArgs, fetch_with_verdict};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use crate::overview::join_escaped;
-use consigner_apply::cluster::Cluster;
 use consigner_base::host;
 use consigner_client::{CallError, ClusterClient, retry};
+use consigner_hosts::cluster::Cluster;
 use serde_json::json;
 use std::time::Instant;
 

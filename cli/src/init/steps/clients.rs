@@ -2,7 +2,7 @@
 
 use super::{Steps, print_step, scp_target};
 use crate::init::texts::{HAPROXY_FILE, client_profile_file};
-use consigner_apply::remote::{PRINTED_SCP, PRINTED_SSH};
+use consigner_hosts::remote::{PRINTED_SCP, PRINTED_SSH};
 
 impl Steps<'_> {
     pub(super) fn print_start_sidecar(&self, name: &str) {

@@ -1,7 +1,7 @@
 //! How `apply` and `restore` log in, against OpenSSH and sudo themselves.
 
 use super::machines::Machines;
-use consigner_apply::remote::{PRINTED_SCP, PRINTED_SSH};
+use consigner_hosts::remote::{PRINTED_SCP, PRINTED_SSH};
 use consigner_testkit::need;
 
 #[test]

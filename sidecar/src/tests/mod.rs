@@ -5,7 +5,7 @@ mod instances;
 mod keymanager;
 mod limits;
 mod links;
-#[path = "../../../../common/net/tests/support/pki.rs"]
+#[path = "../../../common/net/tests/support/pki.rs"]
 pub(crate) mod pki;
 mod routing;
 mod storms;
