@@ -2,10 +2,10 @@
 //!
 //! [`ArchiveAccess`] is a trait because `node` implements it, and this crate knows no database.
 
-use crate::wire::{BackfillReport, ExporterStatus};
 use consigner_raft::Recorded;
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use consigner_signer::ReadArchive;
+use consigner_wire::{BackfillReport, ExporterStatus};
 use std::future::Future;
 use std::ops::RangeInclusive;
 use std::pin::Pin;

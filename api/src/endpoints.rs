@@ -12,10 +12,10 @@ use crate::admission::middleware::Deadline;
 use crate::app::ListenerState;
 use crate::eth2::commit_boost;
 use crate::keymanager::{keystores, remotekeys};
-use crate::wire::path;
 use crate::{eth2, health, key_delete, page};
 use axum::routing::{MethodRouter, delete, get, post};
 use consigner_rules::policy::{AdminVerb, KeyManagerVerb, Operation};
+use consigner_wire::path;
 use std::sync::Arc;
 use std::time::Duration;
 

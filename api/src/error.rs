@@ -499,5 +499,8 @@ impl From<InterchangeError> for ApiError {
     }
 }
 
+/// Begins the message of a 400 for a body that has the wrong shape.
+pub(crate) const WRONG_BODY: &str = "the body is not";
+
 #[cfg(test)]
 mod tests;

@@ -3,11 +3,11 @@
 
 use crate::app::App;
 use crate::cached::Cached;
-use crate::wire::{IdleReason, IdleReport, IdleValidator, Validators};
 use consigner_base::time::{format_ms, now_ms};
 use consigner_rules::slashing::{AttestationMark, FloorCause};
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use consigner_signer::KeyView;
+use consigner_wire::{IdleReason, IdleReport, IdleValidator, Validators};
 use metrics::{describe_gauge, gauge};
 use std::time::Instant;
 

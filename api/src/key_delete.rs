@@ -6,12 +6,11 @@ use crate::audit::{Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
-use crate::pubkeys;
-use crate::query;
-use crate::wire::HOLDERS_STOPPED;
+use crate::{pubkeys, query};
 use axum::extract::Request;
 use consigner_rules::command::{KeyDeletion, Rejection};
 use consigner_rules::{HistoryImport, PublicKey};
+use consigner_wire::HOLDERS_STOPPED;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 

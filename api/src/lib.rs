@@ -15,7 +15,6 @@ mod app;
 mod archive;
 pub mod audit;
 mod cached;
-pub mod cluster_health;
 #[cfg(doctest)]
 mod door;
 mod duty;
@@ -29,8 +28,6 @@ pub mod fuzzing;
 mod graceful_close;
 mod health;
 mod history;
-mod hold_health;
-pub mod holder_health;
 mod idle;
 mod import_request;
 mod json;
@@ -48,10 +45,8 @@ mod query;
 mod reload;
 mod router;
 mod secrets;
-pub mod wire;
 
 pub use admin::policy::tokens::TOKEN_LIFE_MAX;
-pub use admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER, STALE_HEADER};
 pub use admission::own_refusal::OwnRefusal;
 pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};

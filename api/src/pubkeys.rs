@@ -2,8 +2,8 @@
 
 use crate::error::ApiError;
 use crate::secrets;
-use crate::wire::DeleteKeys;
 use consigner_rules::PublicKey;
+use consigner_wire::DeleteKeys;
 
 /// The most characters of an invalid key that an error quotes: a little more than a valid one has.
 const QUOTED_MAX: usize = 110;

@@ -26,7 +26,7 @@ pub(crate) fn contains(query: &str, parameter: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::SIGNER_STOPPED;
+    use consigner_wire::SIGNER_STOPPED;
 
     #[test]
     fn an_empty_value_counts_and_a_bare_name_does_not() {

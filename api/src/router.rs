@@ -10,13 +10,13 @@ use crate::keymanager::auth::{
 };
 use crate::listener::ListenerKind;
 use crate::page;
-use crate::wire::path::TO_STATUS_PAGE;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::{MethodRouter, any};
 use consigner_net::HostAllowlist;
 use consigner_net::tls::ClientAuth;
+use consigner_wire::path::TO_STATUS_PAGE;
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, StatusCode};
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Parses bodies that hold secrets, and never quotes them in errors.
 
-use crate::error::ApiError;
-use crate::wire::WRONG_BODY;
+use crate::error::{ApiError, WRONG_BODY};
 use consigner_base::text::{self, Text};
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;

@@ -5,12 +5,12 @@ use crate::exit::{CommandResult, usage};
 use crate::stand_in::mode::Mode;
 use crate::{init, output};
 use clap::Args;
-use consigner_api::wire::InitMember;
 use consigner_client::ClusterClient;
 use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::profile::{Profile, beacon_urls_in};
+use consigner_wire::InitMember;
 use std::path::PathBuf;
 
 /// Flags of every command that talks to a cluster.

@@ -1,8 +1,8 @@
 //! The verdict and the facts of the status page as text.
 
 use crate::output::{self, cell};
-use consigner_api::wire::{Counts, Finding, IdleValidator, Overview, Refusal, Section};
 use consigner_base::time::format_ms;
+use consigner_wire::{Counts, Finding, IdleValidator, Overview, Refusal, Section};
 
 /// The most rows shown per list; the status page and `--json` show more.
 const ROWS_MAX: usize = 3;

@@ -1,11 +1,10 @@
 //! Issues certificates: for `consigner init`, for a development cluster, and for the first node of
 //! a migration from Web3Signer.
 
-use consigner_api::wire::THRESHOLD_MARK;
-use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::{bail, pem, time};
+use consigner_base::{bail, durable, pem, time};
 use consigner_net::tls::CertificateInfo;
+use consigner_wire::THRESHOLD_MARK;
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,

@@ -51,21 +51,19 @@ mod tests;
 mod types;
 
 pub use archive::{
-    AdvanceError, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, PeerAnswers,
-    PeerRows, RepairStatus, Retention, SpillLimits,
+    AdvanceError, OutboxMode, OutboxOptions, PeerAnswers, PeerRows, Retention, SpillLimits,
 };
 pub use cluster::Cluster;
 pub use cluster::committer::Committer;
 pub use cluster::maintenance::Maintenance;
-pub use consigner_safety::quorum::majority;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use election::transfer::TransferError;
 pub use keyring::updates::{KeyringUpdate, OnKeys};
 pub use keyring::wait::Settlement;
 pub use keyring::{OnKeyholderCall, OnSettle};
 pub use membership::{
-    AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal,
-    NewJoinToken, VOTERS_MAX, join_token_hash,
+    AddMember, Change, InitialiseError, MembershipError, MembershipRefusal, NewJoinToken,
+    VOTERS_MAX, join_token_hash,
 };
 pub use options::ClusterOptions;
 pub use outbox::{Recorded, RecordedError};
@@ -79,13 +77,8 @@ pub use restore::old_members::{Listeners, ask_old_members};
 pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::activity;
-pub use status::description::{
-    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, HolderStatus, JoinTokenHash,
-    OtherSigner, SealerHealth, Sealing, TimeStatus,
-};
-pub use status::floor::FloorStatus;
-pub use status::holds::{BeaconNodeStatus, BeaconStatus, GroupState, GroupStatus, HoldsStatus};
+pub use types::{Describe, JoinTokenHash};
 pub use types::{
-    Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnIntent, OnPolicy, Role,
-    TimeSettings, Timing, Unavailable,
+    Leadership, Logged, OnAuditSearch, OnFatal, OnIntent, OnPolicy, TimeSettings, Timing,
+    Unavailable,
 };

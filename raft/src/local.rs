@@ -1,8 +1,8 @@
 //! This node's own identity.
 
-use crate::status::description::{Describe, JoinTokenHash};
-use crate::types::{Member, TimeSettings};
+use crate::types::{Describe, JoinTokenHash, TimeSettings};
 use consigner_net::tls::OutgoingTls;
+use consigner_status::Member;
 
 /// See the fields of [`crate::ClusterOptions`].
 pub struct LocalNode {

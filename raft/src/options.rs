@@ -4,11 +4,11 @@ use crate::archive::OutboxOptions;
 use crate::disk::guard::DiskOptions;
 use crate::keyring::updates::OnKeys;
 use crate::keyring::{OnKeyholderCall, OnSettle};
-use crate::status::description::{Describe, JoinTokenHash};
-use crate::types::{Member, OnFatal, OnPolicy, TimeSettings, Timing};
+use crate::types::{Describe, JoinTokenHash, OnFatal, OnPolicy, TimeSettings, Timing};
 use consigner_net::tls::{ClientConfig, OutgoingTls};
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
+use consigner_status::Member;
 use std::path::PathBuf;
 use std::sync::Arc;
 

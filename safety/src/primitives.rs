@@ -10,6 +10,9 @@ pub type Slot = u64;
 /// An epoch number (consensus specification: `Epoch`, 32 slots on mainnet).
 pub type Epoch = u64;
 
+/// Stands for the id of a node of which only the address is known.
+pub const UNKNOWN_NODE: u64 = 0;
+
 /// Invalid hexadecimal text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HexError {

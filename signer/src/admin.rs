@@ -3,11 +3,12 @@
 use crate::signer::Signer;
 use crate::waits::COMMIT_DEADLINE;
 use consigner_raft::{
-    AcceptRestartError, Change, InitialiseError, Logged, Member, MembershipChange, MembershipClaim,
-    MembershipError, MembershipRefusal, NewJoinToken, ProposeError,
+    AcceptRestartError, Change, InitialiseError, Logged, MembershipClaim, MembershipError,
+    MembershipRefusal, NewJoinToken, ProposeError,
 };
 use consigner_rules::command::{ClusterIdentity, proposal};
 use consigner_rules::{Policy, TokenRecord};
+use consigner_status::{Member, MembershipChange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -9,11 +9,12 @@ use crate::signer::Signer;
 use crate::waits::BARRIER_DEADLINE;
 use consigner_base::time::now_ms;
 use consigner_raft::Listeners;
-use consigner_raft::restore::{Ahead, ResumeAt, Resumption, Wait, resume_floor};
+use consigner_raft::restore::{Resumption, resume_floor};
 use consigner_rules::command::{Floor, Proposal, RULES_WITH_TIMELINE, Rejection, proposal};
 use consigner_rules::hold::HoldChange;
 use consigner_rules::timeline::Correction;
 use consigner_rules::{Epoch, State};
+use consigner_status::{Ahead, ResumeAt, Wait};
 use std::time::Duration;
 
 /// The time allowed to commit one command, including a possible election.

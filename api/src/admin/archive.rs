@@ -8,9 +8,9 @@ use crate::archive::ArchiveAccessError;
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView};
 use axum::extract::Request;
 use consigner_raft::Leadership;
+use consigner_wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView};
 use std::time::Duration;
 
 /// The body is a single flag.

@@ -4,8 +4,8 @@
 use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{AnchorEntry, Data};
 use consigner_rules::command::AuditAnchor;
+use consigner_wire::{AnchorEntry, Data};
 
 pub(crate) async fn get(admin: Admin) -> Result<Json<Data<AnchorEntry>>, ApiError> {
     admin.app.barrier().await?;

@@ -11,14 +11,14 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_to_completion;
 use crate::secrets;
-use crate::wire::{
-    CreateDataKey, Data, DataKeyEntry, DataKeys, NewDataKey, RemoveDataKeys, RemovedDataKey,
-    SealerEntry,
-};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_rules::command::Rejection;
+use consigner_wire::{
+    CreateDataKey, Data, DataKeyEntry, DataKeys, NewDataKey, RemoveDataKeys, RemovedDataKey,
+    SealerEntry,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -1,18 +1,17 @@
 //! `GET /admin/v1/history/explain?pubkey=KEY[&slot=N|&epoch=N]`: explains what happened to a
 //! validator's duties, as JSON or as an HTML page.
 
-use super::history_query::parse_decimal;
 use crate::admission::Admin;
 use crate::admission::key_access::KeyAccess;
 use crate::duty::{self, When};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::query::pairs;
-use crate::wire::DutyReport;
 use axum::extract::RawQuery;
 use axum::response::Response;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{AdminVerb, Operation};
+use consigner_wire::{DutyReport, parse_decimal};
 
 pub(crate) async fn get(
     admin: Admin,

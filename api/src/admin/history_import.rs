@@ -11,13 +11,12 @@ use crate::error::ApiError;
 use crate::history::{future_warning, merge, summarise_merge};
 use crate::json::Json;
 use crate::offload::run_blocking;
-use crate::query;
-use crate::secrets;
-use crate::wire::{Data, ImportedHistory};
+use crate::{query, secrets};
 use axum::extract::{RawQuery, Request};
 use consigner_rules::interchange::{Interchange, ValidatorReport};
 use consigner_rules::{HistoryImport, Root};
 use consigner_signer::Merged;
+use consigner_wire::{Data, ImportedHistory};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -104,8 +104,8 @@ impl PageQuery {
         let mut params = Self::default();
         for (name, value) in pairs(query) {
             match name {
-                "after" => params.after = history_query::parse_decimal(name, value)?,
-                "upto" => params.upto = Some(history_query::parse_decimal(name, value)?),
+                "after" => params.after = consigner_wire::parse_decimal(name, value)?,
+                "upto" => params.upto = Some(consigner_wire::parse_decimal(name, value)?),
                 "pubkeys" => history_query::add_keys(&mut params.only, value)?,
                 _ => {
                     return Err(format!(

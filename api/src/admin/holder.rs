@@ -9,10 +9,10 @@ use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_to_completion;
-use crate::wire::{Data, ListHolderKeys};
 use axum::extract::Request;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
 use consigner_rules::PublicKey;
+use consigner_wire::{Data, ListHolderKeys};
 use serde_json::{Value, json};
 use std::time::Duration;
 

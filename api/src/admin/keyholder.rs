@@ -10,13 +10,13 @@ use crate::app::App;
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{KeyholderReport, KeyholderStatus, Unlock};
 use axum::extract::{RawQuery, Request};
 use consigner_keys::MasterKey;
 use consigner_keys::keyholder::{KeyholderError, Recipient, Refusal};
 use consigner_keys::sealing::LOCAL_SEALER;
 use consigner_rules::Root;
 use consigner_signer::KeyholderView;
+use consigner_wire::{KeyholderReport, KeyholderStatus, Unlock};
 use std::collections::BTreeSet;
 
 pub(crate) async fn get(

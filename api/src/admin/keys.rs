@@ -10,17 +10,16 @@ use crate::error::ApiError;
 use crate::import_request::{ImportRequest, Item, KeyResult};
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
-use crate::query;
-use crate::secrets;
-use crate::wire::{
-    AS_ABSENT, Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED, SPLIT,
-};
+use crate::{query, secrets};
 use axum::extract::Request;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
 use consigner_keys::remote::SecretText;
 use consigner_rules::{PublicKey, Root};
 use consigner_signer::{IMPORT_BATCH, ImportSecret, Protection};
+use consigner_wire::{
+    AS_ABSENT, Data, EncryptedKey, ImportKeys, LACKS_MARK, PlainKey, SIGNER_STOPPED, SPLIT,
+};
 
 const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" (optional), \"accept\": \
                      [\"0x..\"] (optional)}";

@@ -4,11 +4,11 @@ use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::offload::run_blocking;
-use crate::wire::{Data, Held, InSources, KeyEntry};
 use axum::response::Response;
 use consigner_rules::command::RULES_WITH_KEY_SOURCES;
 use consigner_rules::hold::Standing;
 use consigner_rules::{PublicKey, State};
+use consigner_wire::{Data, Held, InSources, KeyEntry};
 use std::collections::BTreeMap;
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {

@@ -1,8 +1,7 @@
 //! Parses JSON bodies that hold no secret, so that errors may quote them.
 
 use crate::admission::{BodyLimits, read_body};
-use crate::error::ApiError;
-use crate::wire::WRONG_BODY;
+use crate::error::{ApiError, WRONG_BODY};
 use axum::extract::Request;
 use serde::de::DeserializeOwned;
 

@@ -5,13 +5,12 @@ use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{Number, Resume, ResumeFloor, Resumed};
 use axum::extract::Request;
-use consigner_raft::HoldsStatus;
-use consigner_raft::restore::ResumeAt;
 use consigner_rules::Epoch;
 use consigner_rules::command::Floor;
 use consigner_signer::{HoldOrder, ResumeRequest};
+use consigner_status::{HoldsStatus, ResumeAt};
+use consigner_wire::{Number, Resume, ResumeFloor, Resumed};
 use std::time::Duration;
 
 /// The body is two numbers and three flags.

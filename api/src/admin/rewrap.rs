@@ -10,9 +10,9 @@ use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::secrets;
-use crate::wire::{Rewrap, Rewrapped};
 use axum::extract::Request;
 use consigner_signer::RewrapReport;
+use consigner_wire::{Rewrap, Rewrapped};
 
 /// How many keys one call moves if the request has no `max`.
 const MOVED_DEFAULT: usize = 500;

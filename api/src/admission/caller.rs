@@ -2,10 +2,10 @@
 
 use crate::audit::{Actor, Proof};
 use crate::listener::ListenerKind;
-use crate::wire::THRESHOLD_MARK;
 use consigner_net::{Peer, PeerCertificate};
 use consigner_rules::State;
 use consigner_rules::policy::{self, CertificateNames, Claims, TokenRecord};
+use consigner_wire::THRESHOLD_MARK;
 use http::request::Parts;
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Refuses cross-site browser requests, but for links to the status page.
 
-use crate::wire::path;
+use consigner_wire::path;
 use http::Method;
 use http::request::Parts;
 

@@ -7,17 +7,11 @@
 use crate::app::App;
 use crate::error::ApiError;
 use crate::query::values;
-pub use consigner_net::wire::INSTANCE_HEADER;
+use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::State;
 use consigner_rules::primitives::InstanceId;
-use http::{HeaderMap, HeaderName, HeaderValue};
-
-/// Sent with every answer: `cluster.id`.
-pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-cluster");
-
-/// Sent with answers below `/admin/` by a node that is out of contact with a quorum: its applied
-/// log index, or 0 if it holds no cluster. A client with several endpoints then asks the next one.
-pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
+use consigner_wire::{CLUSTER_HEADER, STALE_HEADER};
+use http::{HeaderMap, HeaderValue};
 
 /// The query parameter with which a health check names the cluster it expects.
 const CLUSTER_PARAMETER: &str = "cluster";

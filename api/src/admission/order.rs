@@ -3,7 +3,7 @@
 use super::caller::Caller;
 use crate::app::ListenerState;
 use crate::error::ApiError;
-use crate::wire::THRESHOLD_MARK;
+use consigner_wire::THRESHOLD_MARK;
 use http::HeaderMap;
 use http::header::ORIGIN;
 

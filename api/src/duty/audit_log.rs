@@ -3,9 +3,9 @@
 use super::availability::{REPEAT_AFTER_MS, STARTING};
 use super::question::{Period, Question};
 use crate::audit::{Auditor, Operation, Outcome, StoredLine};
-use crate::wire::DutyEvent;
 use consigner_base::time::format_ms;
 use consigner_rules::{SigningType, Slot};
+use consigner_wire::DutyEvent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -9,10 +9,10 @@ use super::words::{
     request_sentence,
 };
 use crate::audit::Outcome;
-use crate::overview::words::count;
-use crate::wire::{DutyEvent, DutyOutcome, DutyReport, DutyVerdict};
 use consigner_base::time::format_ms;
 use consigner_rules::{AgreedDuty, SigningType, Slot, Violation};
+use consigner_wire::words::count;
+use consigner_wire::{DutyEvent, DutyOutcome, DutyReport, DutyVerdict};
 use std::collections::BTreeSet;
 
 /// A request is answered within this time after the archive record that it caused.

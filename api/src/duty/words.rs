@@ -3,9 +3,9 @@
 use super::archive::{Record, describe_duty};
 use super::audit_log::{NodeRequest, Outage, Request};
 use crate::audit::Outcome;
-use crate::wire::DutyEvent;
 use consigner_base::time::{format_ms, format_with_millis};
 use consigner_rules::SigningType;
+use consigner_wire::DutyEvent;
 
 pub(super) fn describe_record(record: &Record) -> String {
     let node = record

@@ -13,13 +13,14 @@ use axum::body::HttpBody as _;
 use axum::extract::Request;
 use consigner_base::time::now_ms;
 use consigner_base::trace::annotate;
-use consigner_raft::{Admit, FloorStatus, GroupStatus, Routing};
+use consigner_raft::{Admit, Routing};
 use consigner_rules::message::Priority;
 use consigner_rules::timeline::outlook::floor_end;
 use consigner_rules::{
     Network, ParseError, ParsedRequest, PublicKey, Signature, SigningType, Violation,
 };
 use consigner_signer::NotSigned;
+use consigner_status::{FloorStatus, GroupStatus};
 use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

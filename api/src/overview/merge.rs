@@ -1,8 +1,8 @@
 //! Merges the activity of the members into that of the cluster.
 
-use super::words::format_time_of_day;
-use crate::wire::{ClusterStatus, Counts, Elected, MemberStatus, Minute, Overview, Refusal};
-use consigner_raft::activity::{Activity, MINUTE_MS, MINUTES};
+use consigner_status::activity::{Activity, MINUTE_MS, MINUTES};
+use consigner_wire::words::format_time_of_day;
+use consigner_wire::{ClusterStatus, Counts, Elected, MemberStatus, Minute, Overview, Refusal};
 use std::cmp::Reverse;
 
 const ELECTIONS_MAX: usize = 5;

@@ -1,8 +1,8 @@
 //! Finds the blocks of Gloas whose payloads no client has asked to have signed.
 
-use super::words::count;
-use crate::wire::{Finding, Level};
-use consigner_raft::activity::{Activity, MINUTE_MS, MINUTES};
+use consigner_status::activity::{Activity, MINUTE_MS, MINUTES};
+use consigner_wire::words::count;
+use consigner_wire::{Finding, Level};
 use std::collections::BTreeSet;
 
 /// A payload is asked for within its block's slot.

@@ -3,8 +3,8 @@
 use crate::error::ApiError;
 use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
-use consigner_raft::activity::Refusal;
 use consigner_rules::{Epoch, PublicKey, SigningType, Violation};
+use consigner_status::activity::Refusal;
 
 /// The causes of refusals by a floor.
 pub(super) const BELOW_FLOOR: &str = "Duty below a floor";

@@ -1,14 +1,14 @@
 //! The members, keys, archive and certificates of an overview.
 
-use super::words::{count, format_duration, number, singular_or_plural};
 use crate::app::App;
-use crate::cluster_health::{
+use consigner_status::{Member, NodeStatus, OutboxLevel};
+use consigner_wire::cluster_health::{
     ARCHIVE_LAG_MAX_S, CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS, ClusterHealth,
     failed_sealers,
 };
-use crate::holder_health::HolderHealth;
-use crate::wire::{CertificateRow, ClusterStatus, Level, MemberRow, Section};
-use consigner_raft::{Member, NodeStatus, OutboxLevel};
+use consigner_wire::holder_health::HolderHealth;
+use consigner_wire::words::{count, format_duration, number, singular_or_plural};
+use consigner_wire::{CertificateRow, ClusterStatus, Level, MemberRow, Section};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;

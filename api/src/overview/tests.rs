@@ -1,6 +1,6 @@
 use super::*;
-use crate::wire::{Counts, Level, MemberStatus, Section, Validators};
-use consigner_raft::activity::{Activity, Elected, MINUTE_MS};
+use consigner_status::activity::{Activity, Elected, MINUTE_MS};
+use consigner_wire::{Counts, Level, MemberStatus, Section, Validators};
 use serde_json::json;
 
 const MINUTE: u64 = 30_000_000;

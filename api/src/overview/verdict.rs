@@ -1,13 +1,13 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
 use super::record::{BELOW_FLOOR, DOUBLE_BLOCK, DOUBLE_VOTE, HELD, SOURCE_BELOW_FLOOR};
-use super::words::{count, format_relative, number, singular_or_plural};
-use crate::cluster_health::{
+use consigner_status::NodeStatus;
+use consigner_wire::cluster_health::{
     ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
 };
-use crate::hold_health::group_problem;
-use crate::wire::{Finding, Level, Minute, Overview, Refusal, Verdict};
-use consigner_raft::NodeStatus;
+use consigner_wire::hold_health::group_problem;
+use consigner_wire::words::{count, format_relative, number, singular_or_plural};
+use consigner_wire::{Finding, Level, Minute, Overview, Refusal, Verdict};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 

@@ -3,9 +3,9 @@
 
 use crate::admission::Admin;
 use crate::admission::key_access::KeyAccess;
-use crate::wire::Refusal;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{AdminVerb, Operation};
+use consigner_wire::Refusal;
 use std::sync::OnceLock;
 
 const NOT_GRANTED: &str = "Some details are hidden: you need admin.keys-list to see keys, admin.policy-read to see \

@@ -3,9 +3,9 @@
 use super::parts::{card, explain_link, icon, key, relative_time, status_line};
 use super::plot;
 use crate::overview::Document;
-use crate::overview::words::{count, format_duration, number};
-use crate::wire::{IdleReason, IdleValidator, Level, MemberRow, Overview, Refusal, Section};
-use consigner_raft::{NodeStatus, Role};
+use consigner_status::{NodeStatus, Role};
+use consigner_wire::words::{count, format_duration, number};
+use consigner_wire::{IdleReason, IdleValidator, Level, MemberRow, Overview, Refusal, Section};
 use maud::{Markup, html};
 
 /// Idle validators that are shown without opening the list.

@@ -1,8 +1,8 @@
 //! The page that explains a duty. It has no script.
 
 use super::parts::{card, explain_link, head, key, render_backticks, status_line};
-use crate::wire::{DutyOutcome, DutyReport, Level, path};
 use consigner_base::time::format_with_millis;
+use consigner_wire::{DutyOutcome, DutyReport, Level, path};
 use maud::{DOCTYPE, Markup, html};
 
 pub(super) fn page(report: &DutyReport) -> Markup {

@@ -9,11 +9,11 @@ mod plot;
 use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::overview::{Document, gather};
-use crate::wire::{DutyReport, Finding, Level, path};
 use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::time::format_ms;
+use consigner_wire::{DutyReport, Finding, Level, path};
 use http::header::{
     ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };

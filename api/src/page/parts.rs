@@ -1,10 +1,10 @@
 //! The small pieces that the pages repeat.
 
 use crate::overview::Document;
-use crate::overview::words::format_relative;
-use crate::wire::{Level, path};
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
+use consigner_wire::words::format_relative;
+use consigner_wire::{Level, path};
 use maud::{Markup, PreEscaped, html};
 
 pub(super) const STYLE: &str = include_str!("style.css");

@@ -1,9 +1,9 @@
 //! The last hour as bar charts. Coordinates are percentages, so that a chart fills any width
 //! without stretching its text.
 
-use crate::overview::words::{format_time_of_day, number};
-use crate::wire::{Counts, Minute, Overview};
-use consigner_raft::activity::MINUTE_MS;
+use consigner_status::activity::MINUTE_MS;
+use consigner_wire::words::{format_time_of_day, number};
+use consigner_wire::{Counts, Minute, Overview};
 use maud::{Markup, html};
 
 /// Minutes between two labels of the time axis.

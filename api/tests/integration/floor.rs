@@ -1,12 +1,9 @@
 //! New keys: whatever way they come, nothing is signed that may have been signed before.
 
-use crate::support;
 use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_keys};
 use crate::support::messages::{EPOCH, attestation, block, mainnet};
-use crate::support::openapi;
-use crate::support::{Node, post, sign_path};
+use crate::support::{self, Node, openapi, post, sign_path};
 use axum::routing::MethodRouter;
-use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{App, ArchiveAccess, ArchiveAccessError, ArchiveCall, archive_reader};
 use consigner_base::time::format_clock_time;
 use consigner_keys::SecretKey;
@@ -15,6 +12,7 @@ use consigner_raft::Recorded;
 use consigner_rules::command::{Command, Floor, HistoryImport, ImportedAttestation};
 use consigner_rules::{Network, PublicKey};
 use consigner_signer::{ImportCandidate, ImportStatus, KeyFloor};
+use consigner_wire::{BackfillReport, ExporterStatus};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -2,9 +2,9 @@
 
 use crate::support::keystores::{KEYSTORES, delete_keys, enabled};
 use crate::support::{Node, get, post};
-use consigner_api::wire::path;
 use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader, router};
 use consigner_rules::{Network, Root};
+use consigner_wire::path;
 use serde_json::json;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};

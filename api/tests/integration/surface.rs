@@ -2,12 +2,14 @@
 
 use crate::support;
 use crate::support::{LONG, Node, ask, get, post};
-use consigner_api::{CLUSTER_HEADER, INSTANCE_HEADER, router_with_readiness};
+use consigner_api::router_with_readiness;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
+use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::command::{Floor, HighWatermark, SealedKey};
 use consigner_rules::{Command, Network, PublicKey, Root};
 use consigner_testkit::wait::Deadline;
+use consigner_wire::CLUSTER_HEADER;
 use http::Method;
 use http::header::{ACCEPT, ALLOW, HOST, RETRY_AFTER};
 use serde_json::{Value, json};

@@ -19,11 +19,12 @@ use consigner_net::{
     HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate,
     ReloadableTls,
 };
-use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, Member, OnSettle, Timing};
+use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, OnSettle, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Network, Outcome, PublicKey, Root, SealedKey};
 use consigner_signer::{KeyFloor, NodeKeys, Signer};
+use consigner_status::Member;
 use consigner_testkit::wait::{Deadline, until};
 use http::{HeaderMap, Method, Request, header};
 use http_body_util::BodyExt as _;

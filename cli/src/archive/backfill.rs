@@ -6,8 +6,8 @@ use crate::exit::CommandResult;
 use crate::records::print_if_json;
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::wire::BackfillReport;
 use consigner_client::archive;
+use consigner_wire::BackfillReport;
 use serde_json::json;
 
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
 }
 
 fn print_report(report: &BackfillReport) {
-    let describe_cursor = |cursor: Option<&consigner_api::wire::CursorView>| {
+    let describe_cursor = |cursor: Option<&consigner_wire::CursorView>| {
         cursor.map_or_else(
             || "nothing".to_owned(),
             |cursor| format!("log index {} ({} rows)", cursor.index, cursor.rows),

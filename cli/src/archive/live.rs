@@ -5,11 +5,11 @@
 //! ```
 
 use crate::history::maxima::{Maxima, parse_field, parse_file};
-use consigner_api::wire::File;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::records::{self, KeySelection};
 use consigner_client::{CallError, ClusterClient, archive};
 use consigner_rules::archive::ArchiveCursor;
+use consigner_wire::File;
 use serde::Serialize;
 
 /// At most this many differences are listed.

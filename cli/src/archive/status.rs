@@ -6,10 +6,10 @@ use crate::progress::format_duration;
 use crate::records::{print_escaped, print_if_json};
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::wire::{ArchiveView, ExportFailure, ExporterState};
 use consigner_base::error::one_line;
 use consigner_client::archive::{self, NodeReply};
-use consigner_raft::OutboxLevel;
+use consigner_status::OutboxLevel;
+use consigner_wire::{ArchiveView, ExportFailure, ExporterState};
 use serde_json::json;
 use std::time::Duration;
 
@@ -246,9 +246,9 @@ fn format_bytes(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire::{CursorView, ExporterStatus};
     use consigner_client::CallError;
-    use consigner_raft::OutboxStatus;
+    use consigner_status::OutboxStatus;
+    use consigner_wire::{CursorView, ExporterStatus};
 
     fn view(state: ExporterState) -> ArchiveView {
         let exporter = ExporterStatus {

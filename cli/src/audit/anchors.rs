@@ -1,8 +1,8 @@
 //! Fetches the audit anchors from the nodes of a cluster.
 
-use consigner_api::wire::{AnchorEntry, Data, path};
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_rules::command::AuditAnchor;
+use consigner_wire::{AnchorEntry, Data, path};
 use std::collections::BTreeMap;
 
 /// The merged answers of all endpoints.

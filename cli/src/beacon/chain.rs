@@ -1,7 +1,6 @@
 //! The cluster's chain and time, and what beacon nodes say about that chain.
 
 use crate::access::answered_at;
-use consigner_api::wire::{ClusterStatus, path};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{now_ms, unix_ms};
 use consigner_beacon::BeaconNode;
@@ -10,6 +9,7 @@ use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Floor;
 use consigner_rules::timeline::stalled_at;
 use consigner_rules::{Epoch, Root};
+use consigner_wire::{ClusterStatus, path};
 
 pub(super) struct Chain {
     root: Root,

@@ -4,8 +4,8 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{FollowedPeer, MemberId, RestartAccepted, path};
 use consigner_client::{ClusterClient, members};
+use consigner_wire::{FollowedPeer, MemberId, RestartAccepted, path};
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -6,12 +6,12 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::progress::format_duration;
 use clap::Args;
-use consigner_api::wire::{
-    CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path,
-};
 use consigner_base::durable;
 use consigner_base::time::format_ms;
 use consigner_client::{CallError, ClusterClient};
+use consigner_wire::{
+    CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path,
+};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -6,12 +6,12 @@ use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{
+use consigner_client::{CallError, retry};
+use consigner_node::config::values;
+use consigner_wire::{
     MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember,
     TransferLeader, path,
 };
-use consigner_client::{CallError, retry};
-use consigner_node::config::values;
 use serde::Serialize;
 use std::time::Duration;
 

@@ -5,10 +5,10 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, failed};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::ClusterStatus;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::together::{self, UNMARKED, View, reported_by_nodes};
 use consigner_client::{CallError, retry};
+use consigner_wire::ClusterStatus;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -2,20 +2,17 @@
 //! credentials.
 
 use super::catalog;
-use super::checks::access;
 use super::checks::cluster::{self, ClockOffset};
-use super::checks::{archive, beacon, certificates, keyholder, keys};
+use super::checks::{access, archive, beacon, certificates, keyholder, keys};
 use super::probe::{self, judge};
 use super::report::{CheckResult, Finding};
 use crate::access::answered_at;
 use crate::enclave::Trust;
-use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::wire::{
-    ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path,
-};
 use consigner_base::error::one_line;
 use consigner_client::keyholder::{Visit, show, visit_all};
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
+use consigner_wire::cluster_health::ClusterHealth;
+use consigner_wire::{ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path};
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

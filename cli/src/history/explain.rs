@@ -4,11 +4,11 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandError, CommandResult, Exit, failed};
 use crate::records::{print_escaped, print_if_json};
 use clap::Args;
-use consigner_api::wire::{DutyReport, path};
 use consigner_base::error::one_line;
 use consigner_base::time::format_with_millis;
 use consigner_client::{Answer, CallError, ClusterClient};
 use consigner_rules::PublicKey;
+use consigner_wire::{DutyReport, path};
 use http::StatusCode;
 use std::time::Duration;
 

@@ -8,10 +8,10 @@ use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::{doubts, output};
 use clap::Args;
-use consigner_api::wire::{Data, ImportedHistory};
 use consigner_client::together::{Checked, history};
 use consigner_client::{CallError, ClusterClient};
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
+use consigner_wire::{Data, ImportedHistory};
 use http::StatusCode;
 use std::path::PathBuf;
 

@@ -2,7 +2,7 @@
 
 use crate::exit::Exit;
 use crate::output::{self, cell};
-use consigner_api::wire::{Data, ImportedHistory};
+use consigner_wire::{Data, ImportedHistory};
 
 pub(super) fn print_import_report(report: &Data<ImportedHistory>) {
     let row = |validator: &ImportedHistory| {

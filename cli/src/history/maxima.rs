@@ -1,11 +1,11 @@
 //! The highest slot and epochs that each validator has signed, gathered from rows, histories and
 //! files. Also parses the numbers and files that nodes send as text.
 
-use consigner_api::wire::{File, ValidatorWatermarks};
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::command::{Floor, HistoryImport};
 use consigner_rules::interchange::{Interchange, SignedAttestation, SignedBlock};
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
+use consigner_wire::{File, ValidatorWatermarks};
 use std::collections::BTreeMap;
 
 /// Greatest slot, source epoch, target epoch.
@@ -250,7 +250,7 @@ mod tests {
             pubkey: PublicKey([1; 48]).to_string(),
             held: true,
             floor: None,
-            marks: consigner_api::wire::Marks {
+            marks: consigner_wire::Marks {
                 slot: Some("64".to_owned()),
                 source_epoch: Some("1".to_owned()),
                 target_epoch: Some("2".to_owned()),

@@ -59,7 +59,7 @@ impl Sink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire::{self, Validator};
+    use consigner_wire::Validator;
 
     #[test]
     fn a_file_is_whole_or_not_there() {
@@ -84,7 +84,8 @@ mod tests {
             let mut sink = Sink::new(Some(&path), &metadata).unwrap();
             (0..count).for_each(|_| sink.add(&one("0x01")).unwrap());
             sink.finish().unwrap();
-            let file: wire::File = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            let file: consigner_wire::File =
+                serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
             assert_eq!((file.metadata, file.data.len()), (metadata.clone(), count));
         }
     }

@@ -11,8 +11,8 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::output::escaped;
 use crate::{doubts, output};
 use clap::{Args, Subcommand};
-use consigner_api::wire::{HighMark, Marks, Raised};
 use consigner_client::together::{Checked, history};
+use consigner_wire::{HighMark, Marks, Raised};
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir cluster
@@ -287,7 +287,7 @@ async fn change_high_watermark(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire::RaisedValidator;
+    use consigner_wire::RaisedValidator;
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {

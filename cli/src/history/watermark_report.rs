@@ -1,11 +1,9 @@
 //! Prints watermarks and floors.
 
 use crate::output;
-use consigner_api::wire::{
-    HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
-};
 use consigner_client::ClusterClient;
 use consigner_client::together::history::{self, KeySelection};
+use consigner_wire::{HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks};
 use std::collections::BTreeMap;
 
 pub(super) fn print_marks(watermarks: &Watermarks) {

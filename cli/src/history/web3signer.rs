@@ -13,7 +13,6 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::{doubts, output};
 use clap::Args;
-use consigner_api::wire::{Data, HighMark, ImportedHistory};
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
 use consigner_client::ClusterClient;
@@ -27,6 +26,7 @@ use consigner_postgres::web3signer::{
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey};
+use consigner_wire::{Data, HighMark, ImportedHistory};
 use serde_json::json;
 use std::collections::HashMap;
 use std::path::PathBuf;

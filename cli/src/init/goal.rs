@@ -7,7 +7,6 @@ use crate::exit::{CommandResult, failed, usage};
 use crate::output::shell_path;
 use crate::retired::Retired;
 use crate::sidecar_metrics;
-use consigner_api::wire::HOLDER_LIST_FILE;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem};
 use consigner_client::ClusterClient;
@@ -21,6 +20,7 @@ use consigner_hosts::{checksum, restore, settings};
 use consigner_net::tls::CertificateInfo;
 use consigner_node::batch;
 use consigner_node::certs::Key;
+use consigner_wire::HOLDER_LIST_FILE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,8 @@
 //! Certificate holders: which CA issues each one's certificate, and where its files are stored.
 
 use super::plan::{BALANCER_NAME, Node, Plan};
-use consigner_api::wire::THRESHOLD_MARK;
 use consigner_node::certs::{Subject, Usage};
+use consigner_wire::THRESHOLD_MARK;
 
 /// The file names of the revocation lists: `API_CRL` for the clients' and administrators' CAs,
 /// `PEER_CRL` for the nodes' CA. Both are stored in `ca` and in each node's `tls` folder.

@@ -7,11 +7,11 @@ use super::texts;
 use crate::exit::{CommandError, CommandResult, usage};
 use crate::output;
 use consigner_api::ClientPolicy;
-use consigner_api::wire::{CheckPolicy, CurrentPolicy, PolicyChecked, path};
 use consigner_base::error::one_line;
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT};
 use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::config::profile::Profile;
+use consigner_wire::{CheckPolicy, CurrentPolicy, PolicyChecked, path};
 use http::StatusCode;
 use std::path::Path;
 

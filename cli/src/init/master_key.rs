@@ -5,12 +5,12 @@ use super::lockout::admin_client;
 use super::plan::{Plan, SEALING_KEY, Sealer};
 use super::shared;
 use crate::exit::{CommandResult, failed, usage};
-use consigner_api::wire::DataKeys;
 use consigner_base::durable::SECRET;
 use consigner_base::error::one_line;
 use consigner_client::keys;
 use consigner_keys::{LocalSealer, Sealer as _};
 use consigner_node::batch::Batch;
+use consigner_wire::DataKeys;
 use std::path::Path;
 
 /// If `shared.yaml` has one of these settings, the nodes do not use the key files listed in the

@@ -7,12 +7,12 @@ use super::plan::{Node, Plan};
 use super::revoke;
 use crate::exit::{CommandResult, usage};
 use crate::output;
-use consigner_api::wire::{HOLDER_LIST_FILE, HolderList, ListedHolder};
 use consigner_base::durable::PUBLIC;
 use consigner_base::error::Result;
 use consigner_node::batch::Batch;
 use consigner_node::certs::Key;
 use consigner_rules::threshold::HOLDERS;
+use consigner_wire::{HOLDER_LIST_FILE, HolderList, ListedHolder};
 
 pub(super) fn check_size(plan: &Plan) -> CommandResult<()> {
     let count = plan.nodes.len();

@@ -6,12 +6,12 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{Deletion, KeyStatus};
 use consigner_base::durable;
 use consigner_base::error::Context as _;
 use consigner_client::keys;
 use consigner_client::together::history::KeySelection;
 use consigner_rules::PublicKey;
+use consigner_wire::{Deletion, KeyStatus};
 use serde_json::json;
 use std::path::PathBuf;
 

@@ -4,10 +4,10 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::records::parse_time_or_age;
-use consigner_api::wire::{IdleReason, IdleReport, IdleValidator};
 use consigner_base::time::now_ms;
 use consigner_client::ClusterClient;
 use consigner_client::keys::{self, IdleFor};
+use consigner_wire::{IdleReason, IdleReport, IdleValidator};
 
 /// Reads the value of `--idle`.
 pub(super) fn parse_idle_for(text: &str) -> Result<IdleFor, String> {

@@ -5,9 +5,9 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{Held, InSources};
 use consigner_client::keys::IdleFor;
 use consigner_client::together::{KeyList, ListedKey, ListingEndpoint};
+use consigner_wire::{Held, InSources};
 
 /// `consigner keys list`.
 #[derive(Debug, Args)]

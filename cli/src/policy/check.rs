@@ -4,10 +4,10 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{CheckPolicy, PolicyChecked, path};
 use consigner_client::QUICK_TIMEOUT;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
+use consigner_wire::{CheckPolicy, PolicyChecked, path};
 
 /// `consigner policy check`.
 #[derive(Debug, Args)]

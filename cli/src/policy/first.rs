@@ -3,12 +3,12 @@
 use super::apply::read;
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
-use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use consigner_base::error::one_line;
 use consigner_client::{CallError, ClusterClient, admin, retry};
 use consigner_rules::command::RULES_WITH_BACKUP_RIGHT;
 use consigner_rules::policy::{AdminVerb, Grant, Operation};
 use consigner_rules::{Policy, RULES_VERSION};
+use consigner_wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use http::StatusCode;
 use std::path::PathBuf;
 use std::time::Duration;

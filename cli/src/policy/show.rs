@@ -4,7 +4,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{CurrentPolicy, path};
+use consigner_wire::{CurrentPolicy, path};
 
 /// `consigner policy show`.
 #[derive(Debug, Args)]

@@ -7,12 +7,12 @@ use crate::output;
 use crate::progress::format_duration;
 use clap::{Args, Subcommand};
 use consigner_api::TOKEN_LIFE_MAX;
-use consigner_api::wire::{
-    CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path,
-};
 use consigner_base::durable;
 use consigner_base::error::{Context as _, one_line};
 use consigner_base::time::{format_ms, now_ms};
+use consigner_wire::{
+    CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path,
+};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -2,11 +2,11 @@
 //! real processes.
 
 use crate::common::{STOP, consigner, deployment, mainnet, output, patiently, start_dev};
-use consigner_api::wire::{IdleReason, IdleReport};
 use consigner_dev::signing::{Duty, Vote};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::eventually;
+use consigner_wire::{IdleReason, IdleReport};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};

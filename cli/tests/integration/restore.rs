@@ -1,19 +1,17 @@
 //! The drill of docs/reference/recovery.md, a restore by hand, and what `cluster restore` refuses.
 
-use crate::common;
-use crate::common::{attestation, binary, deployment, mainnet, output};
+use crate::common::{self, attestation, binary, deployment, mainnet, output};
 use consigner_client::ClusterClient;
 use consigner_dev::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_keys::development::interop_secret;
 use consigner_net::ClientTls;
-use consigner_raft::NodeStatus;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
-use consigner_testkit::manual;
-use consigner_testkit::need;
+use consigner_status::NodeStatus;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::{Process, command};
 use consigner_testkit::wait::eventually;
+use consigner_testkit::{manual, need};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

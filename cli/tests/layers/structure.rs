@@ -283,7 +283,7 @@ const JOINT_CALLS: &[&str] = &["delete", "import", "objections", "stop_holders"]
 fn asks_one_node(code: &str) -> bool {
     let is_single = |path: &String| {
         let path = path.trim_start_matches("consigner_client::");
-        let path = path.trim_start_matches("consigner_api::wire::");
+        let path = path.trim_start_matches("consigner_wire::");
         match path.split_once("::").unwrap_or((path, "")) {
             ("admin" | "holders" | "members" | "records", _) => true,
             ("keys", name) => {

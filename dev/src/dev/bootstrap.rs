@@ -5,9 +5,9 @@ use super::layout::{Layout, Plan, node_name};
 use super::supervisor::Supervisor;
 use crate::faults::{POLL, unready_reasons, wait_until_up};
 use crate::output::{self, say};
-use consigner_api::wire::InitMember;
 use consigner_base::error::Result;
 use consigner_client::{CallError, ClusterClient, admin};
+use consigner_wire::InitMember;
 use http::StatusCode;
 use std::time::{Duration, Instant};
 

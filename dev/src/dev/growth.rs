@@ -7,12 +7,12 @@ use super::layout::{Layout, Plan};
 use super::supervisor::Supervisor;
 use crate::faults::wait_until_up;
 use crate::output::say;
-use consigner_api::wire::{
-    CreateJoinToken, MemberIds, MembershipChange, NewJoinToken, NewMember, PromoteMembers, path,
-};
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::{CallError, ClusterClient, admin};
+use consigner_wire::{
+    CreateJoinToken, MemberIds, MembershipChange, NewJoinToken, NewMember, PromoteMembers, path,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -6,7 +6,6 @@ use super::layout::node_name;
 use crate::deployment::Deployment;
 use crate::faults::{POLL, TIMEOUT};
 use crate::output::say;
-use consigner_api::wire::{HOLDER_LIST_FILE, HolderList, KeyStatus, ListedHolder};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, durable};
 use consigner_client::keys::{self, ImportTerms};
@@ -18,6 +17,7 @@ use consigner_keys::source::LoosePermissions;
 use consigner_node::serve::development_keys::raw_secrets;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::threshold;
+use consigner_wire::{HOLDER_LIST_FILE, HolderList, KeyStatus, ListedHolder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -10,7 +10,6 @@ pub use attempt::{Attempt, Offence};
 
 use crate::faults::TIMEOUT;
 use crate::signing::Chain;
-use consigner_api::wire::{TransferLeader, path};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_client::{ClusterClient, retry};
@@ -24,11 +23,11 @@ use consigner_net::{
 };
 use consigner_node::config::{self, Config};
 use consigner_node::serve::network;
-use consigner_raft::{
-    Cluster, ClusterOptions, Committer, Description, DiskOptions, Leadership, Member, OutboxOptions,
-};
+use consigner_raft::{Cluster, ClusterOptions, Committer, DiskOptions, Leadership, OutboxOptions};
 use consigner_rules::threshold::threshold;
 use consigner_rules::{Epoch, PublicKey, codec};
+use consigner_status::{Description, Member};
+use consigner_wire::{TransferLeader, path};
 use keyholder::CopiedKeyholder;
 use serde::de::IgnoredAny;
 use std::path::{Path, PathBuf};

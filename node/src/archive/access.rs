@@ -4,7 +4,6 @@ use super::batch::{BatchSize, read_outbox};
 use super::exporter::{BackfillRequest, Exporter, check_is_leader};
 use super::status::SharedStatus;
 use crate::config::PostgresConfig;
-use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 use consigner_base::time::{Ticker, now_ms};
 use consigner_postgres::archive::filter::RowFilter;
@@ -14,6 +13,7 @@ use consigner_postgres::archive::{
 use consigner_raft::{Cluster, Maintenance, Recorded};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
+use consigner_wire::{BackfillReport, ExporterStatus};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;

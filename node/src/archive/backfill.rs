@@ -10,10 +10,10 @@ use super::batch::read_outbox;
 use super::compare::Comparison;
 use super::recovery_plan::{RecoveryPlan, split_into_batches};
 use super::writer::Writer;
-use consigner_api::wire::{BackfillReport, CursorView, RecoveredRange};
 use consigner_postgres::archive::{ArchiveError, ErrorKind, Gap};
 use consigner_raft::{Cluster, PeerAnswers};
 use consigner_rules::archive::ArchiveCursor;
+use consigner_wire::{BackfillReport, CursorView, RecoveredRange};
 
 /// How many entries before the head are compared before the export resumes. Older ones are compared
 /// while it runs.

@@ -1,9 +1,9 @@
 //! Reports the state of the export in `archive status`, metrics and the log.
 
-use consigner_api::wire::{CursorView, ExportFailure, ExporterState, ExporterStatus};
 use consigner_base::time::now_ms;
 use consigner_postgres::archive::{ArchiveError, ErrorKind};
 use consigner_rules::archive::ArchiveCursor;
+use consigner_wire::{CursorView, ExportFailure, ExporterState, ExporterStatus};
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;

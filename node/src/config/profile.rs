@@ -5,9 +5,9 @@ use super::error::{Origin, Problem};
 use super::keyholder::Measurements;
 use super::profile_variables::{BEACON_URL, CA, CERT, ENDPOINT, KEY, PCR0, PCR8, PROFILE, ROOT_CA};
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
-use consigner_api::wire::InitMember;
 use consigner_keyholder::attestation::Pcr;
 use consigner_rules::nearest::nearest;
+use consigner_wire::InitMember;
 use std::path::{Path, PathBuf};
 
 /// The keys of a profile file.

@@ -19,11 +19,12 @@ use consigner_api::{
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::DecryptPool;
 use consigner_raft::{
-    ClusterOptions, Committer, DiskOptions, Member, OutboxMode, OutboxOptions, Retention,
+    ClusterOptions, Committer, DiskOptions, OutboxMode, OutboxOptions, Retention,
 };
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use consigner_signer::{KeyFloor, KeyView, NodeKeys, Signer};
+use consigner_status::Member;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 

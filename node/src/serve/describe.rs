@@ -7,8 +7,9 @@ use crate::config::ListenerName;
 use consigner_api::OwnRefusal;
 use consigner_net::tls::ExpiryKind;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
-use consigner_raft::{CertificateEnd, Describe, Description};
+use consigner_raft::Describe;
 use consigner_signer::KeyView;
+use consigner_status::{CertificateEnd, Description};
 use std::sync::Arc;
 
 /// Returns a callback that builds this node's current description.

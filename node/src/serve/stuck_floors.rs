@@ -4,9 +4,9 @@ use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use consigner_base::error::Result;
 use consigner_base::time::{Ticker, now_ms};
 use consigner_raft::Cluster;
-use consigner_raft::restore::ResumeAt;
 use consigner_rules::timeline::stand_in::{StuckFloor, stuck_floor};
 use consigner_signer::{HoldOrder, ResumeRequest, Signer};
+use consigner_status::ResumeAt;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,15 +2,14 @@
 
 use crate::archive_db::archive_db;
 use crate::support::{DEADLINE, Lab, attestation, sign, steady};
-use consigner_api::wire::{BackfillReport, ExportFailure, ExporterState, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError};
 use consigner_node::archive::{DatabaseArchive, start};
 use consigner_node::config::archive::PostgresConfig;
 use consigner_postgres::archive::{Archive, ArchiveDb, Roles, VerifyReport, migrate, verify};
 use consigner_raft::{Committer, DiskOptions, Leadership, Maintenance, OutboxOptions};
 use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
-use consigner_testkit::wait::Deadline;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{Deadline, until};
+use consigner_wire::{BackfillReport, ExportFailure, ExporterState, ExporterStatus};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -4,8 +4,9 @@
 
 use crate::backfill::one_that_keeps;
 use crate::site::Site;
-use consigner_raft::{DiskOptions, OutboxLevel, OutboxMode, OutboxOptions};
+use consigner_raft::{DiskOptions, OutboxMode, OutboxOptions};
 use consigner_rules::archive::archive_rows;
+use consigner_status::OutboxLevel;
 use consigner_storage::DiskSpace;
 use consigner_testkit::postgres::{Postgres, WRITER};
 use consigner_testkit::wait::until;

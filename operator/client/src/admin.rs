@@ -2,11 +2,11 @@
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use bytes::Bytes;
-use consigner_api::wire::{
-    ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, Overview,
-    path,
+use consigner_net::wire::INSTANCE_HEADER;
+use consigner_wire::{
+    CLUSTER_HEADER, ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster,
+    InitMember, Overview, path,
 };
-use consigner_api::{CLUSTER_HEADER, INSTANCE_HEADER};
 use http::Method;
 use serde::Serialize;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Calls about the archive: its state on every node, and backfill.
 
 use super::{CallError, ClusterClient, retry};
-use consigner_api::wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView, path};
+use consigner_wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView, path};
 use std::time::Duration;
 
 /// How long a backfill is retried during an election.

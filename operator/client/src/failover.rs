@@ -1,7 +1,7 @@
 //! Chooses among the answers of endpoints when some are down, wiped, removed or out of contact.
 
 use super::{CallError, ClusterClient};
-use consigner_api::STALE_HEADER;
+use consigner_wire::STALE_HEADER;
 use http::{HeaderMap, StatusCode};
 
 /// Appended to the refusal of a node that holds no cluster; its own reason ("no leader is known")

@@ -2,9 +2,9 @@
 
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, admin};
 use bytes::Bytes;
-use consigner_api::wire::{KeyholderReport, KeyholderStatus, MemberStatus, Unlock, path};
 use consigner_base::error::one_line;
 use consigner_rules::Root;
+use consigner_wire::{KeyholderReport, KeyholderStatus, MemberStatus, Unlock, path};
 use futures::future::join_all;
 use http::StatusCode;
 use serde_json::json;

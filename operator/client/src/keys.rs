@@ -3,14 +3,14 @@
 use super::keyholder::post_parcels;
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use bytes::Bytes;
-use consigner_api::wire::{
+use consigner_keys::SecretKey;
+use consigner_keys::keyholder::{Parcel, Recipient};
+use consigner_rules::PublicKey;
+use consigner_wire::{
     AS_ABSENT, CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys,
     IdleReport, ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys,
     RemovedDataKey, Rewrap, Rewrapped, SIGNER_STOPPED, SPLIT, path,
 };
-use consigner_keys::SecretKey;
-use consigner_keys::keyholder::{Parcel, Recipient};
-use consigner_rules::PublicKey;
 use serde_json::json;
 use std::collections::BTreeSet;
 use zeroize::Zeroizing;

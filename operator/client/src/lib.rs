@@ -13,12 +13,12 @@ mod tests;
 pub mod together;
 
 use bytes::Bytes;
-use consigner_api::INSTANCE_HEADER;
-use consigner_api::wire::{HOLDER_LIST_FILE, THRESHOLD_MARK, path};
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ClientConfig, client_config};
+use consigner_net::wire::INSTANCE_HEADER;
 use consigner_net::{ClientError, ClientTls, HttpsClient, PeerCertificate, Response, TlsError};
 use consigner_rules::primitives::HolderId;
+use consigner_wire::{HOLDER_LIST_FILE, THRESHOLD_MARK, path};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};

@@ -2,7 +2,7 @@
 //! advertises.
 
 use super::{CallError, ClusterClient, admin};
-use consigner_api::wire::{ClusterStatus, MemberStatus};
+use consigner_wire::{ClusterStatus, MemberStatus};
 use std::collections::BTreeMap;
 
 /// URL per member, or why there is none.

@@ -1,11 +1,11 @@
 //! Calls about histories: the interchange, pages of records, and watermarks.
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, retry};
-use consigner_api::wire::{
+use consigner_rules::PublicKey;
+use consigner_wire::{
     ClearHighWatermark, File, HighMark, HighWatermarkChanged, Marks, Number, Page, RaiseWatermarks,
     Raised, SetHighWatermark, Watermarks, path,
 };
-use consigner_rules::PublicKey;
 use std::time::Duration;
 
 /// The most keys to list in a URL, which has room for about 600. With more keys, the client fetches

@@ -3,7 +3,7 @@ mod pki;
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT};
 use bytes::Bytes;
-use consigner_api::wire::path;
+use consigner_wire::path;
 use http::Method;
 use pki::Pki;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

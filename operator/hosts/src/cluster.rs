@@ -1,13 +1,13 @@
 //! Asks the nodes and the holders what the cluster can do at present.
 
-use consigner_api::cluster_health::{ClusterHealth, Readiness};
-use consigner_api::holder_health::HolderHealth;
-use consigner_api::wire::{ClusterStatus, path};
 use consigner_base::error::{Error, Result, one_line};
 use consigner_client::together::View;
 use consigner_client::{CallError, ClusterClient, admin};
 use consigner_safety::hosts::{Capacity, Split};
 use consigner_safety::threshold::threshold;
+use consigner_wire::cluster_health::{ClusterHealth, Readiness};
+use consigner_wire::holder_health::HolderHealth;
+use consigner_wire::{ClusterStatus, path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -7,14 +7,14 @@
 //! has no copy to compare with, all of them are excluded.
 
 use super::serve::{ROWS_MAX, read_rows};
-use super::{MemberRows, OutboxTaskError, with_outbox_blocking};
+use super::{OutboxTaskError, with_outbox_blocking};
 use crate::consensus::Consensus;
 use crate::disk::storage::OpenStorage;
 use crate::outbox::{Recorded, decode_row};
 use crate::peer::Peers;
 use crate::peer::wire::{self, AskRows, Row, Rows};
-use crate::types::Member;
 use consigner_base::error::one_line;
+use consigner_status::{Member, MemberRows};
 use consigner_storage::{OutboxError, SegmentError};
 use std::collections::BTreeMap;
 use std::sync::Arc;

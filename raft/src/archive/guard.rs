@@ -6,8 +6,9 @@
 //! The levels only warn. A missing archive must not cost a signature, so only the disk's own guard
 //! stops proposals.
 
-use super::{OutboxLevel, OutboxOptions, OutboxStatus, RepairStatus};
+use super::OutboxOptions;
 use crate::disk::guard::MARGIN;
+use consigner_status::{OutboxLevel, OutboxStatus, RepairStatus};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Semaphore;

@@ -3,7 +3,7 @@
 //! The disk is only touched on a thread that may block, so applying entries never waits for it.
 
 use super::repair::{OutboxRepair, holes_above};
-use super::{OutboxLevel, OutboxMode, OutboxStatus, OutboxTaskError, with_outbox_blocking};
+use super::{OutboxMode, OutboxTaskError, with_outbox_blocking};
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
@@ -11,6 +11,7 @@ use crate::disk::storage::OpenStorage;
 use consigner_base::error::one_line;
 use consigner_base::time::{Ticker, now_ms};
 use consigner_rules::archive::ArchiveCursor;
+use consigner_status::{OutboxLevel, OutboxStatus};
 use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::Arc;

@@ -4,13 +4,14 @@
 //! removed on purpose.
 
 use super::fetch::{PeerAnswers, RowFetcher};
-use super::{MemberRows, OutboxMode, RepairStatus, with_outbox_blocking};
+use super::{OutboxMode, with_outbox_blocking};
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::Consensus;
 use crate::disk::guard::DiskGuard;
 use crate::disk::storage::OpenStorage;
 use crate::peer::wire::AskRows;
 use consigner_base::error::one_line;
+use consigner_status::{MemberRows, RepairStatus};
 use consigner_storage::Outbox;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

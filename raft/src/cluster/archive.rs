@@ -1,9 +1,10 @@
 //! The outbox and the archive cursor.
 
 use super::Cluster;
-use crate::archive::{OutboxStatus, PeerAnswers, PeerRows};
+use crate::archive::{PeerAnswers, PeerRows};
 use crate::outbox::{Recorded, RecordedError, decode_row};
 use consigner_rules::archive::ArchiveCursor;
+use consigner_status::OutboxStatus;
 
 impl Cluster {
     /// Index of the last entry whose changes can be read from the outbox.

@@ -7,10 +7,11 @@ use crate::election::transfer::TransferError;
 use crate::keyring::relay::ask_keyholder;
 use crate::peer::wire;
 use crate::proposals::propose::ProposeError;
-use crate::types::{Member, Unavailable};
+use crate::types::Unavailable;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::AuditAnchor;
 use consigner_rules::{Command, Outcome};
+use consigner_status::Member;
 use std::ops::Deref;
 use std::time::Duration;
 

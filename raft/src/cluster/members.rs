@@ -1,7 +1,8 @@
 //! Members, leadership and rejoining.
 
 use super::Cluster;
-use crate::types::{Leadership, Member};
+use crate::types::Leadership;
+use consigner_status::Member;
 use std::collections::BTreeMap;
 
 impl Cluster {

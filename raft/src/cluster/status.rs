@@ -3,7 +3,8 @@
 use super::Cluster;
 use crate::disk::guard::DiskStatus;
 use crate::status::activity::ActivityLog;
-use crate::types::{NodeStatus, OnAuditSearch, OnIntent, Unavailable};
+use crate::types::{OnAuditSearch, OnIntent, Unavailable};
+use consigner_status::NodeStatus;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

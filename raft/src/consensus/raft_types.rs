@@ -1,9 +1,9 @@
 //! openraft's types for this cluster, named once. They do not leave the crate.
 
-use crate::types::Member;
 use bytes::Bytes;
 use consigner_rules::codec::{self, DecodeError};
 use consigner_rules::{CommandBatch, Outcome};
+use consigner_status::Member;
 use consigner_storage::LogPosition;
 use openraft::{CommittedLeaderId, EntryPayload, Membership};
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use crate::liveness::Liveness;
 use crate::peer::Peers;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
-use crate::types::Member;
+use consigner_status::Member;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::future::ready;
 use std::sync::Arc;

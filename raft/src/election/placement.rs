@@ -6,9 +6,10 @@ use crate::election::transfer::Handover;
 use crate::liveness::Liveness;
 use crate::proposals::Proposals;
 use crate::status::StatusReporter;
-use crate::types::{Leadership, NodeStatus};
+use crate::types::Leadership;
 use consigner_base::time::Ticker;
 use consigner_safety::quorum::{distance, is_quorum};
+use consigner_status::NodeStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -173,8 +174,7 @@ pub async fn place_leader(placement: Placement) {
 mod tests {
 
     use super::*;
-    use crate::status::description::Description;
-    use crate::types::{Member, Role};
+    use consigner_status::{Description, Member, Role};
 
     fn said(id: u64, trips_ms: &[(u64, u64)], prefers_to_lead: bool) -> (u64, NodeStatus) {
         let round_trips_us = trips_ms

@@ -9,7 +9,7 @@ use crate::consensus::log_store::await_write;
 use crate::liveness::Liveness;
 use crate::peer::latency::Work;
 use crate::peer::{Peers, wire};
-use crate::types::Member;
+use consigner_status::Member;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,8 +2,9 @@
 
 use crate::keyring::KeyringSync;
 use crate::peer::Peers;
-use crate::types::{Member, Unavailable};
+use crate::types::Unavailable;
 use consigner_base::error::one_line;
+use consigner_status::Member;
 use serde_bytes::ByteBuf;
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 
 use crate::cluster::Cluster;
 use crate::consensus::log_store::APPEND_BYTES_MAX;
-use crate::types::{NodeStatus, Role};
 use consigner_base::time::Ticker;
+use consigner_status::{NodeStatus, Role};
 use std::time::Duration;
 use tokio::time::Instant;
 

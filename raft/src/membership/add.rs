@@ -3,8 +3,8 @@
 use super::identify::Identified;
 use super::view::MembersView;
 use super::{AddMember, MembershipChanger, MembershipError, MembershipRefusal, VOTERS_MAX};
-use crate::types::Member;
 use consigner_rules::command::proposal;
+use consigner_status::Member;
 use openraft::ChangeMembers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

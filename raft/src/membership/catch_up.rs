@@ -1,7 +1,8 @@
 //! Waits until a learner has applied what a quorum has just confirmed.
 
 use super::{MembershipChanger, MembershipError};
-use crate::types::{Leadership, Member};
+use crate::types::Leadership;
+use consigner_status::Member;
 use std::time::Duration;
 use tokio::time::Instant;
 

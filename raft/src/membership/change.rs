@@ -2,11 +2,12 @@
 
 use super::quorum::even_voters_warning;
 use super::{MembershipChanger, MembershipError, VOTERS_MAX};
-use crate::membership::request::{Change, MembershipChange};
+use crate::membership::request::Change;
 use crate::membership::view::MembersView;
 use crate::peer::wire;
-use crate::types::{Leadership, Member};
+use crate::types::Leadership;
 use consigner_base::error::one_line;
+use consigner_status::{Member, MembershipChange};
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use std::collections::BTreeSet;

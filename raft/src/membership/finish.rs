@@ -3,8 +3,8 @@
 
 use super::{MembershipChanger, MembershipError};
 use crate::membership::view::MembersView;
-use crate::types::Member;
 use consigner_base::time::Ticker;
+use consigner_status::Member;
 use openraft::ChangeMembers;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,7 +18,7 @@ use crate::peer::refusal::Refusal;
 use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use crate::rejoin::guard::MembershipClaim;
-use crate::types::Member;
+use consigner_status::Member;
 use openraft::Membership;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -30,7 +30,7 @@ pub use error::{MembershipError, MembershipRefusal};
 pub(crate) use finish::finish_joint_changes;
 pub use founders::InitialiseError;
 pub use join_token::{NewJoinToken, join_token_hash};
-pub use request::{AddMember, Change, MembershipChange};
+pub use request::{AddMember, Change};
 
 /// The maximum number of voters. Above seven, every signature waits for five disks.
 pub const VOTERS_MAX: usize = 7;

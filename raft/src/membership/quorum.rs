@@ -2,8 +2,9 @@
 
 use super::view::list;
 use super::{MembershipChanger, MembershipError, MembershipRefusal};
-use crate::types::{Member, NodeStatus, Unavailable};
+use crate::types::Unavailable;
 use consigner_safety::quorum::majority;
+use consigner_status::{Member, NodeStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -58,15 +58,3 @@ pub enum Change {
         to: Option<u64>,
     },
 }
-
-/// The membership after a change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MembershipChange {
-    pub voters: Vec<u64>,
-    /// The members that receive the log without a vote.
-    pub learners: Vec<u64>,
-    /// The leader; 0 if there is none yet.
-    pub leader: u64,
-    /// Warnings for the operator.
-    pub warnings: Vec<String>,
-}

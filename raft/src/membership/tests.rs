@@ -4,8 +4,8 @@ use super::identify::join_proof;
 use super::join_token::join_token_hash;
 use super::quorum::{check_quorum, even_voters_warning};
 use super::view::MembersView;
-use crate::types::Member;
 use consigner_safety::quorum::majority;
+use consigner_status::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn voters(count: u64) -> BTreeSet<u64> {

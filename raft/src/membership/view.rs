@@ -2,7 +2,7 @@
 
 use super::MembershipRefusal;
 use crate::consensus::{Consensus, raft_types};
-use crate::types::Member;
+use consigner_status::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Voters and members.

@@ -4,7 +4,6 @@
 //! node permanently, this node stops.
 
 use crate::peer::clocks::Clocks;
-use crate::peer::compression;
 use crate::peer::error::CallError;
 use crate::peer::headers::{LocalIdentity, header_value, sender_boot, sender_id};
 use crate::peer::latency::{Latencies, Work};
@@ -14,15 +13,16 @@ use crate::peer::refusal::is_expulsion;
 use crate::peer::sequence::Calls;
 use crate::peer::strangers::Strangers;
 use crate::peer::tunnel::Tunnels;
-use crate::peer::wire;
+use crate::peer::{compression, wire};
 use crate::rejoin::guard::RejoinGuard;
 use crate::rejoin::incarnations::{BootRefusal, PeerIncarnations, is_rolled_back};
-use crate::types::{Member, OnFatal};
+use crate::types::OnFatal;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ClientConfig;
 use consigner_net::{ChannelError, Detour, PeerCertificate, PeerChannel, Tunnel};
 use consigner_rules::codec;
+use consigner_status::Member;
 use consigner_storage::Boot;
 use futures::future::select_ok;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};

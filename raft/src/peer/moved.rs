@@ -1,6 +1,6 @@
 //! Members whose address or name has changed, until the membership records that.
 
-use crate::types::Member;
+use consigner_status::Member;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;

@@ -19,7 +19,7 @@ use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::wire::{self, LogStatusReply};
 use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::incarnations::BootRefusal;
-use crate::types::Member;
+use consigner_status::Member;
 use consigner_storage::LogPosition;
 use consigner_storage::log::Wal;
 use http::StatusCode;

@@ -2,12 +2,11 @@
 
 use crate::peer::headers::{header_value, sender_id};
 use crate::peer::wire;
-use crate::status::description::OtherSigner;
 use bytes::Bytes;
 use consigner_rules::codec;
-use consigner_rules::primitives::ClusterId;
+use consigner_rules::primitives::{ClusterId, UNKNOWN_NODE};
 use consigner_safety::succession::{Descent, Notice};
-use consigner_storage::backup::UNKNOWN_NODE;
+use consigner_status::OtherSigner;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

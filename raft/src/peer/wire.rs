@@ -8,8 +8,9 @@
 use crate::clock::Instant;
 use crate::consensus::raft_types::{AppendRequest, Vote};
 use crate::peer::raft_messages::{self, deserialize_as, serialize_as};
-use crate::types::{Logged, Member};
+use crate::types::Logged;
 use consigner_rules::{Command, Outcome, SignIntent, Verdict};
+use consigner_status::Member;
 use consigner_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

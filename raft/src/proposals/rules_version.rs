@@ -3,13 +3,14 @@
 use crate::peer::wire::Failure;
 use crate::proposals::propose::{ProposeError, Proposer};
 use crate::status::StatusReporter;
-use crate::types::{Leadership, NodeStatus};
+use crate::types::Leadership;
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::until_next_multiple;
 use consigner_rules::command::RULES_WITH_TIMELINE;
 use consigner_rules::primitives::InstanceId;
 use consigner_rules::{Command, Outcome, supported_rules};
+use consigner_status::NodeStatus;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -9,9 +9,9 @@ use crate::peer::wire::{self, Hello, LogStatusReply, RejoinResponse, Welcome};
 use crate::rejoin::Rejoin;
 use crate::rejoin::handshake::{HELLO_TIMEOUT, SERVING_BOOT_TIMEOUT};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
-use crate::types::Member;
 use consigner_base::time::now_ms;
 use consigner_net::ChannelError;
+use consigner_status::Member;
 use consigner_storage::LogPosition;
 use std::sync::Arc;
 

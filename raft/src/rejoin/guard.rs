@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::consensus::raft_types::LogId;
-use crate::types::Member;
+use consigner_status::Member;
 use consigner_storage::{LogPosition, Note};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};

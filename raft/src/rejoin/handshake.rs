@@ -16,7 +16,6 @@ use crate::rejoin::Rejoin;
 use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::same_network::compare::NetworkWatch;
 use crate::tasks::Tasks;
-use crate::types::Member;
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -25,6 +24,7 @@ use consigner_safety::admission::acked::Behind;
 use consigner_safety::admission::handshake::{
     Action, Answer, EntryTerms, Handshake, LocalView, Round, Wait,
 };
+use consigner_status::Member;
 use consigner_storage::Boot;
 use http::StatusCode;
 use std::collections::BTreeSet;

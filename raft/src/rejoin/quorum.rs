@@ -1,10 +1,10 @@
 //! The members that a starting node asks, and how many of them must admit it.
 
 use crate::consensus::raft_types::{self, StoredMembership};
-use crate::types::Member;
 use consigner_rules::command::NodePosition;
 use consigner_rules::{Command, CommandBatch};
 use consigner_safety::admission::is_quorum_with;
+use consigner_status::Member;
 use consigner_storage::log::{Wal, WalError};
 use openraft::EntryPayload;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,11 +3,11 @@
 use super::handshake::{ANNOUNCE_EVERY, Rejoiner, SERVING_BOOT_TIMEOUT};
 use crate::peer::refusal::Refusal;
 use crate::restore::old_members::is_other_machine_at;
-use crate::types::Member;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_rules::Command;
 use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
+use consigner_status::Member;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@ use super::acked::{AckedPositions, to_node_position};
 use super::guard::{AcceptRestartError, RejoinGuard};
 use super::quorum::RejoinQuorum;
 use crate::consensus::raft_types::{self, Entry, StoredMembership};
-use crate::types::Member;
+use consigner_status::Member;
 use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::{Disk as _, LogPosition, SimDisk};
 use openraft::{CommittedLeaderId, EntryPayload, LogId, Membership};

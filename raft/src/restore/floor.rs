@@ -1,38 +1,16 @@
 //! Computes the first epoch for which a restored cluster may sign. The epoch is derived from the
 //! clock. A record in the future delays only the validator that it belongs to.
 
-use super::report::{Ahead, FarAhead, FloorError, Wait};
+use super::report::{FarAhead, FloorError};
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, State};
 use consigner_safety::timeline::operator::{AHEAD_MAX, earliest_resumption};
+use consigner_status::{Ahead, ResumeAt, Wait};
 
 /// The largest plausible clock error, in epochs (sixty years on mainnet). Even a clock or genesis
 /// time that was reset to 1970 is not further off.
 const CLOCK_ERROR_MAX: u64 = 5_000_000;
-
-/// When to sign again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ResumeAt {
-    /// As soon as the margin allows.
-    Now,
-    /// From this epoch on.
-    Epoch(Epoch),
-}
-
-impl std::str::FromStr for ResumeAt {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "now" => Ok(Self::Now),
-            number => number
-                .parse()
-                .map(Self::Epoch)
-                .map_err(|_| "expected an epoch, or `now`".to_owned()),
-        }
-    }
-}
 
 /// When a restored cluster signs again.
 #[derive(Debug, Clone, PartialEq, Eq)]

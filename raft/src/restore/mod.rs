@@ -25,10 +25,10 @@ mod write;
 
 pub use crate::consensus::digests::Divergence;
 pub use clock::check_clock;
-pub use floor::{ResumeAt, Resumption, ahead, check_ahead, newest_epoch, resume_floor};
+pub use floor::{Resumption, ahead, check_ahead, newest_epoch, resume_floor};
 pub use merge::{
     Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys, deleted_since,
 };
-pub use report::{Ahead, FarAhead, FloorError, Wait};
+pub use report::{FarAhead, FloorError};
 pub use source::{Source, SourceKind};
 pub use write::{NewNode, check_vacant, write};

@@ -6,15 +6,14 @@
 use crate::consensus::digests::{Divergence, RecentDigests};
 use crate::consensus::raft_types::{self, SnapshotMeta};
 use crate::restore::backup::{BackupSummary, Maxima, read_backup};
-use crate::types::Member;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{CommandBatch, State, codec};
-use consigner_storage::LogPosition;
+use consigner_status::Member;
 use consigner_storage::backup::{OldMember, Restored, Superseded, Survivor};
-use consigner_storage::snapshot_body;
+use consigner_storage::{LogPosition, snapshot_body};
 use openraft::{EntryPayload, Membership};
 use std::collections::BTreeMap;
 use std::path::Path;

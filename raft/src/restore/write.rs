@@ -5,18 +5,17 @@
 //! no node can start from an interrupted restore.
 
 use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
-use crate::types::Member;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{State, codec};
+use consigner_status::Member;
 use consigner_storage::backup::Restored;
 use consigner_storage::identity::{
     INITIALIZED, LOCK, RESTORING, check_no_unfinished_restore, failed,
 };
 use consigner_storage::log::{Done, WalError, WalOptions};
-use consigner_storage::snapshot_body;
-use consigner_storage::{DataDir, Disk as _, LogPosition, NodeIdentity, RealDisk};
+use consigner_storage::{DataDir, Disk as _, LogPosition, NodeIdentity, RealDisk, snapshot_body};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -4,10 +4,11 @@ use super::StatusReporter;
 use crate::consensus::Consensus;
 use crate::peer::latency::Work;
 use crate::peer::network::CALL_TIMEOUT_MIN;
-use crate::status::activity::{ActivityLog, Elected};
-use crate::status::description::{Description, DiskUse};
+use crate::status::activity::ActivityLog;
 use crate::status::warnings::current_warnings;
 use consigner_base::time::now_ms;
+use consigner_status::activity::Elected;
+use consigner_status::{Description, DiskUse};
 use std::sync::Arc;
 use std::time::Duration;
 

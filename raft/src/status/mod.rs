@@ -2,11 +2,7 @@
 
 pub mod activity;
 pub mod audit_search;
-pub mod description;
-pub mod floor;
-pub mod holds;
 pub mod measurements;
-pub mod proposals;
 pub mod readiness;
 pub mod telemetry;
 pub mod time;
@@ -22,12 +18,12 @@ use crate::peer::{Peers, wire};
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
-use crate::status::description::Description;
 use crate::status::readiness::Readiness;
 use crate::status::time::{holds_status, possible_gap_reason, time_status};
-use crate::types::{Member, NodeStatus, Role, Unavailable};
+use crate::types::Unavailable;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
+use consigner_status::{Description, Member, NodeStatus, Role};
 use openraft::ServerState;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,12 +1,11 @@
 //! Counters and gauges of applied changes, Raft and the links.
 
 use crate::peer::probe::Quality;
-use crate::status::description::Description;
-use crate::types::{NodeStatus, Role};
 use consigner_rules::Change;
 use consigner_rules::command::{Floor, RefusedRecord};
 use consigner_rules::hold::protection::Wish;
 use consigner_rules::slashing::AgreedDuty;
+use consigner_status::{Description, NodeStatus, Role};
 use consigner_storage::log::{FSYNC_BUCKETS_US, WalStats};
 use std::collections::BTreeMap;
 

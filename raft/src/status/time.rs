@@ -3,10 +3,8 @@
 use crate::consensus::Consensus;
 use crate::local::LocalNode;
 use crate::proposals::authorization::NO_RECENT_ENTRY;
-use crate::status::description::TimeStatus;
-use crate::status::floor::FloorStatus;
-use crate::status::holds::HoldsStatus;
 use consigner_base::time::now_ms;
+use consigner_status::{FloorStatus, HoldsStatus, TimeStatus};
 
 pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatus {
     consensus.read(|state| {

@@ -8,15 +8,14 @@
 use crate::archive::{OutboxMode, OutboxOptions, Retention, SpillLimits};
 use crate::consensus::raft_types::Proposal;
 use crate::disk::recover::Recovered;
-use crate::{
-    Cluster, ClusterOptions, Committer, Description, DiskOptions, Leadership, Member, Timing,
-};
+use crate::{Cluster, ClusterOptions, Committer, DiskOptions, Leadership, Timing};
 use consigner_base::output;
 use consigner_net::tls::anonymous_client;
 use consigner_rules::command::{ClusterIdentity, DataKey, Outcome, SignIntent};
 use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::slashing::{AgreedDuty, Ruling};
 use consigner_rules::{Command, CommandBatch, PublicKey, RULES_VERSION, Root, SealedKey, State};
+use consigner_status::{Description, Member};
 use consigner_storage::{DataUse, data_use};
 use consigner_testkit::pki::Authority;
 use consigner_testkit::wait::until;

@@ -9,13 +9,11 @@
     reason = "tests"
 )]
 
-use crate::support;
 use crate::support::{
-    DEADLINE, GENESIS, KEY, Lab, attestation, block, copy_dir, request, sign, try_sign,
+    self, DEADLINE, GENESIS, KEY, Lab, attestation, block, copy_dir, request, sign, try_sign,
 };
 use consigner_raft::{AuthorizeError, Committer, Leadership, Routing, Timing};
-use consigner_rules::message::SignPath;
-use consigner_rules::message::UnslashableType;
+use consigner_rules::message::{SignPath, UnslashableType};
 use consigner_rules::{Command, Outcome, PublicKey, Root, SigningType};
 use consigner_testkit::wait::until;
 use std::sync::Arc;
@@ -449,7 +447,7 @@ async fn a_restarted_leader_leads_only_after_an_election() {
         let status = lab.cluster(leader).status();
         assert_ne!(
             status.role,
-            consigner_raft::Role::Leader,
+            consigner_status::Role::Leader,
             "leads without having asked anybody"
         );
         assert!(status.term > term, "still in the term that it led");

@@ -1,8 +1,9 @@
 //! Leader transfer and failover; a leader without a quorum serves nothing.
 
 use crate::support::{DEADLINE, Lab, attestation, sign, try_sign};
-use consigner_raft::{AuthorizeError, Leadership, Role, Timing, TransferError};
+use consigner_raft::{AuthorizeError, Leadership, Timing, TransferError};
 use consigner_rules::Root;
+use consigner_status::Role;
 use consigner_testkit::wait::{Deadline, until};
 
 /// Moves leadership to `to`. On a busy machine a successor may be late, and the third node be

@@ -2,11 +2,12 @@
 
 use crate::support::{DEADLINE, Lab, attestation, cluster_identity, sign};
 use consigner_raft::{
-    AddMember, AuthorizeError, Change, Committer, InitialiseError, MembershipChange,
-    MembershipError, MembershipRefusal, TransferError, join_token_hash,
+    AddMember, AuthorizeError, Change, Committer, InitialiseError, MembershipError,
+    MembershipRefusal, TransferError, join_token_hash,
 };
 use consigner_rules::Command;
 use consigner_rules::command::JoinToken;
+use consigner_status::MembershipChange;
 use consigner_testkit::wait::{Deadline, until};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,12 +4,13 @@
 use crate::support;
 use crate::support::{DEADLINE, GENESIS, Lab, attestation, sign, steady};
 use consigner_raft::{
-    AdvanceError, Committer, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions,
-    Recorded, Retention, SpillLimits,
+    AdvanceError, Committer, DiskOptions, Leadership, OutboxMode, OutboxOptions, Recorded,
+    Retention, SpillLimits,
 };
 use consigner_rules::Command;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
+use consigner_status::OutboxLevel;
 use consigner_storage::DiskSpace;
 use consigner_testkit::wait::until;
 use std::collections::BTreeSet;

@@ -9,13 +9,14 @@ use consigner_net::{
 };
 use consigner_raft::restore::{NewNode, Source, combine, write};
 use consigner_raft::{
-    AuthorizeError, Cluster, ClusterOptions, Committer, Leadership, Listeners, Member, PeerService,
-    Timing, ask_old_members, read_backup,
+    AuthorizeError, Cluster, ClusterOptions, Committer, Leadership, Listeners, PeerService, Timing,
+    ask_old_members, read_backup,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey, Floor};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::RestoreInput;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
+use consigner_status::Member;
 use consigner_storage::backup::Restored;
 use consigner_testkit::wait::until;
 use std::sync::Arc;
@@ -75,7 +76,7 @@ async fn open_with_service(lab: &Lab, node: &NewNode) -> (Committer, PeerService
         on_keyholder_call: None,
         on_settle: Arc::new(|| Box::pin(async {})),
         on_policy: Arc::new(|_| {}),
-        describe: Arc::new(consigner_raft::Description::default),
+        describe: Arc::new(consigner_status::Description::default),
         join_token: Arc::new(|| None),
         rules_max: consigner_rules::RULES_VERSION,
         accept_digest: None,

@@ -1,14 +1,13 @@
 //! Disks that were wiped, rolled back or copied, over real sockets: a node that starts with one
 //! takes no part (S5).
 
-use crate::support;
 use crate::support::{
-    CLUSTER, DEADLINE, KEY, Lab, Node, attestation, copy_dir, import, sign, try_sign,
+    self, CLUSTER, DEADLINE, KEY, Lab, Node, attestation, copy_dir, import, sign, try_sign,
 };
-use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, Role};
+use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership};
+use consigner_status::Role;
 use consigner_storage::{DataDir, NodeIdentity, RealDisk};
-use consigner_testkit::wait::Deadline;
-use consigner_testkit::wait::until;
+use consigner_testkit::wait::{Deadline, until};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

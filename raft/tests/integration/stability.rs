@@ -2,8 +2,9 @@
 
 use crate::links::{all_sign, lab_with_roads_and};
 use crate::support::{Lab, attestation, try_sign};
-use consigner_raft::{Change, Role, Timing};
+use consigner_raft::{Change, Timing};
 use consigner_rules::Root;
+use consigner_status::Role;
 use consigner_testkit::wait::until;
 use std::time::{Duration, Instant};
 

@@ -16,7 +16,7 @@ use consigner_net::{
 };
 use consigner_raft::{
     AddMember, AuthorizeError, Cluster, ClusterOptions, Committer, DiskOptions, InitialiseError,
-    Leadership, Member, OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
+    Leadership, OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::message::SignPath;
@@ -25,6 +25,7 @@ use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{
     Command, Outcome, PublicKey, RequestDetails, Root, SealedKey, SignRequest, SigningType,
 };
+use consigner_status::Member;
 use consigner_storage::DiskSpace;
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::pki::{Authority, Subject};
@@ -232,7 +233,7 @@ impl Lab {
             on_keyholder_call: None,
             on_settle: Arc::new(move || Box::pin(Arc::clone(&settling).settled())),
             on_policy: Arc::new(move |state| rights_feed.take(state)),
-            describe: Arc::new(consigner_raft::Description::default),
+            describe: Arc::new(consigner_status::Description::default),
             join_token: Arc::new(move || token),
             rules_max: self.rules_max,
             accept_digest: None,

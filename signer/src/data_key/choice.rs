@@ -5,7 +5,7 @@
 //! because the member needs it anyway; so is any data key in a cluster without keys, where the
 //! member has nothing to lose.
 
-use consigner_raft::{DataKeyHealth, Description, Sealing};
+use consigner_status::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
 
 /// The prefix of [`consigner_keys::Keyholder::unavailable_reason`].

@@ -12,9 +12,10 @@ use consigner_base::error::one_line;
 use consigner_keys::KeyLoader;
 use consigner_keys::keyholder::{KeyholderError, Parcel};
 use consigner_keys::sealing::LOCAL_SEALER;
-use consigner_raft::{Cluster, Committer, NodeStatus, ProposeError, Unavailable};
+use consigner_raft::{Cluster, Committer, ProposeError, Unavailable};
 use consigner_rules::State;
 use consigner_rules::command::{DataKey, RULES_WITH_SHARED_KEYS, Rejection, proposal};
+use consigner_status::NodeStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

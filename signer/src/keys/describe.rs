@@ -1,9 +1,9 @@
 //! A node's report to its peers about its sealers and keys.
 
 use consigner_keys::{DataKeyStatus, KeyLoader};
-use consigner_raft::{DataKeyHealth, Description, SealerHealth, Sealing};
+use consigner_status::{DataKeyHealth, Description, SealerHealth, Sealing};
 
-/// The [`consigner_raft::SealerHealth::error`] of a member that is still making its first attempt
+/// The [`consigner_status::SealerHealth::error`] of a member that is still making its first attempt
 /// to unseal a data key.
 const BEING_OPENED: &str = "being opened";
 

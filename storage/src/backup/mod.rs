@@ -22,7 +22,7 @@ use consigner_rules::state::Record;
 
 use crate::snapshot_body::{self, KeyValue};
 
-pub use restored::{OldMember, Predecessors, Restored, UNKNOWN_NODE};
+pub use restored::{OldMember, Predecessors, Restored};
 pub use superseded::Superseded;
 pub use survivor::Survivor;
 

@@ -1,5 +1,6 @@
 //! `DIR/restored`: what `cluster restore` knew when it created this node's cluster.
 
+use consigner_rules::primitives::UNKNOWN_NODE;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -42,9 +43,6 @@ impl Predecessors {
         self.addresses.extend(other.addresses);
     }
 }
-
-/// Stands for the id of a node of which only the address is known.
-pub const UNKNOWN_NODE: u64 = 0;
 
 /// A member of a cluster that was lost.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -9,10 +9,10 @@ use crate::admission::{Admin, Audited};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{FollowedPeer, MemberId, RestartAccepted};
 use axum::extract::Request;
 use consigner_base::error::one_line;
 use consigner_raft::MembershipClaim;
+use consigner_wire::{FollowedPeer, MemberId, RestartAccepted};
 use serde_json::json;
 
 pub(crate) async fn post(

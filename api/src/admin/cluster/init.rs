@@ -5,10 +5,10 @@ use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{ClusterInitialised, InitCluster, InitMember};
 use axum::extract::Request;
-use consigner_raft::Member;
 use consigner_rules::threshold::HOLDERS;
+use consigner_status::Member;
+use consigner_wire::{ClusterInitialised, InitCluster, InitMember};
 use http::Uri;
 use std::collections::{BTreeMap, BTreeSet};
 

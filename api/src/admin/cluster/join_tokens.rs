@@ -6,13 +6,11 @@ use crate::admission::{Admin, Audited};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{
-    self, CreateJoinToken, Data, JoinTokenEntry, RevokeToken, TokenRevoked, TokenText,
-};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
 use consigner_raft::NewJoinToken;
+use consigner_wire::{CreateJoinToken, Data, JoinTokenEntry, RevokeToken, TokenRevoked, TokenText};
 use http::header::CACHE_CONTROL;
 use std::time::Duration;
 
@@ -61,7 +59,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
         expires_ms,
     } = created.await?;
 
-    let body = wire::NewJoinToken {
+    let body = consigner_wire::NewJoinToken {
         id: hex::encode(id),
         node,
         token: TokenText(text.to_string()),

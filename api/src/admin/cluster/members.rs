@@ -7,11 +7,12 @@ use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{
+use axum::extract::Request;
+use consigner_raft::{AddMember, Change};
+use consigner_status::MembershipChange;
+use consigner_wire::{
     MemberId, MemberIds, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader,
 };
-use axum::extract::Request;
-use consigner_raft::{AddMember, Change, MembershipChange};
 use std::time::Duration;
 
 /// The longest allowed catch-up: the whole call must end within the endpoint's deadline of 300 s.

@@ -5,8 +5,8 @@ use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::overview::{Document, gather};
-use crate::wire::ClusterStatus;
 use consigner_signer::HOLDER_DEADLINE;
+use consigner_wire::ClusterStatus;
 
 pub(crate) async fn get(admin: Admin) -> Json<ClusterStatus> {
     let cluster = &admin.app.cluster;

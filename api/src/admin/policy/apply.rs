@@ -15,12 +15,12 @@ use crate::audit;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::run_blocking;
-use crate::wire::{ApplyPolicy, PolicyApplied};
 use axum::extract::Request;
 use consigner_base::time::now_ms;
 use consigner_keys::generate::Address;
 use consigner_rules::State as Agreed;
 use consigner_rules::policy::{AdminVerb, Operation, POLICY_TEXT_BYTES_MAX, Policy, diff};
+use consigner_wire::{ApplyPolicy, PolicyApplied};
 use http::request::Parts;
 use std::time::Duration;
 

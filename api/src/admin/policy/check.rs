@@ -10,12 +10,12 @@ use crate::admission::{Admin, read_body};
 use crate::app::{App, ClientPolicy};
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{CheckPolicy, ClientRate, PolicyChecked};
 use axum::extract::Request;
 use consigner_rules::policy::{
     AdminVerb, Caller, CertificateNames, Claims, Operation, Permission, TokenRecord,
 };
 use consigner_rules::{PublicKey, State as Agreed};
+use consigner_wire::{CheckPolicy, ClientRate, PolicyChecked};
 
 const SHAPE: &str =
     "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" (optional), \"operation\": \"..\"}";

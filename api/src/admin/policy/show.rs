@@ -5,7 +5,7 @@
 
 use crate::admission::Admin;
 use crate::json::Json;
-use crate::wire::CurrentPolicy;
+use consigner_wire::CurrentPolicy;
 
 pub(crate) async fn get(admin: Admin) -> Json<CurrentPolicy> {
     let (version, since, policy) = admin.app.cluster.read(|state| {

@@ -13,13 +13,15 @@ use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{CreateToken, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, TokenText};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
 use consigner_rules::policy::{AdminVerb, KeyScope, Operation, Policy, Role, TokenRecord};
 use consigner_rules::{PublicKey, State as Agreed};
 use consigner_signer::waits::wait_until_applied;
+use consigner_wire::{
+    CreateToken, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, TokenText,
+};
 use http::header::CACHE_CONTROL;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -6,12 +6,12 @@ use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::{Operation, Outcome};
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{ClearHighWatermark, HighMark, HighWatermarkChanged, SetHighWatermark};
 use axum::extract::Request;
 use consigner_raft::ProposeError;
 use consigner_rules::command::{HighWatermark, Rejection};
 use consigner_rules::{PublicKey, State};
 use consigner_signer::Marks;
+use consigner_wire::{ClearHighWatermark, HighMark, HighWatermarkChanged, SetHighWatermark};
 
 const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true (optional)}";
 

@@ -12,13 +12,13 @@ use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::offload::run_blocking;
-use crate::wire::{ValidatorFloor, ValidatorWatermarks, Watermarks};
 use axum::extract::RawQuery;
 use axum::response::Response;
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
 use consigner_rules::slashing::ActiveFloor;
 use consigner_signer::Marks;
+use consigner_wire::{ValidatorFloor, ValidatorWatermarks, Watermarks};
 use high::high_mark;
 
 pub(crate) async fn show(
@@ -87,11 +87,11 @@ fn watermarks_entry(validator: ValidatorState) -> ValidatorWatermarks {
     ValidatorWatermarks {
         pubkey: validator.public_key.to_string(),
         held: validator.has_key,
-        marks: effective.into(),
+        marks: marks::to_wire(effective),
         floor: raising_floor.map(|floor| ValidatorFloor {
             cause: floor.cause.to_string(),
             set_at: format_ms(floor.set_at_ms),
-            recorded: recorded.into(),
+            recorded: marks::to_wire(recorded),
         }),
     }
 }

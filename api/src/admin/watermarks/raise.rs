@@ -1,6 +1,7 @@
 //! `POST /admin/v1/history/watermarks/raise`: raises low watermarks. Slot, source and target are
 //! each raised independently, and never lowered.
 
+use super::marks::to_wire;
 use crate::admin::request::parse;
 use crate::admission::memory::Item;
 use crate::admission::{Admin, Audited, BodyLimits, List};
@@ -10,10 +11,10 @@ use crate::error::ApiError;
 use crate::history::{future_warning, merge, summarise_merge};
 use crate::json::Json;
 use crate::offload::run_blocking;
-use crate::wire::{self, Number, RaiseWatermarks, Raised, RaisedValidator};
 use axum::extract::Request;
 use consigner_rules::PublicKey;
 use consigner_signer::{Marks, Merged, RaisePlan};
+use consigner_wire::{Number, RaiseWatermarks, Raised, RaisedValidator};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,60 +39,54 @@ struct Raise {
     allow_future: bool,
 }
 
-impl RaiseWatermarks {
-    fn validate(self) -> Result<Raise, String> {
-        let parse_number =
-            |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
-        let slot = parse_number(self.slot.as_ref(), "slot")?;
-        let source = parse_number(self.source_epoch.as_ref(), "source_epoch")?;
-        let target = parse_number(self.target_epoch.as_ref(), "target_epoch")?;
+fn validate(request: RaiseWatermarks) -> Result<Raise, String> {
+    let parse_number =
+        |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
+    let slot = parse_number(request.slot.as_ref(), "slot")?;
+    let source = parse_number(request.source_epoch.as_ref(), "source_epoch")?;
+    let target = parse_number(request.target_epoch.as_ref(), "target_epoch")?;
 
-        if source.is_some() != target.is_some() {
+    if source.is_some() != target.is_some() {
+        return Err(
+            "source_epoch and target_epoch can only be raised together; give both".to_owned(),
+        );
+    }
+    if source > target {
+        return Err("source_epoch must not be after target_epoch".to_owned());
+    }
+    if slot.is_none() && source.is_none() {
+        return Err("nothing to raise: give slot, or source_epoch and target_epoch".to_owned());
+    }
+
+    let selected_keys = match (request.pubkeys, request.all) {
+        (Some(keys), false) if !keys.is_empty() => Some(keys),
+        (None, true) => None,
+        (Some(_) | None, _) => {
             return Err(
-                "source_epoch and target_epoch can only be raised together; give both".to_owned(),
+                "specify which validators to raise: either pubkeys, or all: true".to_owned(),
             );
         }
-        if source > target {
-            return Err("source_epoch must not be after target_epoch".to_owned());
-        }
-        if slot.is_none() && source.is_none() {
-            return Err("nothing to raise: give slot, or source_epoch and target_epoch".to_owned());
-        }
+    };
 
-        let selected_keys = match (self.pubkeys, self.all) {
-            (Some(keys), false) if !keys.is_empty() => Some(keys),
-            (None, true) => None,
-            (Some(_) | None, _) => {
-                return Err(
-                    "specify which validators to raise: either pubkeys, or all: true".to_owned(),
-                );
-            }
-        };
-
-        let requested = Marks {
-            slot,
-            source,
-            target,
-        };
-        Ok(Raise {
-            to: requested,
-            only: selected_keys,
-            dry_run: self.dry_run,
-            allow_future: self.allow_future,
-        })
-    }
+    let requested = Marks {
+        slot,
+        source,
+        target,
+    };
+    Ok(Raise {
+        to: requested,
+        only: selected_keys,
+        dry_run: request.dry_run,
+        allow_future: request.allow_future,
+    })
 }
 
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Raised>, ApiError> {
     admin.take_history_permit()?;
     let body = admin.read_list(request, BODY, List::PublicKeys).await?;
 
-    let raise = run_blocking(move || {
-        parse::<RaiseWatermarks>(&body, SHAPE)?
-            .validate()
-            .map_err(ApiError::BadRequest)
-    })
-    .await??;
+    let raise = run_blocking(move || validate(parse(&body, SHAPE)?).map_err(ApiError::BadRequest))
+        .await??;
 
     admin.app.barrier().await?;
     admin
@@ -138,11 +133,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     }
 
     admin.recheck_authorization().await?;
-    let intent = format!(
-        "{} validators to {}",
-        plans.len(),
-        json!(wire::Marks::from(raise.to))
-    );
+    let intent = format!("{} validators to {}", plans.len(), json!(to_wire(raise.to)));
 
     let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
         let imports = plans
@@ -196,8 +187,8 @@ fn result_entry(app: &App, plan: &RaisePlan, result: Merged, dry_run: bool) -> R
     RaisedValidator {
         pubkey: plan.public_key.to_string(),
         status: status.to_owned(),
-        before: plan.before.into(),
-        after: after.into(),
+        before: to_wire(plan.before),
+        after: to_wire(after),
         message,
     }
 }
@@ -207,9 +198,7 @@ mod tests {
     use super::*;
 
     fn asked(body: serde_json::Value) -> Result<Raise, String> {
-        serde_json::from_value::<RaiseWatermarks>(body)
-            .unwrap()
-            .validate()
+        validate(serde_json::from_value(body).unwrap())
     }
 
     #[test]

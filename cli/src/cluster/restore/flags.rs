@@ -1,8 +1,8 @@
 //! The flags of `consigner cluster restore`.
 
 use clap::Args;
-use consigner_raft::restore::ResumeAt;
 use consigner_rules::PublicKey;
+use consigner_status::ResumeAt;
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]

@@ -24,17 +24,17 @@ use consigner_net::ReloadableClientTls;
 use consigner_net::tls::ALPN_PEER;
 use consigner_node::config::Config;
 use consigner_node::config::sealer::SealerKind;
-use consigner_node::serve::doppelganger;
-use consigner_node::serve::{network, sealers};
+use consigner_node::serve::{doppelganger, network, sealers};
 use consigner_raft::restore::{
-    Combined, FloorError, NewNode, ResumeAt, check_clock, check_vacant, resume_floor, write,
+    Combined, FloorError, NewNode, check_clock, check_vacant, resume_floor, write,
 };
-use consigner_raft::{Listeners, Member, ask_old_members};
+use consigner_raft::{Listeners, ask_old_members};
 use consigner_rules::command::{ClusterIdentity, Floor, RULES_WITH_HOLDS};
 use consigner_rules::hold::protection::{Wish, turns_on};
 use consigner_rules::state::RestoreInput;
 use consigner_rules::timeline::Correction;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
+use consigner_status::{Member, ResumeAt};
 use consigner_storage::backup::Restored;
 pub(super) use flags::RestoreArgs;
 pub(crate) use keys::{describe_blocks, describe_doubts};

@@ -1,13 +1,13 @@
 //! Checks one node's report against the other nodes, and against the holders key by key.
 
-use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::holder_health::{CORRECT_FLOORS, REPAIR, STRAYS};
-use consigner_api::wire::{ClusterStatus, Finding, Level};
 use consigner_base::error::one_line;
 use consigner_client::together::{self, ListedHost, View};
 use consigner_client::{CallError, ClusterClient};
-use consigner_raft::{HoldsStatus, NodeStatus};
 use consigner_rules::threshold::census::Standing;
+use consigner_status::{HoldsStatus, NodeStatus};
+use consigner_wire::cluster_health::ClusterHealth;
+use consigner_wire::holder_health::{CORRECT_FLOORS, REPAIR, STRAYS};
+use consigner_wire::{ClusterStatus, Finding, Level};
 
 /// Whether the nodes report nothing that forbids a restart.
 pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {

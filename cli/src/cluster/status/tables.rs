@@ -2,9 +2,9 @@
 
 use crate::output::{self, cell};
 use crate::overview::join_escaped;
-use consigner_api::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
 use consigner_base::time;
-use consigner_raft::{Description, NodeStatus};
+use consigner_status::{Description, NodeStatus};
+use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
 use std::collections::BTreeMap;
 
 /// One table that fits `width`. Its longest cells are shortened as far as that needs.

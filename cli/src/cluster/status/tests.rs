@@ -1,8 +1,8 @@
 use super::*;
-use consigner_api::wire::{Counts, MemberStatus, Minute, Refusal};
-use consigner_raft::{
+use consigner_status::{
     CertificateEnd, Description, DiskUse, Member, NodeStatus, Role, SealerHealth, TimeStatus,
 };
+use consigner_wire::{Counts, MemberStatus, Minute, Refusal};
 
 fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
     let status = NodeStatus {

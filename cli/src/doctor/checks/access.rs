@@ -2,12 +2,12 @@
 
 use super::listeners::allows_anybody;
 use crate::doctor::report::CheckResult;
-use consigner_api::wire::TokenEntry;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config, Diagnostics};
 use consigner_rules::command::AuditAnchor;
 use consigner_rules::policy::Policy;
 use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
+use consigner_wire::TokenEntry;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Checks which clients may sign and administer while no policy is applied.

@@ -1,11 +1,11 @@
 //! Checks of the archive: the database connection, retention, and export lag.
 
 use crate::doctor::report::CheckResult;
-use consigner_api::cluster_health::ARCHIVE_LAG_MAX_S;
-use consigner_api::wire::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig};
 use consigner_postgres::database::{ChannelBinding, PasswordSource, ServerProof};
-use consigner_raft::OutboxLevel;
+use consigner_status::OutboxLevel;
+use consigner_wire::cluster_health::ARCHIVE_LAG_MAX_S;
+use consigner_wire::{ArchiveView, ExporterState};
 
 /// Checks TLS, client certificate and channel binding of the database connection.
 pub fn check_connection(postgres: Option<&PostgresConfig>) -> CheckResult {
@@ -150,8 +150,8 @@ fn check_outbox(node: &str, view: &ArchiveView) -> CheckResult {
 mod tests {
     use super::*;
     use crate::doctor::report::Status;
-    use consigner_api::wire::{ExportFailure, ExporterStatus};
-    use consigner_raft::OutboxStatus;
+    use consigner_status::OutboxStatus;
+    use consigner_wire::{ExportFailure, ExporterStatus};
 
     fn view(lag_seconds: u64, trouble: bool, level: OutboxLevel) -> (String, Option<ArchiveView>) {
         let trouble = trouble.then(|| ExportFailure {

@@ -2,9 +2,9 @@
 
 use super::cluster::objection;
 use crate::doctor::report::CheckResult;
-use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::wire::Level;
-use consigner_raft::BeaconStatus;
+use consigner_status::BeaconStatus;
+use consigner_wire::Level;
+use consigner_wire::cluster_health::ClusterHealth;
 
 const OFF: &str = "doppelganger protection is off, so nothing notices a key that signs elsewhere. To turn it \
      on, name your beacon nodes with `consigner init update --beacon-url`, or in beacon.url";

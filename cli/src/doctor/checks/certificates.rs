@@ -1,13 +1,13 @@
 //! Certificates, CAs and revocation lists.
 
 use crate::doctor::report::CheckResult;
-use consigner_api::cluster_health::{CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS};
 use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
 use consigner_net::tls::{CertificateInfo, Expiry, ExpiryKind, ServerIdentity, Side, verify_chain};
 use consigner_node::config::{Config, Listener, ListenerName};
 use consigner_node::serve::preflight::{host_of, usage_flaws};
+use consigner_wire::cluster_health::{CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS};
 use std::path::PathBuf;
 
 const DAY: i64 = 86_400;

@@ -1,12 +1,12 @@
 //! Checks across the nodes of a cluster.
 
 use crate::doctor::report::CheckResult;
-use consigner_api::cluster_health::{ClusterHealth, Quorum, Readiness, StateComparison};
-use consigner_api::wire::{Finding, Level};
 use consigner_client::admin::{self, Endpoint};
 use consigner_node::config::Config;
 use consigner_node::serve::network;
-use consigner_raft::TimeStatus;
+use consigner_status::TimeStatus;
+use consigner_wire::cluster_health::{ClusterHealth, Quorum, Readiness, StateComparison};
+use consigner_wire::{Finding, Level};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Clock skew that fails the check: attestations are due four seconds into a slot.
@@ -341,8 +341,8 @@ pub fn check_clock_skew(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult 
 mod tests {
     use super::*;
     use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
-    use consigner_api::wire::{ClusterStatus, MemberStatus};
-    use consigner_raft::{Member, NodeStatus, Role};
+    use consigner_status::{Member, NodeStatus, Role};
+    use consigner_wire::{ClusterStatus, MemberStatus};
 
     fn node(id: u64, applied: Option<u64>, digest: &str, not_ready: Option<&str>) -> MemberStatus {
         let status = NodeStatus {
@@ -371,7 +371,7 @@ mod tests {
             outbox_rows: 0,
             agrees_to_nothing: None,
             activity: None,
-            description: consigner_raft::Description::default(),
+            description: consigner_status::Description::default(),
             rules_max: 1,
         };
         MemberStatus {

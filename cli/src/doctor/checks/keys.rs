@@ -2,11 +2,11 @@
 
 use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
-use consigner_api::cluster_health::{ClusterHealth, failed_sealers};
-use consigner_api::wire::{DataKeyEntry, InSources, KeyEntry};
 use consigner_base::tpm;
 use consigner_node::config::Config;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
+use consigner_wire::cluster_health::{ClusterHealth, failed_sealers};
+use consigner_wire::{DataKeyEntry, InSources, KeyEntry};
 
 /// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years
 /// (NIST SP 800-57 part 1, 5.3.6).

@@ -1,8 +1,8 @@
 use super::*;
 use crate::history::maxima::parse_file;
-use consigner_api::wire::{Attestation, Block, File, Validator};
 use consigner_rules::AgreedDuty;
 use consigner_rules::command::Floor;
+use consigner_wire::{Attestation, Block, File, Validator};
 use serde_json::Value;
 
 const GENESIS: Root = Root([0x11; 32]);

@@ -6,9 +6,6 @@
 
 use crate::output;
 use bytes::Bytes;
-use consigner_api::wire::{
-    ClusterStatus, CreateToken, CurrentPolicy, NewToken, RevokeToken, TokenRevoked, path,
-};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_ms;
 use consigner_client::{
@@ -17,6 +14,9 @@ use consigner_client::{
 use consigner_node::config::exits;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::{Policy, PublicKey, Root, Signature};
+use consigner_wire::{
+    ClusterStatus, CreateToken, CurrentPolicy, NewToken, RevokeToken, TokenRevoked, path,
+};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
 use serde::Deserialize;

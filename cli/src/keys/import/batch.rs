@@ -6,10 +6,10 @@
 use super::history::History;
 use super::importer::Importer;
 use super::report::KeyOutcome;
-use consigner_api::wire::KeyStatus;
 use consigner_base::error::Result;
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
+use consigner_wire::KeyStatus;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use tokio::sync::mpsc;

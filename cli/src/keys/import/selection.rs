@@ -1,10 +1,10 @@
 //! Chooses which keys of the sources an import or a repair sends, and accounts for the others.
 
 use super::report::{DUPLICATE, KeyOutcome};
-use consigner_api::holder_health::CLIENTS_STOP;
 use consigner_client::together::View;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::{Dispute, KeyView};
+use consigner_wire::holder_health::CLIENTS_STOP;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \

@@ -1,9 +1,9 @@
 //! Checks the list of holders before an import splits keys among them.
 
-use consigner_api::wire::ClusterStatus;
 use consigner_client::ClusterClient;
 use consigner_client::together::{self, View};
 use consigner_rules::threshold::view::KeyView;
+use consigner_wire::ClusterStatus;
 use std::collections::BTreeSet;
 
 const TWO_OF_THREE: &str =

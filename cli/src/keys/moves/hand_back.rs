@@ -11,7 +11,6 @@ use crate::keys::import::BATCH;
 use crate::keys::named::NamedKeys;
 use crate::output;
 use clap::Args;
-use consigner_api::wire::{Deletion, Held};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::{CallError, RETRY_TIMEOUT, keys, retry};
@@ -19,6 +18,7 @@ use consigner_postgres::web3signer::Web3SignerError;
 use consigner_postgres::web3signer::moves::{self, Way};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
+use consigner_wire::{Deletion, Held};
 
 const EXAMPLES: &str = "Examples:
   consigner keys hand-back --dir cluster --pubkey 0x93247f.. \\

@@ -7,16 +7,17 @@ use crate::exit::CommandResult;
 use crate::history::DbArgs;
 use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
-use consigner_api::wire::Held;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
 use consigner_client::together::View;
 use consigner_client::together::history::{self, KeySelection};
-use consigner_postgres::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
+use consigner_postgres::web3signer::moves::{self, Way};
+use consigner_postgres::web3signer::{self, SignerRecords, Web3SignerDb};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{Network, PublicKey, Root};
+use consigner_wire::Held;
 use std::sync::Arc;
 
 /// The flags that `take-over` and `hand-back` share.

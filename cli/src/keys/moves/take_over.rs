@@ -16,7 +16,6 @@ use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, decrypt_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
-use consigner_api::wire::{Held, KeyStatus};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::keys::ImportTerms;
 use consigner_key_services::fetcher;
@@ -26,6 +25,7 @@ use consigner_node::source::{self, Gathered};
 use consigner_postgres::web3signer::SignerRecords;
 use consigner_postgres::web3signer::moves::Way;
 use consigner_rules::PublicKey;
+use consigner_wire::{Held, KeyStatus};
 use std::sync::Arc;
 
 /// A database that is in use has an attestation within this many epochs (about an hour on mainnet);

@@ -7,9 +7,9 @@ use consigner_testkit::wait::eventually;
 mod site;
 
 use crate::common::output;
-use consigner_api::wire::{MembershipChange, TransferLeader, path};
 use consigner_testkit::pgbouncer::PgBouncer;
 use consigner_testkit::postgres::{Postgres, ServerCertificate, WRITER};
+use consigner_wire::{MembershipChange, TransferLeader, path};
 use serde_json::{Value, json};
 use site::Site;
 use std::collections::BTreeSet;

@@ -2,12 +2,12 @@
 
 use super::{archive, archive_json, interchange, sign_steps, targets};
 use crate::common::{END, deployment, start_dev};
-use consigner_raft::Member;
 use consigner_raft::restore::{NewNode, Source, write};
 use consigner_rules::command::{ClusterIdentity, Floor};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::RestoreInput;
 use consigner_rules::{CommandBatch, PublicKey, State};
+use consigner_status::Member;
 use consigner_storage::backup::Restored;
 use consigner_storage::outbox::SpillLimits;
 use consigner_storage::{Outbox, StateStore, identity_of};

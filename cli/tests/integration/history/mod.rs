@@ -7,13 +7,13 @@ pub(crate) mod moves;
 pub(crate) mod web3signer;
 
 use crate::common::{attestation, consigner, deployment, mainnet, patiently, start_dev};
-use consigner_api::wire::{Data, ImportedHistory};
 use consigner_dev::signing::{Signed, public_keys};
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;
+use consigner_wire::{Data, ImportedHistory};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Stdio;

@@ -9,7 +9,6 @@ use super::watched::{RESUME, STATUS, Watched};
 use crate::common::patiently;
 use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
-use consigner_api::cluster_health::ClusterHealth;
 use consigner_base::time::now_ms;
 use consigner_dev::signing::{Duty, Signed, Vote};
 use consigner_rules::PublicKey;
@@ -17,6 +16,7 @@ use consigner_testkit::need;
 use consigner_testkit::ports::{reserve_nodes, reserve_port};
 use consigner_testkit::postgres::{Postgres, ROLE};
 use consigner_testkit::wait::until;
+use consigner_wire::cluster_health::ClusterHealth;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

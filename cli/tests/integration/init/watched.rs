@@ -4,12 +4,12 @@
 use super::beacon::Beacon;
 use super::site::history_until;
 use super::threshold::cluster::{Cluster, IMPORT};
-use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::wire::ClusterStatus;
 use consigner_dev::signing::{Chain, Signed, sign};
-use consigner_raft::HoldsStatus;
 use consigner_rules::{Epoch, PublicKey};
+use consigner_status::HoldsStatus;
 use consigner_testkit::wait::{Deadline, until};
+use consigner_wire::ClusterStatus;
+use consigner_wire::cluster_health::ClusterHealth;
 use serde_json::json;
 
 pub const STATUS: &str = "cluster status --dir cluster";

@@ -6,7 +6,6 @@ mod site;
 
 use crate::common::{START, consigner, mainnet, output, patiently};
 use balancers::ByRequest;
-use consigner_api::wire::{Data, KeyStatus, ParcelText, path};
 use consigner_client::{CallError, keyholder, keys};
 use consigner_dev::signing::{Duty, Signed};
 use consigner_keys::SecretKey;
@@ -14,6 +13,7 @@ use consigner_keys::development::interop_secret;
 use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};
 use consigner_rules::interchange::Interchange;
 use consigner_testkit::wait::until;
+use consigner_wire::{Data, KeyStatus, ParcelText, path};
 use serde_json::{Value, json};
 use site::{APART, IMAGE, SIGNER, Site, WITHIN};
 use std::ops::Range;

@@ -12,7 +12,6 @@ use super::shares::{
 };
 use super::{fixture, metrics_are_shown, signer_at, unpack};
 use crate::common::{STOP, deployment, patiently, start_dev};
-use consigner_api::wire::Marks;
 use consigner_client::records::{self, KeySelection};
 use consigner_dev::signing::{Signed, sign};
 use consigner_raft::restore::Source;
@@ -22,6 +21,7 @@ use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::ports::{Reservation, reserve_nodes};
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
+use consigner_wire::Marks;
 use http::StatusCode;
 use std::fs;
 

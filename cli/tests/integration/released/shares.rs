@@ -11,7 +11,6 @@ use super::directory::{
 };
 use super::{archive_for_release, unpack};
 use crate::common::{START, binary};
-use consigner_api::wire::path;
 use consigner_base::durable;
 use consigner_base::time::now_secs;
 use consigner_client::{CallError, retry};
@@ -26,6 +25,7 @@ use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::ports::Reservation;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::until;
+use consigner_wire::path;
 use http::StatusCode;
 use std::fs;
 use std::path::Path;

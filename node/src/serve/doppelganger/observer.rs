@@ -3,10 +3,10 @@
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
 use consigner_beacon::{BeaconNode, KEYS_PER_CALL};
-use consigner_raft::BeaconNodeStatus;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::watch::{Streak, last_due_watch};
 use consigner_rules::{Epoch, Network, PublicKey, Root};
+use consigner_status::BeaconNodeStatus;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Has the leader tell the log while no key of a kind can sign, so that a long outage holds those keys.
 
-use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::wire::ClusterStatus;
 use consigner_base::time::Ticker;
 use consigner_raft::Leadership;
 use consigner_rules::State;
@@ -9,6 +7,8 @@ use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::KeyKind;
 use consigner_rules::hold::outage::Outage;
 use consigner_signer::{HOLDER_DEADLINE, Signer};
+use consigner_wire::ClusterStatus;
+use consigner_wire::cluster_health::ClusterHealth;
 use std::time::Duration;
 
 /// Only an outage of over 12 s holds keys, so a chain with shorter slots gains nothing from more checks.

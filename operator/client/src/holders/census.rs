@@ -2,7 +2,6 @@
 
 use super::{Answers, HolderClient, Holders, refusal};
 use crate::CallError;
-use consigner_api::wire::{Data, ListHolderKeys, path};
 use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, ORDER_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::Stop;
@@ -11,6 +10,7 @@ use consigner_rules::threshold::command::Report;
 use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::resume::ALL_KEYS;
 use consigner_rules::threshold::view::KeyView;
+use consigner_wire::{Data, ListHolderKeys, path};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

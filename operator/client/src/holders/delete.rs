@@ -5,7 +5,6 @@ use super::census::stop_order;
 use super::nodes::{ELECTION_PATIENCE, LoggedKeys};
 use super::{Holders, key_error, new_stop, parse_history, refusal};
 use crate::{CallError, ClusterClient, keys, retry};
-use consigner_api::wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::interchange::Interchange;
@@ -15,6 +14,7 @@ use consigner_rules::threshold::command::{
     is_timely, merge_logged,
 };
 use consigner_rules::{HistoryImport, PublicKey, Root};
+use consigner_wire::{Deletion, HOLDERS_STOPPED, KeyStatus, path};
 use std::collections::{BTreeMap, BTreeSet};
 
 const IN_FUTURE: &str =

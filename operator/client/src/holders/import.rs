@@ -4,7 +4,6 @@
 use super::{Answers, Holders, key_error, parse_history, refusal};
 use crate::keys::{self, ImportTerms};
 use crate::{CallError, RETRY_TIMEOUT, retry};
-use consigner_api::wire::{Data, KeyStatus, path};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
@@ -20,6 +19,7 @@ use consigner_rules::threshold::command::{check_import, is_timely, may_sign_else
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
 use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
+use consigner_wire::{Data, KeyStatus, path};
 use http::StatusCode;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;

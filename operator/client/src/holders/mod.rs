@@ -11,7 +11,6 @@ pub use census::Census;
 pub(crate) use nodes::LoggedKeys;
 
 use super::{CallError, ClusterClient, retry};
-use consigner_api::wire::{HolderList, KeyStatus, ListedHolder, path};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
@@ -20,6 +19,7 @@ use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::OrderId;
 use consigner_rules::threshold::command::{Obstacle, Report};
 use consigner_rules::threshold::{HOLDERS, HolderSet, Stop, threshold};
+use consigner_wire::{HolderList, KeyStatus, ListedHolder, path};
 use futures::future::join_all;
 use http::StatusCode;
 use serde::Serialize;

@@ -3,10 +3,10 @@
 
 use super::{HolderClient, Holders, ORDER_TIMEOUT, is_too_fast, refusal};
 use crate::{CallError, ClusterClient, keys, retry};
-use consigner_api::wire::KeyEntry;
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::agreement::{Agreement, WITNESSES, confirmed};
+use consigner_wire::KeyEntry;
 use futures::future::join_all;
 use http::StatusCode;
 use std::collections::BTreeMap;

@@ -6,13 +6,13 @@ use super::{Checked, confirm, holders_to_tell};
 use crate::holders::{Holders, parse_history};
 use crate::{CallError, ClusterClient, admin, records, retry};
 use bytes::Bytes;
-use consigner_api::wire::{
-    Data, File, HighMark, HighWatermarkChanged, ImportedHistory, Marks, Page, Raised, Watermarks,
-};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
 use consigner_rules::threshold::protection::{self, Inclusion};
 use consigner_rules::{HistoryImport, PublicKey};
+use consigner_wire::{
+    Data, File, HighMark, HighWatermarkChanged, ImportedHistory, Marks, Page, Raised, Watermarks,
+};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,11 +2,11 @@
 
 use super::{View, reported_by_nodes};
 use crate::{CallError, ClusterClient, keys};
-use consigner_api::holder_health::STRAYS;
-use consigner_api::wire::{Held, InSources, KeyEntry};
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::KeyView;
+use consigner_wire::holder_health::STRAYS;
+use consigner_wire::{Held, InSources, KeyEntry};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

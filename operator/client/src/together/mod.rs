@@ -19,10 +19,10 @@ pub use view::{ListedHost, View};
 
 use crate::holders::Holders;
 use crate::{CallError, ClusterClient, admin};
-use consigner_api::cluster_health::ClusterHealth;
-use consigner_api::holder_health::HolderHealth;
-use consigner_api::wire::ClusterStatus;
 use consigner_base::error::one_line;
+use consigner_wire::ClusterStatus;
+use consigner_wire::cluster_health::ClusterHealth;
+use consigner_wire::holder_health::HolderHealth;
 
 pub const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot reach their holders. \
      Use the newest administrator's folder";

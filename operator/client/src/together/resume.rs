@@ -3,7 +3,6 @@
 use super::{Checked, fact, holders_to_tell};
 use crate::holders::{Census, Holders};
 use crate::{CallError, ClusterClient};
-use consigner_api::wire::{ClusterStatus, Number, Resume, ResumeFloor, Resumed, Wait, path};
 use consigner_base::error::one_line;
 use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
@@ -12,6 +11,7 @@ use consigner_rules::threshold::resume::{
     Bounds, awaited_epoch, awaited_floor, confirmed_time, would_stop_votes,
 };
 use consigner_rules::timeline::operator::Justified;
+use consigner_wire::{ClusterStatus, Number, Resume, ResumeFloor, Resumed, Wait, path};
 use http::StatusCode;
 
 const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because it would refuse the votes of a \

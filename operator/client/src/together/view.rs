@@ -3,9 +3,9 @@
 
 use crate::holders::{Census, LoggedKeys};
 use crate::{CallError, ClusterClient, keys};
-use consigner_api::wire::{InSources, KeyEntry};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::{Dispute, KeyView, Listing, is_undisputed, repairable};
+use consigner_wire::{InSources, KeyEntry};
 use std::collections::{BTreeMap, BTreeSet};
 
 const UNCONFIRMED: &str = "too few holders confirm this key, and any one node can put it into the log. If it may \

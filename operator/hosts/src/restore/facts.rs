@@ -5,9 +5,9 @@ use consigner_base::error::Result;
 use consigner_base::host;
 use consigner_raft::restore::Source;
 use consigner_rules::PublicKey;
-use consigner_rules::primitives::ClusterId;
+use consigner_rules::primitives::{ClusterId, UNKNOWN_NODE};
 use consigner_safety::restore::Traces;
-use consigner_storage::backup::{OldMember, UNKNOWN_NODE};
+use consigner_storage::backup::OldMember;
 use std::collections::{BTreeMap, BTreeSet};
 use zeroize::Zeroizing;
 

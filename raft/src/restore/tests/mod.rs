@@ -3,7 +3,6 @@ mod survivor;
 
 use super::*;
 use crate::restore::backup::{BackupSummary, Maxima, read_backup};
-use crate::types::Member;
 use consigner_rules::command::{
     ClusterIdentity, DataKey, Floor, HistoryImport, ImportedAttestation, ImportedBlock, SignIntent,
 };
@@ -13,6 +12,7 @@ use consigner_rules::state::RestoreInput;
 use consigner_rules::{
     Command, CommandBatch, Network, Outcome, PublicKey, Root, SealedKey, State, codec,
 };
+use consigner_status::{Member, ResumeAt};
 use consigner_storage::LogPosition;
 use consigner_storage::backup::{OldMember, Restored, encode};
 use consigner_testkit::seed;

@@ -1,7 +1,6 @@
 //! The API port of a dishonest member: it lies to the operator's commands, and keeps all they send.
 
 use bytes::Bytes;
-use consigner_api::wire::{DeleteKeys, ImportKeys, path};
 use consigner_dev::dishonest::DishonestMember;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
 use consigner_net::tls::ALPN_API;
@@ -10,6 +9,7 @@ use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::HolderId;
 use consigner_rules::slashing::{Floor, History};
 use consigner_rules::{Network, PublicKey};
+use consigner_wire::{DeleteKeys, ImportKeys, path};
 use http::header::LOCATION;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};

@@ -3,7 +3,6 @@
 
 use super::lab::{Lab, PLACES};
 use crate::init::front::post;
-use consigner_api::wire::path;
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -16,6 +15,7 @@ use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::holder::Waivers;
 use consigner_rules::threshold::{HolderSet, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
+use consigner_wire::path;
 use futures::future::join_all;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 
 use super::lab::{Lab, Said};
 use crate::init::threshold::life::printed_commands;
-use consigner_api::wire::path;
 use consigner_testkit::wait::until;
+use consigner_wire::path;
 
 impl Lab {
     /// Stops the host at this place for good, and prepares its successor. Returns the printed steps.

@@ -4,10 +4,10 @@ use super::cast::{Cast, NEWER, OWN, Role};
 use super::lab::{Lab, Said};
 use super::scenes::{Claim, Scene};
 use super::truth::{Fact, Probe, Truth, allows, silences};
-use consigner_api::wire::path;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::History;
 use consigner_rules::{Epoch, HistoryImport};
+use consigner_wire::path;
 use serde_json::Value;
 
 pub struct Judge<'a> {

@@ -9,8 +9,8 @@ use super::scenes::{Claim, REPAIR, Scene, Setting};
 use super::truth::{Fact, Probe, Truth};
 use super::web3signer::Web3Signer;
 use crate::init::front::post;
-use consigner_api::wire::path;
 use consigner_rules::slashing::Floor;
+use consigner_wire::path;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

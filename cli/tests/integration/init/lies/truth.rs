@@ -3,7 +3,6 @@
 use super::cast::{Cast, FREE, NEWER, OWN, Role};
 use super::lab::{Lab, PLACES};
 use crate::init::front::post;
-use consigner_api::wire::path;
 use consigner_keys::keyholder::shares::{KeyReport, Order};
 use consigner_rules::primitives::OrderId;
 use consigner_rules::slashing::{AgreedDuty, Floor, History};
@@ -11,6 +10,7 @@ use consigner_rules::threshold::holder::Holder;
 use consigner_rules::threshold::threshold;
 use consigner_rules::{Epoch, PublicKey, Root};
 use consigner_testkit::wait::Deadline;
+use consigner_wire::path;
 use futures::future::join_all;
 use serde_json::{from_value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! What can go wrong during one of the operator's commands.
 
 use crate::init::front::{Call, Front, Handling};
-use consigner_api::wire::path;
+use consigner_wire::path;
 use tokio_util::sync::CancellationToken;
 
 /// What a member writes into the log before the command. `init::lies` has the wrong answers.

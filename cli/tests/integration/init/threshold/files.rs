@@ -1,8 +1,8 @@
 //! The directory of a cluster with threshold keys, without running nodes.
 
 use crate::init::site::{Site, assert_says};
-use consigner_api::wire::{HolderList, THRESHOLD_MARK};
 use consigner_testkit::need;
+use consigner_wire::{HolderList, THRESHOLD_MARK};
 
 const WARNING: &str = "can get your validators slashed";
 

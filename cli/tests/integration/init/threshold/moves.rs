@@ -5,8 +5,8 @@ use crate::history::moves::{create_database, create_moves_table};
 use crate::history::web3signer::DATABASE;
 use crate::init::front::{Front, Handling, reports_of};
 use crate::init::site::assert_says;
-use consigner_api::wire::path;
 use consigner_testkit::postgres::{Postgres, ROLE};
+use consigner_wire::path;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]

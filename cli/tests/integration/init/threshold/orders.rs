@@ -3,7 +3,6 @@
 use super::cluster::{Cluster, IMPORT};
 use crate::common::{START, patiently};
 use crate::init::site::{assert_says, history_until};
-use consigner_api::wire::{HolderList, Marks, THRESHOLD_MARK, path};
 use consigner_base::time::now_ms;
 use consigner_client::ClusterClient;
 use consigner_client::records::KeySelection;
@@ -20,6 +19,7 @@ use consigner_rules::threshold::holder::{Record, Waivers};
 use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 use consigner_testkit::wait::until;
+use consigner_wire::{HolderList, Marks, THRESHOLD_MARK, path};
 use http::Method;
 use serde_json::{Value, json};
 

@@ -4,13 +4,13 @@ use super::cluster::{Cluster, IMPORT};
 use super::relay::Relay;
 use crate::common::{START, patiently};
 use crate::init::site::assert_says;
-use consigner_api::wire::{HOLDERS_STOPPED, path};
 use consigner_base::error::one_line;
 use consigner_client::keys::{self, IdleFor};
 use consigner_dev::signing::{Duty, Vote, sign};
 use consigner_keys::keyholder::shares::{LISTED_KEYS_MAX, Order};
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::until;
+use consigner_wire::{HOLDERS_STOPPED, path};
 use serde_json::{Value, json};
 
 const REPAIR: &str = "keys repair --dir cluster --web3signer-config keys";

@@ -3,10 +3,10 @@
 use super::cluster::{Cluster, IMPORT};
 use crate::init::front::{Call, Front, Handling, error, post, reports_of};
 use crate::init::site::assert_says;
-use consigner_api::wire::{SPLIT, path};
 use consigner_client::keys;
 use consigner_rules::{Epoch, PublicKey};
 use consigner_testkit::process::Process;
+use consigner_wire::{SPLIT, path};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::sync::{Arc, OnceLock};

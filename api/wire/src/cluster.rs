@@ -1,14 +1,15 @@
 //! Messages below `/admin/v1/cluster`, and audit anchors.
 
-pub use consigner_raft::MembershipChange;
+pub use consigner_status::MembershipChange;
 
 use super::history::Number;
-use consigner_raft::restore::Ahead;
-pub use consigner_raft::restore::Wait;
-use consigner_raft::{HoldsStatus, NodeStatus, Role, Unavailable};
+use consigner_status::Ahead;
+pub use consigner_status::Wait;
+use consigner_status::{HoldsStatus, NodeStatus, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::fmt::Display;
 
 /// Forms a cluster from configured nodes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,17 +52,17 @@ pub struct ClusterStatus {
 
 impl ClusterStatus {
     /// Builds the status from the responses that `node` collected, by member id.
-    pub fn new(node: u64, responses: BTreeMap<u64, Result<NodeStatus, Unavailable>>) -> Self {
-        let member = |(id, response)| match response {
+    pub fn new(node: u64, responses: BTreeMap<u64, Result<NodeStatus, impl Display>>) -> Self {
+        let member = |(id, response): (u64, Result<NodeStatus, _>)| match response {
             Ok(status) => MemberStatus {
                 id,
                 status: Some(status),
                 error: None,
             },
-            Err(Unavailable { reason }) => MemberStatus {
+            Err(reason) => MemberStatus {
                 id,
                 status: None,
-                error: Some(reason),
+                error: Some(ToString::to_string(&reason)),
             },
         };
 

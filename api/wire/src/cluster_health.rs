@@ -6,14 +6,15 @@
 
 use crate::hold_health::{beacon_findings, hold_findings};
 use crate::holder_health::HolderHealth;
-use crate::wire::{ClusterStatus, Finding, Level, MemberStatus};
-use consigner_raft::{FloorStatus, HoldsStatus, NodeStatus, OtherSigner, Sealing, majority};
+use crate::{ClusterStatus, Finding, Level, MemberStatus};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::{
     RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SPLIT,
 };
 use consigner_rules::hold::KeyKind;
 use consigner_rules::hold::outage::{self, KeyReport};
+use consigner_safety::quorum::majority;
+use consigner_status::{FloorStatus, HoldsStatus, NodeStatus, OtherSigner, Sealing};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -432,7 +433,7 @@ pub fn failed_sealers(node: &NodeStatus) -> impl Iterator<Item = (&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_raft::HolderStatus;
+    use consigner_status::HolderStatus;
     use serde_json::json;
 
     /// Ready members, of which 1 to 3 vote. They send only the fields that the first release knows.
@@ -444,7 +445,7 @@ mod tests {
                 "commit_index": 2_000, "applied_index": 2_000, "digest": "a", "keys": 4, "ready": true,
                 "version": "0.1.0", "voters": [1, 2, 3], "description": {"keys_open": 4},
             });
-            (id, Ok(serde_json::from_value(report).unwrap()))
+            (id, Ok::<_, String>(serde_json::from_value(report).unwrap()))
         });
         ClusterStatus::new(1, answers.collect())
     }

@@ -1,10 +1,10 @@
 //! Judges the holders of threshold keys from the members' reports. These findings inform the
 //! operator; no order relies on them.
 
-use crate::wire::{Finding, Level};
-use consigner_raft::{HolderStatus, NodeStatus};
+use crate::{Finding, Level};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::threshold::{HOLDERS, threshold};
+use consigner_status::{HolderStatus, NodeStatus};
 
 pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
 
@@ -35,7 +35,7 @@ pub struct HolderHealth {
     /// Whether several holders have shares of keys that the log lacks.
     pub has_strays: bool,
     /// The members whose shares are from other imports than those of most holders.
-    pub(crate) outdated: Vec<u64>,
+    pub outdated: Vec<u64>,
     /// How many keys can sign, and of how many, if that is only some of them.
     signing_keys: Option<(u64, u64)>,
     /// The worst comes first.

@@ -1,10 +1,10 @@
 //! Judges doppelganger protection from the members' reports.
 
-use crate::overview::words::count;
-use crate::wire::{Finding, Level};
-use consigner_raft::{GroupState, GroupStatus, HoldsStatus, NodeStatus};
+use crate::words::count;
+use crate::{Finding, Level};
 use consigner_rules::command::RULES_WITH_HOLDS;
 use consigner_rules::hold::protection::Wish;
+use consigner_status::{GroupState, GroupStatus, HoldsStatus, NodeStatus};
 use std::collections::BTreeMap;
 
 const NAME_BEACON_NODES: &str = "Name your beacon nodes in beacon.url (`consigner init update --beacon-url URL` and `consigner \
@@ -12,7 +12,7 @@ const NAME_BEACON_NODES: &str = "Name your beacon nodes in beacon.url (`consigne
      (--no-doppelganger-protection).";
 
 /// What keeps the keys of this group silent.
-pub(crate) fn group_problem(group: &GroupStatus) -> String {
+pub fn group_problem(group: &GroupStatus) -> String {
     let validators = count(group.keys, "validator");
     match (group.state, &group.until) {
         (GroupState::Blocked, _) => format!("another signer blocks {validators}"),

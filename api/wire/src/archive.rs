@@ -1,7 +1,7 @@
 //! Messages below `/admin/v1/archive`.
 
-use consigner_raft::OutboxStatus;
 use consigner_rules::archive::ArchiveCursor;
+use consigner_status::OutboxStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

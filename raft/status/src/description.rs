@@ -1,16 +1,14 @@
 //! What the process around the cluster reports for `cluster status`. It is sent to other nodes and
 //! holds no secret.
 
-use crate::status::floor::FloorStatus;
-use crate::status::holds::{BeaconStatus, HoldsStatus};
+use crate::floor::FloorStatus;
+use crate::holds::{BeaconStatus, HoldsStatus};
 use consigner_rules::network::NetworkSpec;
-use consigner_rules::primitives::ClusterId;
+use consigner_rules::primitives::{ClusterId, UNKNOWN_NODE};
 use consigner_rules::slashing::Floor;
-use consigner_storage::backup::UNKNOWN_NODE;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 
 /// Facts about a node from outside this crate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -268,9 +266,3 @@ pub struct DiskUse {
     /// All bytes.
     pub total_bytes: u64,
 }
-
-/// See [`crate::ClusterOptions::describe`].
-pub type Describe = Arc<dyn Fn() -> Description + Send + Sync>;
-
-/// See [`crate::ClusterOptions::join_token`].
-pub type JoinTokenHash = Arc<dyn Fn() -> Option<[u8; 32]> + Send + Sync>;

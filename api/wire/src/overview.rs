@@ -1,9 +1,9 @@
 //! The facts of the status page and of `cluster status --watch`. Times are Unix milliseconds.
 
-pub use consigner_raft::activity::{Counts, Elected, Refusal};
+pub use consigner_status::activity::{Counts, Elected, Refusal};
 
 use super::keys::IdleValidator;
-use consigner_raft::Role;
+use consigner_status::Role;
 use serde::{Deserialize, Serialize};
 
 /// The whole cluster, as far as one node can reach it. The response also has the fields of

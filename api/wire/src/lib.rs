@@ -6,14 +6,18 @@
 
 mod archive;
 mod cluster;
+pub mod cluster_health;
 mod duty;
 mod history;
+pub mod hold_health;
+pub mod holder_health;
 mod holders;
 mod keyholder;
 mod keys;
 mod overview;
 pub mod path;
 mod policy;
+pub mod words;
 
 pub use archive::*;
 pub use cluster::*;
@@ -25,13 +29,18 @@ pub use keys::*;
 pub use overview::*;
 pub use policy::*;
 
+use http::HeaderName;
 use serde::{Deserialize, Serialize};
-
-/// Begins the message of a 400 for a body that has the wrong shape.
-pub const WRONG_BODY: &str = "the body is not";
 
 /// A response that is a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data<T> {
     pub data: Vec<T>,
 }
+
+/// Sent with every answer: `cluster.id`.
+pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-cluster");
+
+/// Sent with answers below `/admin/` by a node that is out of contact with a quorum: its applied
+/// log index, or 0 if it holds no cluster. A client with several endpoints then asks the next one.
+pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");

@@ -122,7 +122,7 @@ impl From<Parcel> for ParcelText {
 }
 
 impl ParcelText {
-    pub(crate) fn parse(&self) -> Result<Parcel, String> {
+    pub fn parse(&self) -> Result<Parcel, String> {
         let bytes = hex::decode(self.0.strip_prefix("0x").unwrap_or(&self.0)).ok();
         let parcel = bytes
             .filter(|bytes| bytes.len() <= PARCEL_BYTES_MAX)

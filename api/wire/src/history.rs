@@ -218,3 +218,49 @@ pub enum Number {
     /// Decimal text, as in the Ethereum APIs.
     Text(String),
 }
+
+impl Number {
+    /// The value; `field` names it in the error.
+    pub fn read(&self, field: &str) -> Result<u64, String> {
+        match self {
+            Self::Whole(number) => Ok(*number),
+            Self::Text(text) => parse_decimal(field, text),
+        }
+    }
+}
+
+/// Parses a decimal number; `field` names it in the error.
+pub fn parse_decimal(field: &str, text: &str) -> Result<u64, String> {
+    // `u64::from_str` alone would also accept a leading `+`.
+    let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.parse::<u64>() {
+        Ok(number) if is_digits => Ok(number),
+        Ok(_) | Err(_) => Err(format!(
+            "{field}: {text:?} is not an unsigned 64-bit number"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_decimal_and_fit_64_bits() {
+        assert_eq!(Number::Whole(7).read("slot"), Ok(7));
+        assert_eq!(
+            Number::Text("18446744073709551615".into()).read("slot"),
+            Ok(u64::MAX)
+        );
+
+        for text in ["+1", "-1", "", "0x1", "1.0", "18446744073709551616"] {
+            assert!(
+                Number::Text(text.into())
+                    .read("slot")
+                    .unwrap_err()
+                    .contains("slot"),
+                "{text}"
+            );
+        }
+    }
+}
