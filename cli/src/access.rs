@@ -1,11 +1,12 @@
 //! How a command reaches a cluster: by flags, environment or profile, or by the directory of
 //! `consigner init` or `dev`.
 
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
+use crate::output;
 use crate::stand_in::mode::Mode;
-use crate::{init, output};
 use clap::Args;
 use consigner_client::ClusterClient;
+use consigner_client::job::usage;
 use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
@@ -93,13 +94,13 @@ impl AccessArgs {
     /// The directory of `consigner init` to which the administrator's certificate belongs, however it was named.
     pub fn init_directory(&self) -> Option<PathBuf> {
         let (_, tls) = self.endpoints_and_tls(true).ok()?;
-        init::directory_of(&tls.cert)
+        consigner_directory::directory_of(&tls.cert)
     }
 
     fn is_dev_directory(&self) -> bool {
         self.dir
             .as_deref()
-            .is_some_and(|dir| !init::is_init_directory(dir))
+            .is_some_and(|dir| !consigner_directory::is_init_directory(dir))
     }
 
     /// Resolves the endpoints and TLS files. With `use_default`, falls back to the default profile.
@@ -195,7 +196,7 @@ impl AccessArgs {
         };
 
         let profile = match &self.dir {
-            Some(dir) => Some(init::admin_profile(dir)?),
+            Some(dir) => Some(consigner_directory::admin_profile(dir)?),
             None => profile,
         };
 

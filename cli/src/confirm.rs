@@ -1,7 +1,8 @@
 //! Asks the operator to confirm irreversible actions, with `--yes` or by typing "yes".
 
-use crate::exit::{CommandResult, failed, usage};
+use crate::exit::CommandResult;
 use crate::output;
+use consigner_client::job::{failed, usage};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _};
 use std::os::fd::AsFd as _;

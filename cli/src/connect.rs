@@ -1,9 +1,10 @@
 //! `consigner connect`.
 
 use super::access::AccessArgs;
-use super::exit::{CommandResult, Exit, usage};
+use super::exit::{CommandResult, Exit};
 use super::{output, sidecar_metrics};
 use clap::Args;
+use consigner_client::job::usage;
 use consigner_dev::deployment::Deployment;
 use consigner_keys::keystore::MemoryLimit;
 use consigner_net::{ClientTls, HostAllowlist};
@@ -195,7 +196,7 @@ impl ConnectArgs {
         if let Some(dir) = self
             .dir
             .as_deref()
-            .filter(|dir| crate::init::is_init_directory(dir))
+            .filter(|dir| consigner_directory::is_init_directory(dir))
         {
             return Err(usage(format!(
                 "--dir {0} would sign with the administrator's certificate. Use a client's files \

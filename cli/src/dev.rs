@@ -1,9 +1,10 @@
 //! `consigner dev`: from flags to [`DevOptions`].
 
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::platform::require_linux;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use consigner_client::job::usage;
 use consigner_dev::dev::{self, DevError, DevOptions};
 use consigner_node::config::keys::{Form, NETWORKS, TABLE};
 use consigner_rules::primitives::Root;

@@ -2,9 +2,10 @@
 //! presents. Nothing that a node merely claims lowers the requirements.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::output;
 use clap::Args;
+use consigner_client::job::usage;
 use consigner_client::keyholder::KeyholderEvidence;
 use consigner_keyholder::attestation::{self, AttestationError, Document, Expected, Pcr};
 use consigner_keyholder::identity::{self, UntrustedKeyholder};

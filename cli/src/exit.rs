@@ -1,9 +1,8 @@
 //! How a command ends: its exit code, or an error that is printed in one place.
 
 use crate::output;
-use consigner_base::error::Error;
+use consigner_client::job::{JobError, JobResult};
 use futures::FutureExt as _;
-use std::fmt::{self, Display};
 
 /// The exit codes of all commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,31 +28,8 @@ impl Exit {
     }
 }
 
-/// An error that ends a command. `?` converts any other error into one, with exit code 1.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CommandError {
-    exit: Exit,
-    message: String,
-}
-
 /// The result of a command, or of one of its steps.
-pub type CommandResult<T = Exit> = Result<T, CommandError>;
-
-/// An error with exit code 1.
-pub fn failed(message: impl Display) -> CommandError {
-    CommandError {
-        exit: Exit::Failed,
-        message: message.to_string(),
-    }
-}
-
-/// An error with exit code 2.
-pub fn usage(message: impl Display) -> CommandError {
-    CommandError {
-        exit: Exit::Usage,
-        message: message.to_string(),
-    }
-}
+pub type CommandResult<T = Exit> = JobResult<T>;
 
 /// Runs a command that talks over the network.
 pub(crate) fn run_async(command: impl Future<Output = CommandResult>) -> CommandResult {
@@ -65,22 +41,11 @@ pub(crate) fn run_async(command: impl Future<Output = CommandResult>) -> Command
     runtime.block_on(command.boxed_local())
 }
 
-impl<E: Into<Error>> From<E> for CommandError {
-    fn from(error: E) -> Self {
-        failed(error.into())
-    }
-}
-
-impl Display for CommandError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.message)
-    }
-}
-
-impl CommandError {
-    /// Prints the error, which has a line for each problem, and returns the exit code.
-    pub fn report(&self) -> Exit {
-        self.message.lines().for_each(output::stderr_line);
-        self.exit
+/// Prints the error, which has a line for each problem, and returns the exit code.
+pub fn report(error: &JobError) -> Exit {
+    error.to_string().lines().for_each(output::stderr_line);
+    match error {
+        JobError::Usage(_) => Exit::Usage,
+        JobError::Failed(_) => Exit::Failed,
     }
 }

@@ -4,15 +4,16 @@
 mod policy;
 mod source_flags;
 
-use crate::exit::{CommandResult, Exit, usage};
-use crate::init::FeeRecipient;
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error, one_line};
+use consigner_client::job::usage;
+use consigner_directory::batch::{self, Batch, write_error_context};
+use consigner_directory::certs::{CertificateDir, Names};
+use consigner_directory::fee_recipients::FeeRecipient;
 use consigner_net::HostAllowlist;
-use consigner_node::batch::{self, Batch, write_error_context};
-use consigner_node::certs::{CertificateDir, Names};
 use consigner_node::config::keys::{self, KEYS, TABLE};
 use consigner_node::config::tree::Tree;
 use consigner_node::config::web3signer::{self, Converted};

@@ -1,10 +1,11 @@
 //! `consigner health`: the health check of a container, which has neither a shell nor a client
 //! certificate.
 
-use crate::exit::{CommandResult, Exit, failed};
+use crate::exit::{CommandResult, Exit};
 use crate::{output, stand_in};
 use bytes::Bytes;
 use clap::Args;
+use consigner_client::job::failed;
 use consigner_net::HttpsClient;
 use consigner_node::config;
 use http::{Method, StatusCode};

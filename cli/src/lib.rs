@@ -32,7 +32,6 @@ pub mod policy;
 pub mod progress;
 mod records;
 pub mod restore;
-mod retired;
 pub mod run;
 mod sidecar_metrics;
 mod stand_in;
@@ -180,7 +179,7 @@ pub fn main() -> ! {
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
 
     let result = match cli.command {
-        Command::Init(args) => init::main(&args),
+        Command::Init(args) => init::main(*args),
         Command::Apply(args) => run_async(apply::main(*args)),
         Command::Restore(args) => run_async(restore::main(*args)),
         Command::Run(args) => match stand_in::Mode::read() {
@@ -204,7 +203,7 @@ pub fn main() -> ! {
         Command::Completions(args) => Ok(manual::completions(&args, Cli::command())),
         Command::Man(args) => manual::man(&args, Cli::command()),
     };
-    let exit = result.unwrap_or_else(|error| error.report());
+    let exit = result.unwrap_or_else(|error| exit::report(&error));
 
     // Standard output is not flushed here, because that would hang if nobody reads it. Code that
     // writes to it flushes it itself.

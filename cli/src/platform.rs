@@ -1,7 +1,8 @@
 //! Restricts commands that run nodes to Linux. Commands that only manage a cluster also run on
 //! macOS.
 
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
+use consigner_client::job::usage;
 
 /// Refuses a command that starts or measures nodes, unless this is Linux.
 ///

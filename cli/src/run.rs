@@ -1,10 +1,11 @@
 //! `consigner run`: from file, environment and flags to a running node.
 
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::platform::require_linux;
 use crate::version::VERSION;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use consigner_client::job::usage;
 use consigner_node::config::keys::{KEYS, Key};
 use consigner_node::config::web3signer::{self, CommandLine};
 use consigner_node::config::{

@@ -1,21 +1,20 @@
 //! The file in a client's folder that opens its sidecar's metrics to Prometheus.
 //!
-//! It stands beside the profile, because earlier releases refuse a profile with further keys.
+//! It stands beside the profile, because a sidecar of 0.5.0 refuses a profile with further keys.
 
 use consigner_base::error::{Context as _, Result};
+use consigner_directory::batch;
+use consigner_directory::sidecar::METRICS_FILE;
 use consigner_net::{HostAllowlist, IpAllowlist};
-use consigner_node::batch;
 use consigner_node::config::tree::Tree;
 use consigner_node::config::{self, values};
 use consigner_node::serve::logging;
 use consigner_sidecar::MetricsOptions;
 use std::path::Path;
 
-pub(crate) const FILE: &str = "metrics.yaml";
-
 /// A mistake in that file must not keep the sidecar from signing.
 pub(crate) fn beside(profile: &Path) -> Option<MetricsOptions> {
-    let file = profile.with_file_name(FILE);
+    let file = profile.with_file_name(METRICS_FILE);
     if !profile.is_file() || !file.exists() {
         return None;
     }

@@ -66,8 +66,16 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
         ],
     ),
     (
-        "dev",
+        "directory",
         7,
+        &[
+            "base", "safety", "net", "rules", "beacon", "keys", "storage", "raft", "wire",
+            "client", "api", "node",
+        ],
+    ),
+    (
+        "dev",
+        8,
         &[
             "base",
             "net",
@@ -80,18 +88,27 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "wire",
             "client",
             "node",
+            "directory",
         ],
     ),
     (
         "hosts",
-        7,
+        8,
         &[
-            "base", "safety", "net", "rules", "storage", "raft", "wire", "client", "node",
+            "base",
+            "safety",
+            "net",
+            "rules",
+            "storage",
+            "raft",
+            "wire",
+            "client",
+            "directory",
         ],
     ),
     (
         "cli",
-        8,
+        9,
         &[
             "base",
             "net",
@@ -109,6 +126,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
             "client",
             "api",
             "node",
+            "directory",
             "dev",
             "hosts",
         ],

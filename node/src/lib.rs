@@ -3,8 +3,6 @@
 
 #[cfg(feature = "postgres")]
 pub mod archive;
-pub mod batch;
-pub mod certs;
 pub mod config;
 pub mod files;
 pub mod report;

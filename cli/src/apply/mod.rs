@@ -8,12 +8,14 @@ pub(crate) use repair_flags::RepairFlags;
 pub(crate) use report::section;
 pub(crate) use tools::LoginArgs;
 
-use crate::exit::{CommandError, CommandResult, Exit, failed, usage};
-use crate::init::{Directory, pending};
+use crate::exit::{CommandResult, Exit};
 use crate::overview::join_escaped;
 use crate::{durations, output};
 use clap::{Args, ValueEnum};
-use consigner_hosts::goal::{Goal, LOCALHOST, Orders, Repair, Scope, Service};
+use consigner_client::job::{JobError, failed, usage};
+use consigner_directory::goal::{Goal, LOCALHOST, Service};
+use consigner_directory::{Directory, pending};
+use consigner_hosts::options::{Orders, Repair, Scope};
 use consigner_hosts::package::{Build, Package};
 use consigner_hosts::{Outcome, Stop};
 use report::Terminal;
@@ -155,7 +157,11 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
         format!("daily backups are not set up: {error}. To leave them as they are, add --skip {LOCALHOST}")
     }));
     if !args.dry_run {
-        pending::clear(&args.dir, &outcome.rest)?;
+        pending::clear(
+            &args.dir,
+            outcome.rest.misses_files,
+            outcome.rest.misses_settings,
+        )?;
     }
     if !outcome.done.is_empty() {
         outcome.rest.notes.extend(reminders(args, &directory));
@@ -167,7 +173,7 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     })
 }
 
-pub(crate) fn explain_stop(stop: &Stop, has_acted: bool) -> CommandError {
+pub(crate) fn explain_stop(stop: &Stop, has_acted: bool) -> JobError {
     const UNCHANGED: &str = "Nothing was changed";
     const GOES_ON: &str = "You can repeat the command; it goes on from there";
     // A machine's words are among the reasons.

@@ -1,10 +1,11 @@
 //! The flags that `consigner apply` and `restore` pass on to `consigner keys repair`.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::keys::RepairArgs;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use consigner_client::job::usage;
 use std::ffi::OsString;
 use std::path::PathBuf;
 

@@ -1,11 +1,11 @@
 //! How `consigner apply` and `consigner restore` reach the machines.
 
-use crate::exit::{CommandResult, usage};
-use crate::init::Directory;
+use crate::exit::CommandResult;
 use clap::Args;
+use consigner_client::job::usage;
+use consigner_directory::{Directory, batch};
 use consigner_hosts::Tools;
 use consigner_hosts::remote::Login;
-use consigner_node::batch;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;

@@ -7,13 +7,14 @@
 
 use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::history::{Exporter, KeysArgs, Totals, WEB3SIGNER_NOTE, floor_note};
 use crate::records::print_if_json;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
+use consigner_client::job::usage;
 use consigner_client::records::KeySelection;
 use consigner_raft::restore;
 use consigner_rules::{Change, Root, State};

@@ -1,9 +1,10 @@
 //! `consigner archive migrate`: creates tables, grants rights, and adopts restored clusters.
 
 use super::source::DbArgs;
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::records::print_if_json;
 use clap::Args;
+use consigner_client::job::usage;
 use consigner_rules::primitives::ClusterId;
 use serde_json::json;
 

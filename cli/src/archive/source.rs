@@ -1,11 +1,12 @@
 //! Finds an archive: a database by its flags or by a node's configuration, or the data directory of
 //! a node.
 
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::output;
 use crate::run::load_config;
 use clap::{Args, ValueEnum};
 use consigner_base::error::one_line;
+use consigner_client::job::usage;
 use consigner_node::config::Config;
 use consigner_postgres::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use consigner_rules::Root;
@@ -244,7 +245,7 @@ fn locate_in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Exit;
+
     use clap::Parser as _;
 
     #[derive(Debug, clap::Parser)]
@@ -264,7 +265,10 @@ mod tests {
                 .db
                 .database()
         };
-        assert_eq!(database_with("").unwrap_err().report(), Exit::Usage);
+        assert!(matches!(
+            database_with("").unwrap_err(),
+            consigner_client::job::JobError::Usage(_)
+        ));
 
         let strict = database_with(" --db-ca ca.pem --db-password-file p")
             .unwrap()
@@ -299,15 +303,17 @@ mod tests {
     fn a_directory_that_does_not_say_whose_it_is_needs_to_be_told() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display();
-        assert_eq!(
+        assert!(matches!(
             parsed(&format!("x --data-dir {path}"))
                 .locate()
                 .err()
-                .unwrap()
-                .report(),
-            Exit::Usage
-        );
-        assert_eq!(parsed("x").locate().err().unwrap().report(), Exit::Usage);
+                .unwrap(),
+            consigner_client::job::JobError::Usage(_)
+        ));
+        assert!(matches!(
+            parsed("x").locate().err().unwrap(),
+            consigner_client::job::JobError::Usage(_)
+        ));
 
         let id = "00112233445566778899aabbccddeeff";
         let Ok(Source::Local(found)) =

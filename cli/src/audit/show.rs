@@ -1,11 +1,12 @@
 //! `consigner audit show`.
 
 use super::source::SourceArgs;
-use crate::exit::{CommandResult, failed, usage};
+use crate::exit::CommandResult;
 use crate::output::escaped;
 use crate::records::{escaped_json, keep_newest, parse_time_or_age};
 use crate::{Exit, output};
 use clap::Args;
+use consigner_client::job::{failed, usage};
 use consigner_storage::audit::{AuditError, read_lines};
 use serde::Deserialize;
 use serde_json::Value;

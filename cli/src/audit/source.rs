@@ -1,8 +1,9 @@
 //! Finds audit logs from a data directory, a configuration, or a development cluster.
 
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::run::load_config;
 use clap::Args;
+use consigner_client::job::usage;
 use consigner_dev::deployment::Deployment;
 use consigner_storage::audit::Expect;
 use std::path::{Path, PathBuf};
@@ -74,7 +75,7 @@ impl SourceArgs {
                  `consigner dev`",
             )
         })?;
-        if crate::init::is_init_directory(dev_dir) {
+        if consigner_directory::is_init_directory(dev_dir) {
             return Err(usage(
                 "each node keeps its audit log on its own host: run this command on that host, \
                  with --config /etc/consigner/consigner.yaml. To investigate a single duty, use \

@@ -1,6 +1,5 @@
 use super::show::{format_line, parse_pubkey};
 use super::source::SourceArgs;
-use crate::Exit;
 
 #[test]
 fn public_keys_are_taken_in_any_case_and_with_or_without_their_prefix() {
@@ -44,14 +43,13 @@ fn a_data_directory_or_the_lines_themselves_may_be_named() {
     std::fs::create_dir(dir.path().join("audit")).unwrap();
     assert_eq!(args.locate(None).unwrap()[0].dir, dir.path().join("audit"));
 
-    assert_eq!(
+    assert!(matches!(
         SourceArgs {
             data_dir: None,
             config: None
         }
         .locate(None)
-        .unwrap_err()
-        .report(),
-        Exit::Usage
-    );
+        .unwrap_err(),
+        consigner_client::job::JobError::Usage(_)
+    ));
 }

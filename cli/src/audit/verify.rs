@@ -3,13 +3,14 @@
 use super::anchors::{self, Anchors};
 use super::source::{Source, SourceArgs};
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, failed};
+use crate::exit::CommandResult;
 use crate::output::escaped;
 use crate::records::{print_escaped, print_if_json, verify_progress};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
 use consigner_base::time::format_with_millis;
+use consigner_client::job::failed;
 use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! Lists the master keys that a backup needs, and checks that the operator's master keys unseal it.
 
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use clap::Args;
 use consigner_base::error::{Context as _, one_line};
+use consigner_client::job::usage;
 use consigner_keys::backup::{ClusterSealers, check_keys};
 use consigner_keys::sealer::master_key_of;
 use consigner_keys::{LocalSealer, Sealers};

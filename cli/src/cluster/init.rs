@@ -1,11 +1,12 @@
 //! `consigner cluster init`.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandError, CommandResult, Exit, failed, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::policy::FirstPolicy;
 use crate::{durations, output};
 use clap::Args;
 use consigner_base::error::one_line;
+use consigner_client::job::{JobError, failed, usage};
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin, retry};
 use consigner_node::config::profile::{self, Profile};
 use consigner_wire::{ClusterInitialised, ClusterStatus, InitMember, MemberStatus, path};
@@ -104,7 +105,7 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         policy.apply(&client, is_in_use).await?;
     }
     if let Some(dir) = args.access.init_directory() {
-        crate::init::note_formed(&dir, &cluster.cluster_id);
+        consigner_directory::note_formed(&dir, &cluster.cluster_id);
     }
 
     if !args.access.print_if_json(&cluster) {
@@ -147,7 +148,7 @@ fn may_lack_policy(args: &InitArgs) -> CommandResult<bool> {
     }
 
     let dir = args.access.init_directory();
-    Ok(dir.is_some_and(|dir| crate::init::has_declined_policy(&dir)))
+    Ok(dir.is_some_and(|dir| consigner_directory::has_declined_policy(&dir)))
 }
 
 /// For a command that may form no cluster, since it has no policy. Deployments repeat the command
@@ -206,7 +207,7 @@ async fn form_with_retry(
         .await
         .map_err(|error| {
             if !error.is_transient() {
-                return CommandError::from(error);
+                return JobError::from(error);
             }
             failed(format!(
                 "could not form a cluster within {} s: {}. Start every node, then retry",

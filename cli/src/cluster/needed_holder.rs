@@ -2,10 +2,11 @@
 //! deletions.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, failed};
+use crate::exit::CommandResult;
 use crate::output;
 use clap::Args;
 use consigner_base::error::{Context as _, Result};
+use consigner_client::job::failed;
 use consigner_client::together::{self, UNMARKED, View, reported_by_nodes};
 use consigner_client::{CallError, retry};
 use consigner_wire::ClusterStatus;

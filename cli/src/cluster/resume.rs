@@ -3,12 +3,13 @@
 
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, Beacons, JustifiedArgs};
-use crate::exit::{CommandResult, Exit, failed};
+use crate::exit::{CommandResult, Exit};
 use crate::records::print_escaped;
 use crate::{doubts, output};
 use clap::Args;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_client::ClusterClient;
+use consigner_client::job::failed;
 use consigner_client::together::resume::{Order, Outcome, change_holds, is_awaited, resume};
 use consigner_client::together::{self, Checked, View};
 use consigner_rules::threshold::view::KeyView;

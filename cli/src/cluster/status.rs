@@ -5,12 +5,13 @@ mod may_stop;
 mod tables;
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, failed};
+use crate::exit::{CommandResult, Exit};
 use crate::{durations, output, overview, wrap};
 use clap::Args;
 use consigner_base::error::one_line;
 use consigner_base::{host, time};
 use consigner_client::admin::{self, Endpoint};
+use consigner_client::job::failed;
 use consigner_client::{CallError, ClusterClient};
 use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
 use consigner_wire::{ClusterStatus, Finding, Level, Overview};

@@ -2,12 +2,13 @@
 
 use crate::access::AccessArgs;
 use crate::doctor::host::Host;
-use crate::doctor::{self, report::DoctorReport};
+use crate::doctor::report::DoctorReport;
 use crate::enclave::{EnclaveArgs, Trust};
-use crate::exit::{CommandResult, Exit, usage};
-use crate::{output, overview};
+use crate::exit::{CommandResult, Exit};
+use crate::{doctor, output, overview};
 use clap::Args;
 use consigner_client::admin;
+use consigner_client::job::usage;
 use consigner_node::user::User;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;

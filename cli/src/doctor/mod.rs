@@ -17,10 +17,11 @@ mod report;
 mod setup;
 
 use crate::enclave::Trust;
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use catalog::{CHECKS, Group};
 use checks::{access, cluster, keyholder};
 use consigner_client::ClusterClient;
+use consigner_client::job::usage;
 use consigner_dev::deployment::Deployment;
 use consigner_node::config::ConfigError;
 use consigner_node::config::keyholder::Measurements;

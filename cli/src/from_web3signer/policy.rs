@@ -1,7 +1,7 @@
 //! The policy with which a converted node's cluster starts. It has the roles of `consigner init`.
 
 use super::{ADMIN, CLIENT};
-use crate::init::first_roles;
+use consigner_directory::texts::first_roles;
 use consigner_net::tls::{TlsError, known_fingerprints};
 use consigner_rules::primitives::Address;
 use std::collections::BTreeSet;

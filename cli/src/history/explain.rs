@@ -1,11 +1,12 @@
 //! `consigner history explain`.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandError, CommandResult, Exit, failed};
+use crate::exit::{CommandResult, Exit};
 use crate::records::{print_escaped, print_if_json};
 use clap::Args;
 use consigner_base::error::one_line;
 use consigner_base::time::format_with_millis;
+use consigner_client::job::{JobError, failed};
 use consigner_client::{Answer, CallError, ClusterClient};
 use consigner_rules::PublicKey;
 use consigner_wire::{DutyReport, path};
@@ -78,7 +79,7 @@ async fn query_responsive_node(client: &ClusterClient, path: &str) -> Result<Ans
     }
 }
 
-fn with_advice(error: CallError) -> CommandError {
+fn with_advice(error: CallError) -> JobError {
     if !error.is_transient() {
         return error.into();
     }

@@ -1,9 +1,10 @@
 //! Reads interchange files (EIP-3076): one, several, or a directory with one for each key.
 
-use crate::exit::{CommandError, CommandResult, failed, usage};
+use crate::exit::CommandResult;
 use crate::output;
 use consigner_base::format::BinaryFormat;
 use consigner_base::{file, text};
+use consigner_client::job::{JobError, failed, usage};
 use consigner_keys::source::{looks_like_history, looks_like_keystore};
 use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange};
 use serde::de::IgnoredAny;
@@ -174,7 +175,7 @@ fn is_keystore_or_deposit_data(text: &str) -> bool {
         || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
 }
 
-fn read_error(path: &Path, reason: impl std::fmt::Display) -> CommandError {
+fn read_error(path: &Path, reason: impl std::fmt::Display) -> JobError {
     usage(format!("{} cannot be read: {reason}", path.display()))
 }
 

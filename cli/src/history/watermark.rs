@@ -7,10 +7,11 @@ use super::watermark_report::{
 };
 use crate::access::AccessArgs;
 use crate::confirm::require_confirmation;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output::escaped;
 use crate::{doubts, output};
 use clap::{Args, Subcommand};
+use consigner_client::job::usage;
 use consigner_client::together::{Checked, history};
 use consigner_wire::{HighMark, Marks, Raised};
 

@@ -10,12 +10,13 @@
 use super::import_report::{exit_code, print_import_report};
 use super::watermark_report::note_limit_of_high_watermark;
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::{doubts, output};
 use clap::Args;
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
 use consigner_client::ClusterClient;
+use consigner_client::job::usage;
 use consigner_client::together::Checked;
 use consigner_client::together::history::{self, KeySelection};
 use consigner_node::archive::list_first_keys;

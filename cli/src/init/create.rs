@@ -1,50 +1,27 @@
-//! `consigner init` itself: from flags to a new directory.
+//! `consigner init` itself.
 
-use super::certificates::{Issuers, enroll, random_hex};
-use super::fee_recipients::FeeRecipient;
-use super::holder::Holder;
-use super::host::Host;
-use super::plan::{
-    NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN,
-    parse_holder_name,
-};
-use super::protection::{self, ProtectionArgs};
-use super::sidecar::{self, Client};
+use super::protection::ProtectionArgs;
 use super::steps::Steps;
-use super::{backups, derive, shared, threshold};
-use crate::exit::{CommandResult, Exit, usage};
+use super::warnings::warn;
+use crate::exit::{CommandResult, Exit};
 use clap::Args;
-use consigner_base::durable::{PUBLIC, SECRET};
-use consigner_base::error::one_line;
-use consigner_hosts::formation::{self, Formation};
-use consigner_net::IpAllowlist;
-use consigner_node::batch::{self, Batch};
-use consigner_node::config::{NetworkConfig, values};
-use consigner_node::serve::network;
-use consigner_rules::primitives::Address;
-use consigner_rules::{Network, Root};
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use consigner_client::job::usage;
+use consigner_directory::create::{Created, NewCluster, SealerChoice, create};
+use consigner_directory::fee_recipients::FeeRecipient;
+use consigner_directory::holder::Holder;
+use consigner_directory::host::Host;
+use consigner_directory::plan::parse_holder_name;
+use consigner_directory::sidecar::Client;
+use consigner_node::config::values;
+use consigner_rules::Root;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
-
-/// Loopback, RFC 1918, and the shared range that overlay networks use.
-const PRIVATE_NETWORKS: [&str; 5] = [
-    "127.0.0.0/8",
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-];
-
-/// Unique local addresses; allowed only if some host has an IPv6 address.
-const PRIVATE_IPV6: &str = "fc00::/7";
+use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
     /// Output directory; it must be new or empty
     #[arg(long, value_name = "DIR", required = true)]
-    pub to: Option<PathBuf>,
+    to: Option<PathBuf>,
     /// Name of the network, such as mainnet, hoodi or sepolia, or its configuration file
     #[arg(long, value_name = "NAME|FILE", required = true)]
     network: Option<String>,
@@ -152,272 +129,55 @@ fn parse_one_line(text: &str) -> Result<String, &'static str> {
     values::text(text.trim()).ok_or("must be one line of text")
 }
 
-pub(super) fn main(args: &CreateArgs) -> CommandResult {
-    let (Some(dir), Some(network)) = (&args.to, &args.network) else {
+impl SealerArgs {
+    fn choice(&self) -> SealerChoice {
+        if let Some(key_id) = self.aws_kms.clone() {
+            let region = self.aws_region.clone();
+            return SealerChoice::AwsKms { key_id, region };
+        }
+        let Some((address, key)) = self.vault_transit.clone().zip(self.vault_key.clone()) else {
+            return SealerChoice::Local;
+        };
+        SealerChoice::VaultTransit {
+            address,
+            key,
+            token_file: self.vault_token_file.clone(),
+            ca: self.vault_ca.clone(),
+        }
+    }
+}
+
+pub(super) fn main(args: CreateArgs) -> CommandResult {
+    let (Some(dir), Some(network)) = (&args.to, args.network) else {
         return Err(usage("--to and --network are needed"));
     };
-    check_empty(dir)?;
-
-    let mut batch = Batch::new(dir);
-    let (network_setting, network) = add_network(args, network, &mut batch)?;
-    let mut plan = Plan {
-        cluster_id: random_hex::<16>()?.to_string(),
-        network: network_setting,
-        genesis_validators_root: args.genesis_validators_root.map(|root| root.to_string()),
+    let cluster = NewCluster {
+        network,
+        genesis_validators_root: args.genesis_validators_root,
         genesis_time: args.genesis_time,
-        nodes: plan_nodes(args)?,
-        clients: args.clients.iter().map(|it| it.name.clone()).collect(),
-        admin: args.admin.clone(),
-        further_admins: Vec::new(),
-        limited_roles: BTreeMap::new(),
-        backup_admin: None,
-        retired: BTreeSet::new(),
-        has_policy: !args.no_policy,
-        fee_recipients: pinned_fee_recipients(args, &network)?,
-        balancer: args.balancer.clone(),
+        hosts: args.hosts,
+        threshold: args.threshold,
+        clients: args.clients,
+        admin: args.admin,
+        no_policy: args.no_policy,
+        fee_recipients: args.fee_recipients,
+        no_backups: args.no_backups,
+        balancer: args.balancer,
         proxy_from: args.proxy_from,
-        allow: build_ip_allowlist(args)?,
-        metrics_from: args.metrics_from.clone(),
-        sealer: add_sealer(&args.sealer, &mut batch)?,
-        has_keyholder: true,
+        allow: args.allow,
+        metrics_from: args.metrics_from,
+        protection: args.protection.choice(),
         days: (!args.requests).then_some(args.days),
-        shared_settings: String::new(),
-        last_removed_id: 0,
-        master_keys: Vec::new(),
-        has_revocation_lists: false,
-        has_threshold_keys: args.threshold,
-        client_hosts: BTreeMap::new(),
-        beacon_urls: Vec::new(),
-        has_opted_out: false,
-        restores: None,
-        removed: BTreeMap::new(),
-        checksums: BTreeMap::new(),
+        sealer: args.sealer.choice(),
     };
-    sidecar::set_hosts(&mut plan, &args.clients)?;
-    threshold::check_size(&plan)?;
-    parse_allowlist("--metrics-from", &plan.metrics_from)?;
-
-    // A balancer on a node's machine moves to a free port, unless its port was given explicitly.
-    while args.balancer.port.is_none() && plan.node_using_port(&plan.balancer).is_some() {
-        plan.balancer.port = Some(plan.balancer.port() + 10);
-    }
-    plan.check().map_err(usage)?;
-    args.protection.apply_to(&mut plan)?;
-    protection::check_is_chosen(&plan, &network)?;
-    if !args.no_backups && !args.threshold && backups::obstacle(&plan).is_none() {
-        backups::turn_on(&mut plan, &mut batch)?;
-    }
-
-    let issuers = plan
-        .days
-        .map(|days| Issuers::create(&plan, days, &mut batch))
-        .transpose()?;
-
-    let holders = Holder::all(&plan);
-    enroll(&holders, issuers.as_ref(), &mut batch)?;
-    for node in &plan.nodes {
-        derive::add_common_files(&plan, node, &mut batch)?;
-    }
-
-    derive::regenerate_files(None, &plan, &mut batch)?;
-    batch.create(shared::SETTINGS_FILE, include_str!("shared.yaml"), PUBLIC);
-    if args.requests {
-        batch.create(
-            "ca/README",
-            "Put the certificates of your CAs here: nodes.pem, clients.pem, admins.pem.\n",
-            PUBLIC,
-        );
-    }
-
-    batch.write()?;
-    if !plan.is_trial() {
-        formation::advance(dir, Formation::New)?;
-    }
+    let Created { plan, expiry } = create(dir, &cluster, &warn)?;
 
     let steps = Steps { plan: &plan, dir };
-    steps.print_overview(issuers.as_ref().map(Issuers::earliest_expiry));
-    threshold::warn_if_two_of_three(&plan);
+    steps.print_overview(expiry);
     if args.requests {
-        steps.print_sign_requests(&holders);
+        steps.print_sign_requests(&Holder::all(&plan));
     } else if !args.no_steps {
         steps.print_start_cluster();
     }
     Ok(Exit::Done)
-}
-
-pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
-    let path = dir.display();
-    match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
-        Ok(true) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(usage(format!(
-            "--to {path}: {error}; choose a new directory"
-        ))),
-        Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
-            "--to {path} holds a cluster's keys already, and nothing is overwritten. The \
-             subcommands of `consigner init` work on that directory. Another cluster needs \
-             another directory"
-        ))),
-        Ok(false) => Err(usage(format!(
-            "--to {path} is not empty, and nothing is overwritten: choose a new directory"
-        ))),
-    }
-}
-
-/// Checks that the network loads as it would on a node, and returns the value for the `network`
-/// setting with it.
-fn add_network(
-    args: &CreateArgs,
-    name_or_file: &str,
-    batch: &mut Batch,
-) -> CommandResult<(String, Network)> {
-    let built_in =
-        Some(name_or_file.to_ascii_lowercase()).filter(|name| Network::by_name(name).is_some());
-    let config = NetworkConfig {
-        name_or_file: built_in.clone().unwrap_or_else(|| name_or_file.to_owned()),
-        genesis_validators_root: args.genesis_validators_root,
-        genesis_time: args.genesis_time,
-    };
-
-    let (network, _) = network::load(&config)
-        .map_err(|error| usage(format!("--network: {}", one_line(&error))))?;
-    if network.genesis_time().is_none() {
-        return Err(usage(format!(
-            "--network {name_or_file}: its genesis time is not known, and nodes need it to set \
-             the slashing protection floor of new keys. Give --genesis-time (`curl \
-             BEACON-NODE/eth/v1/beacon/genesis`)"
-        )));
-    }
-
-    if built_in.is_none() {
-        batch.create(
-            NETWORK_FILE,
-            batch::read(Path::new(name_or_file)).map_err(usage)?,
-            PUBLIC,
-        );
-    }
-    Ok((built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()), network))
-}
-
-/// Whoever reaches a sidecar can have a registration signed, so on a public network the operator
-/// must say where builders' payments may go.
-fn pinned_fee_recipients(args: &CreateArgs, network: &Network) -> CommandResult<BTreeSet<Address>> {
-    if args.fee_recipients.is_empty() && !args.no_policy && network::is_public(network) {
-        return Err(usage(
-            "a public network needs --fee-recipient. Give `--fee-recipient ADDRESS,...` with the \
-             addresses that your validator clients use, or `--fee-recipient any` to let whoever \
-             reaches a sidecar direct builders' payments to any address",
-        ));
-    }
-
-    let pinned = FeeRecipient::pinned(&args.fee_recipients)?;
-    if args.no_policy && !pinned.is_empty() {
-        return Err(usage(
-            "only a policy can pin fee recipients: omit --no-policy or --fee-recipient",
-        ));
-    }
-    Ok(pinned)
-}
-
-fn plan_nodes(args: &CreateArgs) -> CommandResult<Vec<Node>> {
-    let hosts = &args.hosts;
-    if !args.threshold && ![1, 3, 5, 7].contains(&hosts.len()) {
-        return Err(usage(format!(
-            "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number of nodes \
-             tolerates no more failures than one node fewer would, and a cluster can have at most \
-             seven voters",
-            hosts.len()
-        )));
-    }
-
-    let node = |(id, host): (u64, &Host)| {
-        let runs_in_folder = hosts
-            .iter()
-            .filter(|other| other.shares_machine_with(host))
-            .count()
-            > 1;
-        Node {
-            id,
-            host: host.clone(),
-            runs_in_folder,
-            joins: false,
-            replaces: None,
-        }
-    };
-    Ok((1..).zip(hosts).map(node).collect())
-}
-
-/// The IP allowlist: the networks of `--allow` (by default, all private ones), plus each known
-/// address of the cluster that is outside them.
-fn build_ip_allowlist(args: &CreateArgs) -> CommandResult<Vec<String>> {
-    let clients = args.clients.iter().flat_map(|client| &client.host);
-    let hosts = args.hosts.iter().chain([&args.balancer]).chain(clients);
-    let known_addresses = hosts
-        .flat_map(|host| [host.address(), host.listen])
-        .chain([args.proxy_from])
-        .flatten();
-    let known_addresses: Vec<IpAddr> = known_addresses
-        .filter(|address| !address.is_unspecified())
-        .collect();
-
-    let mut networks = args.allow.clone();
-    if networks.is_empty() {
-        networks.extend(PRIVATE_NETWORKS.map(str::to_owned));
-        networks.extend(
-            known_addresses
-                .iter()
-                .any(IpAddr::is_ipv6)
-                .then(|| PRIVATE_IPV6.to_owned()),
-        );
-    }
-
-    for address in known_addresses {
-        if !parse_allowlist("--allow", &networks)?.allows(address) {
-            networks.push(address.to_string());
-        }
-    }
-
-    parse_allowlist("--allow", &networks)?;
-    Ok(networks)
-}
-
-fn parse_allowlist(flag: &str, networks: &[String]) -> CommandResult<IpAllowlist> {
-    IpAllowlist::parse(networks).map_err(|error| usage(format!("{flag}: {error}")))
-}
-
-fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
-    if let Some(key_id) = args.aws_kms.clone() {
-        let arn_region = key_id
-            .strip_prefix("arn:")
-            .and_then(|rest| rest.split(':').nth(2))
-            .and_then(values::text);
-        let region = args.aws_region.clone().or(arn_region);
-        let region = region.ok_or_else(|| {
-            usage(format!(
-                "--aws-kms {key_id} names no region: give --aws-region"
-            ))
-        })?;
-        return Ok(Sealer::AwsKms { key_id, region });
-    }
-
-    let Some((address, key)) = args.vault_transit.clone().zip(args.vault_key.clone()) else {
-        batch.create(SEALING_KEY, random_hex::<32>()?, SECRET);
-        return Ok(Sealer::Local);
-    };
-
-    if let Some(file) = &args.vault_token_file {
-        batch.create(VAULT_TOKEN, batch::read(file).map_err(usage)?, SECRET);
-    }
-    if let Some(file) = &args.vault_ca {
-        consigner_base::pem::certificates(file)
-            .map_err(|error| usage(format!("--vault-ca: {}", one_line(&error))))?;
-        batch.create(VAULT_CA, batch::read(file)?, PUBLIC);
-    }
-
-    Ok(Sealer::VaultTransit {
-        address,
-        key,
-        has_token: args.vault_token_file.is_some(),
-        has_ca: args.vault_ca.is_some(),
-    })
 }

@@ -1,8 +1,8 @@
 //! The steps that bring a new list of exits to nodes which `consigner apply` does not manage.
 
-use super::plan::{Node, Plan};
-use super::texts::config_file;
 use crate::output::{self, shell_path};
+use consigner_directory::plan::{Node, Plan};
+use consigner_directory::texts::config_file;
 use consigner_hosts::remote::PRINTED_SSH;
 use std::path::Path;
 

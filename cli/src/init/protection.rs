@@ -1,25 +1,7 @@
 //! `--beacon-url` and `--no-doppelganger-protection`, of which a public network needs one.
 
-use super::plan::{Node, Plan};
-use super::shared;
-use crate::exit::{CommandResult, usage};
 use clap::Args;
-use consigner_base::error::Result;
-use consigner_beacon::check_url;
-use consigner_hosts::goal::Protection;
-use consigner_hosts::settings::overlay::Overlay;
-use consigner_node::config::keys::TABLE;
-use consigner_node::config::tree::Tree;
-use consigner_node::config::{self, Config};
-use consigner_node::serve::{doppelganger, network};
-use consigner_rules::Network;
-use consigner_rules::command::RULES_WITH_HOLDS;
-use consigner_rules::hold::protection::Wish;
-use std::path::Path;
-
-const NEEDS_CHOICE: &str = "a public network needs --beacon-url. Give `--beacon-url URL,...` with beacon nodes that the \
-     hosts can reach, so that a key starts only once no other signer was seen with it. Or give \
-     --no-doppelganger-protection to go without";
+use consigner_directory::protection::ProtectionChoice;
 
 #[derive(Debug, Args)]
 pub(super) struct ProtectionArgs {
@@ -34,75 +16,10 @@ pub(super) struct ProtectionArgs {
 }
 
 impl ProtectionArgs {
-    pub const fn are_given(&self) -> bool {
-        !self.beacon_url.is_empty() || self.no_doppelganger_protection
-    }
-
-    /// Clap would repeat a wrong URL, with any password in it. An empty value does not mean `none`,
-    /// because a variable that was not set must not end the protection.
-    pub fn apply_to(&self, plan: &mut Plan) -> CommandResult<()> {
-        if self.beacon_url == ["none"] {
-            plan.beacon_urls.clear();
-        } else if !self.beacon_url.is_empty() {
-            let urls = self.beacon_url.iter().map(|url| url.trim().to_owned());
-            plan.beacon_urls = urls.collect();
-            plan.has_opted_out = false;
-            for url in &plan.beacon_urls {
-                check_url(url).map_err(|error| {
-                    usage(format!("--beacon-url takes URLs, or `none`: {error}"))
-                })?;
-            }
+    pub(super) fn choice(&self) -> ProtectionChoice {
+        ProtectionChoice {
+            beacon_urls: self.beacon_url.clone(),
+            opts_out: self.no_doppelganger_protection,
         }
-        plan.has_opted_out |= self.no_doppelganger_protection;
-        Ok(())
     }
-}
-
-/// What the plan, with its shared settings, gives the nodes.
-pub(super) fn of(plan: &Plan, network: &Network) -> Result<Protection> {
-    let Some(node) = plan.nodes.first() else {
-        return Ok(Protection::Off);
-    };
-    let config = node_config(plan, node)?;
-    let has_rules = config
-        .rules_max
-        .is_none_or(|rules| rules.get() >= RULES_WITH_HOLDS);
-
-    Ok(match doppelganger::wish(&config, network) {
-        Wish::On if config.beacon_urls.is_empty() && network::is_public(network) => {
-            match config.doppelganger_protection {
-                None => Protection::Unchosen,
-                Some(_) => Protection::On,
-            }
-        }
-        Wish::On if has_rules => Protection::On,
-        Wish::On | Wish::Off => Protection::Off,
-    })
-}
-
-fn node_config(plan: &Plan, node: &Node) -> Result<Config> {
-    let document = Tree::parse(&shared::node_config(plan, node)?)?;
-    let (config, _problems) = Config::with_problems(&config::settings_in(Path::new(""), document));
-    Ok(config)
-}
-
-pub(super) fn check_is_chosen(plan: &Plan, network: &Network) -> CommandResult<()> {
-    if of(plan, network)? == Protection::Unchosen {
-        return Err(usage(NEEDS_CHOICE));
-    }
-    Ok(())
-}
-
-/// Adds the plan's beacon nodes to a node's configuration from 0.5.0, which kept them only for commands.
-pub(super) fn with_beacon_urls(plan: &Plan, node_config: &str) -> Result<Option<String>> {
-    let setting = TABLE.beacon.url.path;
-    if plan.beacon_urls.is_empty()
-        || consigner_hosts::settings::values(node_config)?.contains_key(setting)
-    {
-        return Ok(None);
-    }
-
-    let mut addition = Tree::map();
-    addition.set(setting, Tree::list(plan.beacon_urls.iter().cloned()));
-    Overlay::new(addition).write_into(node_config).map(Some)
 }

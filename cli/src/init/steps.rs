@@ -5,15 +5,14 @@
 
 mod clients;
 
-use super::backups;
-use super::holder::{Ca, Holder};
-use super::host::Host;
-use super::plan::{Node, Plan, SEALING_KEY, Sealer};
-use super::shared::{self, SETTINGS_FILE};
-use super::texts::{config_file, profile_file, uses_ipv6};
-use crate::output;
-use crate::output::shell_word;
-use consigner_hosts::goal::BACKUP_PASSPHRASE;
+use crate::output::{self, shell_word};
+use consigner_directory::backups;
+use consigner_directory::goal::BACKUP_PASSPHRASE;
+use consigner_directory::holder::{Ca, Holder};
+use consigner_directory::host::Host;
+use consigner_directory::plan::{Node, Plan, SEALING_KEY, Sealer};
+use consigner_directory::shared::{self, SETTINGS_FILE};
+use consigner_directory::texts::{config_file, profile_file, uses_ipv6};
 use consigner_hosts::remote::{PRINTED_SCP, PRINTED_SSH};
 use consigner_rules::threshold::threshold;
 use std::net::IpAddr;

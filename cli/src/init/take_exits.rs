@@ -1,12 +1,13 @@
 //! `consigner config take-exits`: copies only the list of exits into a host's configuration.
 
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_base::durable::{Replacement, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{file, text};
-use consigner_hosts::settings::exits::merge;
+use consigner_client::job::usage;
+use consigner_directory::settings::exits::merge;
 use consigner_node::config::FILE_BYTES_MAX;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, fchown};

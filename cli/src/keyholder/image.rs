@@ -1,10 +1,11 @@
 //! `consigner keyholder image`.
 
-use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::{ArgGroup, Args};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
+use consigner_client::job::{failed, usage};
 use consigner_keyholder::Settings;
 use consigner_keyholder::attestation::measure_role;
 use consigner_keyholder::image::{

@@ -40,7 +40,7 @@ pub(super) fn main(args: &RunArgs) -> CommandResult {
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn main(_args: &RunArgs) -> CommandResult {
-    Err(crate::exit::usage(
+    Err(consigner_client::job::usage(
         "a keyholder needs Linux for its sandbox; run it on the Linux host of its node",
     ))
 }
@@ -48,8 +48,9 @@ pub(super) fn main(_args: &RunArgs) -> CommandResult {
 #[cfg(target_os = "linux")]
 mod linux {
     use super::RunArgs;
-    use crate::exit::{CommandResult, Exit, usage};
+    use crate::exit::{CommandResult, Exit};
     use consigner_base::error::Context as _;
+    use consigner_client::job::usage;
     use consigner_keyholder::nsm::Nsm;
     use consigner_keyholder::{Resources, Settings, Watermarks, socket};
     use consigner_keys::MasterKey;

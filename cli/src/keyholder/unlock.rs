@@ -3,10 +3,11 @@
 
 use crate::access::AccessArgs;
 use crate::enclave::{Accepted, EnclaveArgs, Encryption, Trust, TrustError};
-use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_base::error::one_line;
+use consigner_client::job::{failed, usage};
 use consigner_client::keyholder::{self, KeyholderEvidence, Visit};
 use consigner_client::{CallError, ClusterClient, RETRY_PAUSE};
 use consigner_keys::MasterKey;

@@ -3,11 +3,12 @@
 use super::named::NamedKeys;
 use super::old_holders::OldHoldersArgs;
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_base::durable;
 use consigner_base::error::Context as _;
+use consigner_client::job::usage;
 use consigner_client::keys;
 use consigner_client::together::history::KeySelection;
 use consigner_rules::PublicKey;

@@ -94,7 +94,7 @@ struct RewrapReport {
 pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     let client = args.access.admin_client()?;
     if let Some(dir) = args.access.init_directory() {
-        crate::init::check_master_key_has_arrived(&dir, &keys::data_keys(&client).await?)?;
+        consigner_directory::check_master_key_has_arrived(&dir, &keys::data_keys(&client).await?)?;
     }
     let mut report = RewrapReport::default();
     let result = rewrap(&args.terms, &client, &mut report).await;

@@ -2,13 +2,14 @@
 
 use super::edit::Edits;
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, failed, usage};
-use crate::retired::Retired;
-use crate::{init, output};
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::{ArgGroup, Args};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
+use consigner_client::job::{failed, usage};
 use consigner_client::{ClusterClient, QUICK_TIMEOUT};
+use consigner_directory::retired::Retired;
 use consigner_keys::generate::Address;
 use consigner_node::report::no_break_space_hint;
 use consigner_rules::Policy;
@@ -122,7 +123,7 @@ fn check_admits_no_retired(
     document: Option<&Policy>,
     edits: &Edits,
 ) -> CommandResult<()> {
-    let names = init::retired_names(dir)?;
+    let names = consigner_directory::retired_names(dir)?;
     let granted = edits.granted_names().filter(|name| names.contains(*name));
     let mut named: Vec<_> = granted.cloned().collect();
 

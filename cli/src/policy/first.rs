@@ -1,9 +1,10 @@
 //! The policy with which `consigner cluster init` starts a cluster.
 
 use super::apply::read;
-use crate::exit::{CommandResult, failed, usage};
+use crate::exit::CommandResult;
 use crate::output;
 use consigner_base::error::one_line;
+use consigner_client::job::{failed, usage};
 use consigner_client::{CallError, ClusterClient, admin, retry};
 use consigner_rules::command::RULES_WITH_BACKUP_RIGHT;
 use consigner_rules::policy::{AdminVerb, Grant, Operation};

@@ -2,7 +2,7 @@
 //! one.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::progress::format_duration;
 use clap::{Args, Subcommand};
@@ -10,6 +10,7 @@ use consigner_api::TOKEN_LIFE_MAX;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, one_line};
 use consigner_base::time::{format_ms, now_ms};
+use consigner_client::job::usage;
 use consigner_wire::{
     CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path,
 };

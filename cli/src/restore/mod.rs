@@ -4,15 +4,17 @@ mod report;
 
 use crate::apply::{LoginArgs, RepairFlags};
 use crate::cluster::backup;
-use crate::exit::{CommandResult, failed, usage};
-use crate::init::Directory;
+use crate::exit::CommandResult;
 use crate::{durations, history, output, policy};
 use clap::{Args, ValueEnum};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_hosts::goal::{Orders, Scope};
+use consigner_client::job::{failed, usage};
+use consigner_directory::Directory;
+use consigner_directory::restore_record::{Record, Told};
+use consigner_hosts::options::{Orders, Scope};
 use consigner_hosts::package::Package;
-use consigner_hosts::restore::{self, Backup, Job, Record, Told};
+use consigner_hosts::restore::{self, Backup, Job};
 use consigner_raft::restore::Source;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
@@ -262,7 +264,7 @@ impl RestoreArgs {
         let name = file.display().to_string();
         let (source, _summary) = Source::from_backup(&name, &content).context(&name)?;
         Ok(Some(Backup {
-            checksum: consigner_hosts::checksum(&content),
+            checksum: consigner_directory::checksum(&content),
             file,
             passphrase_file,
             source,

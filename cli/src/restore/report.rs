@@ -3,11 +3,12 @@
 use crate::apply::{explain_stop, section};
 use crate::cluster::{describe_blocks, describe_doubts};
 use crate::confirm::require_confirmation;
-use crate::exit::{CommandResult, Exit, failed};
-use crate::init::Directory;
+use crate::exit::{CommandResult, Exit};
 use crate::output::{self, shell_path};
 use crate::overview::join_escaped;
 use consigner_base::time::now_ms;
+use consigner_client::job::failed;
+use consigner_directory::Directory;
 use consigner_hosts::Stop;
 use consigner_hosts::restore::{End, Job, Operator, Plan, Step};
 

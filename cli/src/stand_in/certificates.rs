@@ -6,8 +6,8 @@ use crate::exit::CommandResult;
 use crate::output;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::{pem, time};
+use consigner_directory::certs::{Authority, Key, Validity};
 use consigner_net::tls::CertificateInfo;
-use consigner_node::certs::{Authority, Key, Validity};
 use std::path::Path;
 use std::time::Duration;
 

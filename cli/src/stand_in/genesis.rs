@@ -1,9 +1,10 @@
 //! Finds the genesis of a test network beside its `config.yaml`. Web3Signer needs none, so no
 //! launcher passes it.
 
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use consigner_base::error::one_line;
-use consigner_node::batch;
+use consigner_client::job::usage;
+use consigner_directory::batch;
 use consigner_node::config::tree::{Tree, Value};
 use consigner_node::config::{NetworkConfig, values};
 use consigner_node::serve::network::{self, ChainError};

@@ -1,8 +1,9 @@
 //! Says when the stand-in waits for its operator, who has no alerts but the log and the health check.
 
 use super::sidecar::reachable;
-use crate::exit::{CommandResult, failed};
+use crate::exit::CommandResult;
 use bytes::Bytes;
+use consigner_client::job::failed;
 use consigner_net::HttpsClient;
 use consigner_node::config::Config;
 use http::Method;

@@ -88,7 +88,8 @@ async fn prepare(mode: &Mode, options: &Options, volume: &Volume) -> CommandResu
         ));
     }
 
-    let host = init::place_first_node(&volume.cluster(), mode.host.as_ref())?;
+    let host =
+        consigner_directory::place_first_node(&volume.cluster(), mode.host.as_ref(), &init::warn)?;
     certificates::renew_if_due(volume, &host).await;
     Ok(host)
 }

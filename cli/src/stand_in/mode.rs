@@ -1,7 +1,8 @@
 //! The variables that turn the stand-in on, and say where it lives.
 
-use crate::exit::{CommandResult, failed, usage};
-use crate::init::ContainerHost;
+use crate::exit::CommandResult;
+use consigner_client::job::{failed, usage};
+use consigner_directory::ContainerHost;
 use consigner_node::config::values;
 use std::path::PathBuf;
 
@@ -56,7 +57,7 @@ impl Mode {
 
     /// Where `consigner health` asks.
     pub(crate) fn health_url(&self) -> CommandResult<String> {
-        let url = consigner_node::batch::read(&self.dir.join(HEALTH_FILE)).map_err(|_| {
+        let url = consigner_directory::batch::read(&self.dir.join(HEALTH_FILE)).map_err(|_| {
             failed("not ready: the stand-in has not opened Web3Signer's port yet; see its log")
         })?;
         Ok(url.trim().to_owned())

@@ -3,10 +3,11 @@
 use super::genesis;
 use super::mode::{self, ACCEPT_DELETED, SWITCH};
 use super::volume::Volume;
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::run::RunArgs;
 use consigner_base::error::one_line;
 use consigner_beacon::check_url;
+use consigner_client::job::usage;
 use consigner_net::HostAllowlist;
 use consigner_node::config::keys::{KEYS, Key, TABLE};
 use consigner_node::config::web3signer::{self, Converted};

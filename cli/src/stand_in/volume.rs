@@ -5,11 +5,12 @@
 //! be killed at any point, and no loss of files makes a used directory look new.
 
 use super::mode::{CLUSTER, DIR, HEALTH_FILE, Mode, SWITCH};
-use crate::exit::{CommandResult, failed, usage};
+use crate::exit::CommandResult;
 use crate::policy;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::Context as _;
-use consigner_node::batch;
+use consigner_client::job::{failed, usage};
+use consigner_directory::batch;
 use consigner_node::config::NetworkConfig;
 use consigner_node::config::profile::Profile;
 use consigner_storage::identity::INITIALIZED;

@@ -1,7 +1,7 @@
 //! `consigner doctor`: a bad configuration, a careful one, a running cluster.
 
 use crate::common::{deployment, output, start_dev};
-use consigner_node::certs::CertificateDir;
+use consigner_directory::certs::CertificateDir;
 use consigner_testkit::pki::{Authority, Subject};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::wait::eventually;

@@ -2,8 +2,8 @@
 
 use crate::common::{deployment, start_dev};
 use consigner_client::ClusterClient;
+use consigner_directory::certs::CertificateDir;
 use consigner_net::ClientTls;
-use consigner_node::certs::CertificateDir;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::wait::until;
 use http::StatusCode;

@@ -2,10 +2,9 @@
 
 use crate::deployment::{Deployment, NodeEntry};
 use crate::signing::Chain;
-use consigner_base::bail;
-use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
-use consigner_node::certs::CertificateDir;
+use consigner_base::{bail, durable};
+use consigner_directory::certs::CertificateDir;
 use consigner_node::config::NetworkConfig;
 use consigner_node::serve::network;
 use consigner_rules::primitives::{ClusterId, Root};

@@ -3,8 +3,8 @@
 use super::DevOptions;
 use super::layout::{CONFIG_FILE, JOIN_TOKEN_FILE, Layout, Plan, SEALING_KEY_FILE, node_name};
 use consigner_base::durable::PUBLIC;
-use consigner_node::batch::Batch;
-use consigner_node::certs::{ADMIN_NAME, CLIENT_NAME};
+use consigner_directory::batch::Batch;
+use consigner_directory::certs::{ADMIN_NAME, CLIENT_NAME};
 use consigner_node::config::DEV_HEADER;
 use consigner_node::config::tree::Tree;
 use std::path::Path;

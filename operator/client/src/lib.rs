@@ -4,6 +4,7 @@ pub mod admin;
 pub mod archive;
 mod failover;
 pub mod holders;
+pub mod job;
 pub mod keyholder;
 pub mod keys;
 pub mod members;

@@ -1,15 +1,14 @@
 //! What the machines and the cluster have reported.
 
-use crate::checksum;
 use crate::cluster::Cluster;
-use crate::goal::{NODE_FOLDER, NODE_SETTINGS, PROFILE, Service, text_of};
 use crate::package::Build;
-use crate::revisions::{self, Revision};
-use crate::settings;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_directory::goal::{NODE_FOLDER, NODE_SETTINGS, PROFILE, Service, text_of};
+use consigner_directory::revisions::{self, Revision};
+use consigner_directory::{checksum, settings};
 use consigner_safety::hosts::Occupant;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;

@@ -12,24 +12,14 @@
 mod act;
 pub mod cluster;
 mod facts;
-pub mod formation;
-pub mod goal;
+pub mod options;
 pub mod package;
 pub mod plan;
 pub mod remote;
 pub mod restore;
-pub mod revisions;
 mod run;
-pub mod settings;
 mod survey;
 mod tools;
 
 pub use run::{Operator, Outcome, Stop, run};
 pub use tools::Tools;
-
-use sha2::{Digest as _, Sha256};
-
-/// The SHA-256 of `content`, as `sha256sum` prints it.
-pub fn checksum(content: impl AsRef<[u8]>) -> String {
-    hex::encode(Sha256::digest(content))
-}

@@ -1,8 +1,8 @@
 //! The Debian package that a run installs.
 
-use crate::checksum;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
+use consigner_directory::checksum;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -3,10 +3,10 @@
 //! Secrets travel only on standard input and output, because every user can read a command line.
 //! `scripts/as-root.sh` leads those two past `sudo`, which may record them.
 
-use crate::goal::{Goal, LOCALHOST, Service};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_base::output::shell_word;
+use consigner_directory::goal::{Goal, LOCALHOST, Service};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{

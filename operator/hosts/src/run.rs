@@ -2,15 +2,16 @@
 
 use crate::act::Actor;
 use crate::facts::Facts;
-use crate::formation::{self, Formation};
-use crate::goal::{Goal, NO_MEMBER, Orders, Repair, Scope, Service};
+use crate::options::{Orders, Repair, Scope};
 use crate::plan::{self, Action, Plan, Refusal, Step};
 use crate::remote::Lock;
 use crate::survey::{SETTLE_TIME, survey};
 use crate::tools::Tools;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error};
-use consigner_node::batch::write_error_context;
+use consigner_directory::batch::write_error_context;
+use consigner_directory::formation::{self, Formation};
+use consigner_directory::goal::{Goal, NO_MEMBER, Service};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -2,10 +2,11 @@
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
-use crate::goal::{Goal, Scope, Service};
+use crate::options::Scope;
 use crate::remote::{ANSWER_TIMEOUT, Login};
 use crate::tools::Tools;
 use consigner_base::error::{Error, Result};
+use consigner_directory::goal::{Goal, Service};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -1,11 +1,11 @@
 //! What a run works with, and its orders to the cluster.
 
-use crate::goal::Goal;
 use crate::remote::Login;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
-use consigner_node::batch;
+use consigner_directory::batch;
+use consigner_directory::goal::Goal;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -13,12 +13,13 @@ mod report;
 mod sources;
 
 use crate::confirm::require_confirmation;
-use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
-use crate::retired::Retired;
 use crate::run::load_config;
 use consigner_base::error::Context as _;
 use consigner_base::time::now_ms;
+use consigner_client::job::{failed, usage};
+use consigner_directory::retired::Retired;
 use consigner_keys::backup::{ClusterSealers, Resealed, reseal_for};
 use consigner_net::ReloadableClientTls;
 use consigner_net::tls::ALPN_PEER;

@@ -2,10 +2,10 @@
 //! cluster: tokens are not restored, and the policy may admit only tokens.
 
 use crate::policy::{fit_to_rules, read};
-use crate::retired::Retired;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
+use consigner_directory::retired::Retired;
 use consigner_rules::policy::{AdminVerb, Operation};
 use consigner_rules::{Command, CommandBatch, Outcome, Policy, State};
 use serde::Serialize;

@@ -8,8 +8,8 @@ use crate::history::read_histories;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
-use consigner_hosts::restore::PREDECESSORS_FILE;
-use consigner_node::batch;
+use consigner_directory::batch;
+use consigner_directory::restore_record::PREDECESSORS_FILE;
 use consigner_raft::restore::{
     Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch,
 };

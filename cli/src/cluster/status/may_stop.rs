@@ -1,10 +1,11 @@
 //! `consigner cluster status --may-stop`: whether the others sign every key without some hosts.
 
 use super::{POLL_INTERVAL, Status, StatusArgs, fetch_with_verdict};
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::overview::join_escaped;
 use consigner_base::host;
+use consigner_client::job::usage;
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_hosts::cluster::Cluster;
 use serde_json::json;

@@ -1,10 +1,8 @@
 use super::*;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
-use consigner_net::ReloadableTls;
-use consigner_net::ServerTls;
+use consigner_directory::certs::CertificateDir;
 use consigner_net::tls::{ALPN_API, ClientAuth, ListenerTls};
-use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
-use consigner_node::certs::CertificateDir;
+use consigner_net::{HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 

@@ -1,7 +1,7 @@
 //! The steps for what stands between the clients and the nodes: sidecars and HAProxy.
 
 use super::{Steps, print_step, scp_target};
-use crate::init::texts::{HAPROXY_FILE, client_profile_file};
+use consigner_directory::texts::{HAPROXY_FILE, client_profile_file};
 use consigner_hosts::remote::{PRINTED_SCP, PRINTED_SSH};
 
 impl Steps<'_> {

@@ -14,12 +14,13 @@ use super::harden_or_warn;
 use super::import::{BATCH, Importer, SendError};
 use crate::beacon::BeaconArgs;
 use crate::enclave::Encryption;
-use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::progress::Progress;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
+use consigner_client::job::{failed, usage};
 use consigner_keys::generate::{
     ValidatorKeys, deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
 };

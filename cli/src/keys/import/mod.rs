@@ -18,7 +18,7 @@ mod shares;
 
 use super::{harden_or_warn, rewrap};
 use crate::confirm::confirm_risk;
-use crate::exit::{CommandResult, failed, usage};
+use crate::exit::CommandResult;
 use crate::history::read_key_list;
 use crate::{interrupt, output};
 pub(super) use batch::BATCH;
@@ -26,6 +26,7 @@ pub(super) use batch::BATCH;
 pub(super) use batch::OpenedKey;
 use batch::{DeletedKeys, Sender};
 use consigner_base::error::{Context as _, Result, one_line};
+use consigner_client::job::{failed, usage};
 use consigner_client::keys::ImportTerms;
 use consigner_client::together::View;
 use consigner_client::{CallError, ClusterClient, keys};

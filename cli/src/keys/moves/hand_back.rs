@@ -5,7 +5,7 @@ use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, UNCHANGED, move_all}
 use super::sides::{Sides, SidesArgs, fetch_cluster_history};
 use super::signers::MoveDecision;
 use crate::confirm::require_confirmation;
-use crate::exit::{CommandResult, usage};
+use crate::exit::CommandResult;
 use crate::history::describe_validators;
 use crate::keys::import::BATCH;
 use crate::keys::named::NamedKeys;
@@ -13,6 +13,7 @@ use crate::output;
 use clap::Args;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
+use consigner_client::job::usage;
 use consigner_client::{CallError, RETRY_TIMEOUT, keys, retry};
 use consigner_postgres::web3signer::Web3SignerError;
 use consigner_postgres::web3signer::moves::{self, Way};

@@ -1,7 +1,7 @@
 //! What `consigner init` writes, and what it refuses.
 
 use super::site::{Site, assert_says, ended, objections};
-use consigner_node::certs::{Authority, Key, Validity};
+use consigner_directory::certs::{Authority, Key, Validity};
 use consigner_testkit::need;
 use consigner_testkit::wait::eventually;
 use rustix::process::Signal;

@@ -1,9 +1,9 @@
 //! An OTLP/HTTP collector that decodes what it gets.
 
 use bytes::Bytes;
+use consigner_directory::certs::CertificateDir;
 use consigner_net::tls::{ALPN_API, ClientAuth, ListenerTls};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
-use consigner_node::certs::CertificateDir;
 use consigner_testkit::wait::until;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};

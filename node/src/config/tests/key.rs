@@ -1,14 +1,13 @@
 //! Tests of the sections about keys: sealers, sources, decryption, the key manager API.
 
 use super::{MINIMAL, loaded};
-use crate::certs::CertificateDir;
-use crate::config::KeyManagerConfig;
 use crate::config::sealer::{LocalSecret, SealerKind};
-use crate::config::{Config, ConfigError, load};
+use crate::config::{Config, ConfigError, KeyManagerConfig, load};
 use consigner_api::RateLimit;
 use consigner_keys::remote::VaultAuth;
 use consigner_keys::source::Passwords;
 use consigner_net::tls::ClientAuth;
+use consigner_testkit::pki::{Authority, Subject};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -411,16 +410,10 @@ fn a_program_without_vault_says_so() {
 
 /// The files that the smallest configuration names.
 fn certificates(dir: &Path) {
-    let certificates = CertificateDir::new(dir.join("certs"));
-    certificates.ensure(["node1"].into_iter()).unwrap();
-    for (from, names) in [
-        (certificates.cert("node1"), &["a.pem", "p.pem"][..]),
-        (certificates.key("node1"), &["a-key.pem", "p-key.pem"]),
-        (certificates.cert("ca"), &["ca.pem"]),
-    ] {
-        for name in names {
-            std::fs::copy(&from, dir.join(name)).unwrap();
-        }
+    let authority = Authority::new("ca");
+    authority.write(dir, "ca");
+    for stem in ["a", "p"] {
+        authority.issue(&Subject::node("node1")).write(dir, stem);
     }
 }
 

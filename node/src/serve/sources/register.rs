@@ -4,7 +4,6 @@
 //! itself withholds each that no source offers. It then hands the register to the cluster, and leaves
 //! the file empty.
 
-use crate::batch::write_error_context;
 use crate::config::Config;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Result};
@@ -89,7 +88,7 @@ fn file_of(config: &Config) -> Option<&Path> {
 
 fn write(file: &Path, keys: &impl Serialize) -> Result<()> {
     durable::replace(file, &serde_json::to_vec_pretty(keys)?, PUBLIC)
-        .with_context(|| write_error_context(file))
+        .with_context(|| format!("{} cannot be written", file.display()))
 }
 
 impl Register {

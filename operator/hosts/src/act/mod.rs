@@ -8,20 +8,21 @@ pub(crate) use secrets::seal_spare_copies;
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
-use crate::formation::{self, Formation};
-use crate::goal::{
-    BALANCER_SETTINGS, Goal, MASTER_KEY, NODE_SETTINGS, Orders, PROFILE, STARTED_FOR, Service,
-};
+use crate::options::Orders;
 use crate::plan::sealing::{Keeping, key_files, why_stuck};
 use crate::plan::{Action, Delivery, Step};
 use crate::remote::{LONG_TASK_TIMEOUT, TASK_TIMEOUT};
-use crate::settings::exits;
 use crate::survey::look_at;
 use crate::tools::{JOIN_TOKEN, Tools};
-use crate::{checksum, revisions};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::{bail, file, tpm};
 use consigner_client::retry;
+use consigner_directory::formation::{self, Formation};
+use consigner_directory::goal::{
+    BALANCER_SETTINGS, Goal, MASTER_KEY, NODE_SETTINGS, PROFILE, STARTED_FOR, Service,
+};
+use consigner_directory::settings::exits;
+use consigner_directory::{checksum, revisions};
 use consigner_safety::hosts::Capacity;
 use zeroize::Zeroizing;
 

@@ -3,12 +3,12 @@
 use super::{Actor, NOT_SPARE, seal_spare_copies};
 use crate::cluster::Cluster;
 use crate::facts::State;
-use crate::goal::{NODE_SETTINGS, Service};
 use crate::plan::sealing::Keeping;
 use crate::plan::{Delivery, Waiver};
 use crate::survey::look_at;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_directory::goal::{NODE_SETTINGS, Service};
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -2,7 +2,6 @@
 
 use super::{Actor, Entry, pack};
 use crate::facts::Found;
-use crate::goal::{Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, MASTER_KEY, NO_MEMBER, Service};
 use crate::plan::Delivery;
 use crate::plan::erasure::Erasure;
 use crate::plan::sealing::{Disposal, spare_copies};
@@ -11,6 +10,9 @@ use crate::survey::look_at;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::output::shell_path;
+use consigner_directory::goal::{
+    Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, MASTER_KEY, NO_MEMBER, Service,
+};
 
 /// How many kept files a note names.
 const NAMED_MAX: usize = 10;

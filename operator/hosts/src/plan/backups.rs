@@ -3,7 +3,7 @@
 use super::guards::common_name;
 use super::{Action, Planner};
 use crate::facts::{Found, State};
-use crate::goal::{BACKUP_PASSPHRASE, Service, Target};
+use consigner_directory::goal::{BACKUP_PASSPHRASE, Service, Target};
 
 const TO_DO_WITHOUT: &str = "If another machine takes the backups, add --skip localhost";
 

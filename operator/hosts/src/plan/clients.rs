@@ -3,7 +3,8 @@
 use super::files::Differences;
 use super::{Action, Planner};
 use crate::facts::{Found, State};
-use crate::goal::{BALANCER_SETTINGS, PROFILE, STARTED_FOR, Scope, Service, Target};
+use crate::options::Scope;
+use consigner_directory::goal::{BALANCER_SETTINGS, PROFILE, STARTED_FOR, Service, Target};
 
 impl Planner<'_> {
     pub(super) fn update_clients(&mut self) {

@@ -3,10 +3,10 @@
 
 use super::sealing::has_key_name;
 use crate::facts::Found;
-use crate::goal::{Goal, KEYHOLDER_FOLDER, NODE_FOLDER, NODE_SETTINGS};
 use crate::remote::{OLD_FILES, RESTORE_FILES};
-use crate::{checksum, revisions, settings};
 use consigner_base::tpm;
+use consigner_directory::goal::{Goal, KEYHOLDER_FOLDER, NODE_FOLDER, NODE_SETTINGS};
+use consigner_directory::{checksum, revisions, settings};
 use consigner_safety::hosts::Occupant;
 use std::collections::BTreeSet;
 use std::path::Path;

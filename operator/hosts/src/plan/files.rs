@@ -2,8 +2,8 @@
 
 use super::Delivery;
 use crate::facts::Found;
-use crate::goal::{FileKind, NODE_SETTINGS, Target};
-use crate::settings::{self, exits, protection};
+use consigner_directory::goal::{FileKind, NODE_SETTINGS, Target};
+use consigner_directory::settings::{self, exits, protection};
 
 #[derive(Default)]
 pub(super) struct Differences {

@@ -2,8 +2,8 @@
 
 use super::{Planner, Verdict, refuse};
 use crate::facts::Found;
-use crate::goal::{MASTER_KEY, Protection, Service, Target};
 use consigner_base::pem;
+use consigner_directory::goal::{MASTER_KEY, Protection, Service, Target};
 use consigner_net::tls::{CertificateInfo, last_issued};
 use consigner_safety::hosts::Occupant;
 use std::path::Path;

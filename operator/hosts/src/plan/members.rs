@@ -1,8 +1,9 @@
 //! The steps that form a cluster and change its members.
 
 use super::{Action, Planner, Refusal, Verdict, refuse};
-use crate::goal::{NODE_SETTINGS, Node, Repair, Scope, Service};
-use crate::settings;
+use crate::options::{Repair, Scope};
+use consigner_directory::goal::{NODE_SETTINGS, Node, Service};
+use consigner_directory::settings;
 use consigner_raft::VOTERS_MAX;
 use consigner_safety::hosts::{self, Formation, Founder, Occupant, Placement, Shortfall, Split};
 use consigner_safety::threshold::threshold;

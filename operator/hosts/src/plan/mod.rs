@@ -16,8 +16,9 @@ pub use step::Step;
 pub(crate) use step::{Action, Delivery, Waiver};
 
 use crate::facts::{Facts, Found};
-use crate::goal::{Goal, Orders, Scope, Service, Target};
+use crate::options::{Orders, Scope};
 use consigner_base::output::shell_path;
+use consigner_directory::goal::{Goal, Service, Target};
 use consigner_safety::hosts::{Capacity, Occupant};
 use std::collections::BTreeSet;
 

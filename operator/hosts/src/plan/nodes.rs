@@ -4,7 +4,8 @@ use super::files::Differences;
 use super::sealing::{Keeping, why_stuck};
 use super::{Action, Planner, Waiver};
 use crate::facts::{Found, State};
-use crate::goal::{Protection, Scope, Service};
+use crate::options::Scope;
+use consigner_directory::goal::{Protection, Service};
 use consigner_safety::hosts::Occupant;
 use consigner_safety::quorum::majority;
 

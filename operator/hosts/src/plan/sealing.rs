@@ -5,11 +5,13 @@
 
 use super::files::Differences;
 use super::{Action, Delivery, Planner};
-use crate::checksum;
 use crate::facts::{Found, Tpm};
-use crate::goal::{Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, NODE_FOLDER, NODE_SETTINGS, Service};
 use crate::remote::{OLD_FILES, RESTORE_FILES};
 use consigner_base::tpm;
+use consigner_directory::checksum;
+use consigner_directory::goal::{
+    Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, NODE_FOLDER, NODE_SETTINGS, Service,
+};
 use std::path::Path;
 
 /// With this file in its folder, the operator keeps a node's keys in plain files.

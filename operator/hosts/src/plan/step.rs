@@ -1,8 +1,8 @@
 //! The steps of a plan, and how they read.
 
-use crate::goal::{KEYHOLDER_KEY, Service};
 use crate::remote::OLD_FILES;
-use crate::settings::Change;
+use consigner_directory::goal::{KEYHOLDER_KEY, Service};
+use consigner_directory::settings::Change;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 use std::fmt;

@@ -125,7 +125,7 @@ impl Progress {
 impl Folder {
     /// `config` is the text of the node's configuration. `read` gives that of a file in `data_dir`.
     pub fn new(config: &str, data_dir: &str, read: impl Fn(&str) -> String) -> Self {
-        let node = crate::settings::identity(config).and_then(|(cluster, id)| {
+        let node = consigner_directory::settings::identity(config).and_then(|(cluster, id)| {
             let cluster = cluster.parse().ok()?;
             Some(NodeName { cluster, id })
         });

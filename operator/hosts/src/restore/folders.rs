@@ -3,15 +3,15 @@
 use super::facts::{Disk, Folder, Host, Sidecar};
 use super::job::Job;
 use super::plan::Plan;
-use super::record::{PREDECESSORS_FILE, STARTED, write_file};
 use super::site::{ByHand, SUCCESSOR, Site};
-use crate::goal::NODE_SETTINGS;
 use crate::tools::Tools;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::output::shell_path;
 use consigner_base::time::now_ms;
-use consigner_node::batch;
+use consigner_directory::batch;
+use consigner_directory::goal::NODE_SETTINGS;
+use consigner_directory::restore_record::{PREDECESSORS_FILE, STARTED, write_file};
 use consigner_raft::restore::Source;
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::backup::OldMember;

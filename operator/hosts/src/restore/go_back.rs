@@ -3,10 +3,10 @@
 use super::facts::{Disk, Facts, Folder, Host};
 use super::job::Job;
 use super::plan::Plan;
-use super::record::Stage;
 use super::step::{Action, Step};
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_directory::restore_record::Stage;
 use consigner_raft::restore::deleted_since;
 use consigner_rules::State;
 use consigner_safety::restore::{Clearance, NewHost, may_go_back};

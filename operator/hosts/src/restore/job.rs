@@ -1,8 +1,9 @@
 //! What a restore is to do: the directory, and the flags of this run.
 
-use super::record::{Record, Stage, Told};
-use crate::goal::{Goal, Node, Orders};
+use crate::options::Orders;
 use consigner_base::output::shell_path;
+use consigner_directory::goal::{Goal, Node};
+use consigner_directory::restore_record::{Record, Stage, Told};
 use consigner_raft::restore::Source;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;

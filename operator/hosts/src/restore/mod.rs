@@ -14,7 +14,6 @@ mod go_back;
 mod job;
 mod machines;
 mod plan;
-mod record;
 mod run;
 mod site;
 mod step;
@@ -24,6 +23,5 @@ mod tests;
 
 pub use job::{Backup, Job};
 pub use plan::Plan;
-pub use record::{FINISHED, PREDECESSORS_FILE, RECORD_FILE, Record, Told};
 pub use run::{End, Operator, run};
 pub use step::Step;

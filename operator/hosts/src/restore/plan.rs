@@ -2,12 +2,12 @@
 
 use super::facts::{Disk, Facts, Host};
 use super::job::{Backup, Job};
-use super::record::{Stage, Told};
 use super::step::{Action, RESUME, Step};
-use crate::goal::Protection;
 use consigner_base::error::{Error, Result};
 use consigner_base::output::shell_path;
 use consigner_base::{bail, host};
+use consigner_directory::goal::Protection;
+use consigner_directory::restore_record::{Stage, Told};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, State};

@@ -7,13 +7,13 @@ use super::go_back;
 use super::job::Job;
 use super::machines::Machines;
 use super::plan::{self, Plan};
-use super::record::{FINISHED, Record, STARTED, Stage, Told, write_file};
 use super::site::Site;
 use super::step::{Action, Step};
 use super::survey::survey;
 use crate::run::Stop;
 use crate::tools::Tools;
 use consigner_base::error::Error;
+use consigner_directory::restore_record::{FINISHED, Record, STARTED, Stage, Told, write_file};
 use std::collections::BTreeSet;
 
 pub trait Operator {

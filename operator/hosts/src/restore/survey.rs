@@ -2,13 +2,13 @@
 
 use super::facts::{Facts, Host, Progress};
 use super::job::Job;
-use super::record::STARTED;
 use super::site::Site;
 use crate::tools::Tools;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::host;
 use consigner_client::together::View;
 use consigner_client::{ClusterClient, admin};
+use consigner_directory::restore_record::STARTED;
 use consigner_rules::primitives::ClusterId;
 use consigner_safety::threshold::view::KeyView;
 use std::collections::BTreeSet;

@@ -2,12 +2,13 @@
 
 use super::facts::{Disk, Facts, Folder, Host, NodeName, Progress, Sidecar};
 use super::job::Backup;
-use super::record::Stage;
 use super::step::{Action, Step};
-use super::{Job, Record, Told, go_back, plan};
-use crate::formation::Formation;
-use crate::goal::{Goal, Node, Orders, Protection, Service, Target};
+use super::{Job, go_back, plan};
+use crate::options::Orders;
 use consigner_base::error::Error;
+use consigner_directory::formation::Formation;
+use consigner_directory::goal::{Goal, Node, Protection, Service, Target};
+use consigner_directory::restore_record::{Record, Stage, Told};
 use consigner_raft::restore::{Source, SourceKind, delete_keys};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;

@@ -4,7 +4,8 @@ mod world;
 
 use super::{Plan, Refusal};
 use crate::facts::State;
-use crate::goal::{NODE_SETTINGS, Orders, Repair, Scope};
+use crate::options::{Orders, Repair, Scope};
+use consigner_directory::goal::NODE_SETTINGS;
 use consigner_safety::hosts::Formation;
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};

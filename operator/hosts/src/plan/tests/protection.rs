@@ -2,9 +2,10 @@
 
 use super::world::{Directory, World};
 use super::{installed, orders};
-use crate::goal::{NODE_SETTINGS, Orders, Protection};
+use crate::options::Orders;
 use crate::package::{Build, Package};
 use crate::plan::Action;
+use consigner_directory::goal::{NODE_SETTINGS, Protection};
 
 fn on_the_last_release(protection: Protection) -> (World, Directory) {
     let (mut world, mut directory) = installed(3, false);

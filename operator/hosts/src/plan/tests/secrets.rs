@@ -2,12 +2,13 @@
 
 use super::world::{Directory, World};
 use super::{installed, orders, outline};
-use crate::checksum;
 use crate::facts::{Found, Tpm};
-use crate::goal::{File, FileKind, MASTER_KEY, MasterKey, NODE_SETTINGS, Orders};
+use crate::options::Orders;
 use crate::package::{Build, Package};
 use crate::plan::erasure::Erasure;
 use crate::plan::{Action, Plan};
+use consigner_directory::checksum;
+use consigner_directory::goal::{File, FileKind, MASTER_KEY, MasterKey, NODE_SETTINGS};
 
 const KEY: &str = "the master key";
 const PATH: &str = "/etc/consigner/sealing.key";

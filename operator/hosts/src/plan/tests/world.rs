@@ -1,13 +1,16 @@
 //! Hosts and a cluster in memory. They take every step as it comes, and judge it by what is really
 //! there, of which the planner sees only a part.
 
-use crate::checksum;
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
-use crate::goal::{File, FileKind, Goal, NODE_SETTINGS, Node, Orders, Protection, Service, Target};
+use crate::options::Orders;
 use crate::plan::{Action, Plan, Refusal, Step, plan};
-use crate::revisions::{self, Revisions};
 use consigner_base::error::Error;
+use consigner_directory::checksum;
+use consigner_directory::goal::{
+    File, FileKind, Goal, NODE_SETTINGS, Node, Protection, Service, Target,
+};
+use consigner_directory::revisions::{self, Revisions};
 use consigner_safety::hosts::{Formation, Split};
 use std::collections::{BTreeMap, BTreeSet};
 

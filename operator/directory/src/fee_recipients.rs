@@ -1,0 +1,58 @@
+//! `--fee-recipient`: the addresses to which a new cluster's policy lets validator clients direct
+//! builders' payments.
+
+use consigner_client::job::{JobResult, usage};
+use consigner_keys::generate;
+use consigner_rules::policy::FEE_RECIPIENTS_MAX;
+use consigner_rules::primitives::Address;
+use std::collections::BTreeSet;
+
+/// One value of the flag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FeeRecipient {
+    Any,
+    Only(Address),
+}
+
+impl FeeRecipient {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if text.eq_ignore_ascii_case("any") {
+            return Ok(Self::Any);
+        }
+
+        let refusal = |error: String| format!("{error}; give an address, or `any`");
+        let address = text
+            .parse::<Address>()
+            .map_err(|error| refusal(error.to_string()))?;
+        generate::Address::verify_checksum(text).map_err(|error| refusal(error.to_string()))?;
+        if address == Address([0; 20]) {
+            return Err(refusal(generate::AddressError::Zero.to_string()));
+        }
+        Ok(Self::Only(address))
+    }
+
+    /// The addresses that the values pin. There are none if any address is allowed.
+    pub fn pinned(values: &[Self]) -> JobResult<BTreeSet<Address>> {
+        let addresses: BTreeSet<_> = values
+            .iter()
+            .filter_map(|value| match value {
+                Self::Any => None,
+                Self::Only(address) => Some(*address),
+            })
+            .collect();
+
+        if values.contains(&Self::Any) && !addresses.is_empty() {
+            return Err(usage(
+                "--fee-recipient names addresses and also `any`: give one or the other",
+            ));
+        }
+        if addresses.len() > FEE_RECIPIENTS_MAX {
+            return Err(usage(format!(
+                "--fee-recipient takes at most {FEE_RECIPIENTS_MAX} addresses, which is the limit \
+                 of one role: put the others into further roles in policy.yaml"
+            )));
+        }
+        Ok(addresses)
+    }
+}

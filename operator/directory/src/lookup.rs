@@ -1,0 +1,50 @@
+//! What other commands ask of a directory, without locking it.
+
+use crate::formation::{self, Formation};
+use crate::plan::{PLAN_FILE, Plan};
+use crate::{master_key, texts};
+use consigner_client::job::JobResult;
+use consigner_wire::DataKeys;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// Whether `consigner init` wrote this directory.
+pub fn is_init_directory(dir: &Path) -> bool {
+    dir.join(PLAN_FILE).exists()
+}
+
+/// The profile of the directory's first operator that is not retired.
+pub fn admin_profile(dir: &Path) -> JobResult<PathBuf> {
+    let plan = Plan::read(dir)?;
+    Ok(dir.join(texts::profile_file(&plan, plan.first_admin())))
+}
+
+/// The names that `init update --retire` has removed from the directory.
+pub fn retired_names(dir: &Path) -> JobResult<BTreeSet<String>> {
+    Ok(Plan::read(dir)?.retired)
+}
+
+/// Fails if a rewrap would leave the keys under a master key that the directory is replacing.
+pub fn check_master_key_has_arrived(dir: &Path, data_keys: &DataKeys) -> JobResult<()> {
+    master_key::check_nodes_have_new_key(&Plan::read(dir)?, dir, data_keys)
+}
+
+/// The directory in which an administrator's certificate lies.
+pub fn directory_of(certificate: &Path) -> Option<PathBuf> {
+    let certificate = std::path::absolute(certificate).ok()?;
+    let mut dirs = certificate.ancestors().take(4);
+    dirs.find(|dir| Plan::read(dir).is_ok()).map(Path::to_owned)
+}
+
+/// Tells a directory that this cluster exists, if it is the directory's own.
+pub fn note_formed(dir: &Path, cluster: &str) {
+    if Plan::read(dir).is_ok_and(|plan| plan.cluster_id == cluster && !plan.is_trial()) {
+        // Compose mounts it read-only, and `apply` forms no nodes that it has not installed.
+        let _read_only = formation::advance(dir, Formation::Formed);
+    }
+}
+
+/// Whether `init --no-policy` has written the directory.
+pub fn has_declined_policy(dir: &Path) -> bool {
+    Plan::read(dir).is_ok_and(|plan| !plan.has_policy)
+}

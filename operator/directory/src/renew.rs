@@ -1,0 +1,304 @@
+//! New certificates for the folders of the directory.
+
+use crate::batch::Batch;
+use crate::certificates::{Issuers, install_certificate, read_certificates, replace_key};
+use crate::certs::{Key, Usage};
+use crate::holder::{Ca, Holder};
+use crate::plan::Plan;
+use crate::read::record_revision;
+use crate::warning::{Warn, Warning};
+use crate::{migrate, pending, replace_ca, revoke};
+use consigner_base::error::{Context as _, Result, one_line};
+use consigner_base::output::shell_path;
+use consigner_base::{bail, pem, time};
+use consigner_client::job::{JobResult, usage};
+use consigner_net::PeerCertificate;
+use consigner_net::tls::{CertificateInfo, Side, verify_chain};
+use std::path::Path;
+
+/// The default reissues all certificates for their present keys.
+#[derive(Debug, Default)]
+pub struct Renewal {
+    /// `None` for as long as originally.
+    pub days: Option<u16>,
+    /// The names that also get a new key.
+    pub new_keys: Vec<String>,
+    pub ca_step: Option<CaStep>,
+}
+
+/// The steps that replace a CA, in their order.
+#[derive(Debug, Clone, Copy)]
+pub enum CaStep {
+    Add(Ca),
+    Switch(Ca),
+    Drop(Ca),
+}
+
+impl CaStep {
+    /// As it is typed on the command line, and stored in the marker of a pending step.
+    fn flag(self) -> String {
+        match self {
+            Self::Add(ca) => format!("--add-ca {}", ca.name()),
+            Self::Switch(ca) => format!("--switch-ca {}", ca.name()),
+            Self::Drop(ca) => format!("--drop-ca {}", ca.name()),
+        }
+    }
+}
+
+/// Certificates that were put into the folders. Each failure was a [`Warning::NoCertificate`].
+pub struct Placed {
+    /// All that were due.
+    pub holders: Vec<Holder>,
+    pub count: usize,
+}
+
+pub struct Renewed {
+    pub plan: Plan,
+    /// With the time at which the first expires. Adding or dropping a CA issues none.
+    pub issued: Option<(Placed, String)>,
+}
+
+pub struct Collected {
+    pub plan: Plan,
+    pub placed: Placed,
+    /// Whether every folder had a certificate before.
+    pub is_renewal: bool,
+}
+
+pub fn renew(dir: &Path, renewal: &Renewal, warn: Warn<'_>) -> JobResult<Renewed> {
+    let (plan, lock) = Plan::open(dir)?;
+    let Some(original_days) = plan.days else {
+        return Err(usage(format!(
+            "your own CA signs the certificates of {}: have it sign requests/*.csr again, then run \
+             `consigner init collect --dir {}`",
+            dir.display(),
+            shell_path(dir)
+        )));
+    };
+
+    let ca_step = renewal.ca_step.map(CaStep::flag);
+    if let Some(step) = &ca_step {
+        pending::check_none_pending(dir, step)?;
+    }
+    migrate::retire_scripts(&plan, dir)?;
+
+    let mut holders = Holder::all(&plan);
+    let days = renewal.days.unwrap_or(original_days);
+    let new_keys = &renewal.new_keys;
+    let issued = match renewal.ca_step {
+        Some(CaStep::Add(ca)) => replace_ca::add(&plan, ca, dir).map(|()| None)?,
+        Some(CaStep::Drop(ca)) => replace_ca::drop_previous(&plan, ca, dir).map(|()| None)?,
+        Some(CaStep::Switch(ca)) => {
+            holders.retain(|holder| holder.issuer == ca);
+            check_names(&holders, new_keys)?;
+            replace_ca::switch(&plan, ca, dir)?;
+            Some(reissue(&plan, dir, holders, days, new_keys, warn)?)
+        }
+        None => {
+            check_names(&holders, new_keys)?;
+            Some(reissue(&plan, dir, holders, days, new_keys, warn)?)
+        }
+    };
+
+    // Mark new keys as pending too, so that the old keys cannot be revoked before the hosts have
+    // the new ones.
+    let new_key_step = (!new_keys.is_empty() && !dir.join(pending::CERTIFICATES).exists())
+        .then(|| "--new-key".to_owned());
+    if let Some(step) = ca_step.or(new_key_step) {
+        pending::mark_pending(&plan, dir, &step)?;
+    }
+
+    drop(lock);
+    record_revision(dir, warn);
+    Ok(Renewed { plan, issued })
+}
+
+fn check_names(holders: &[Holder], new_keys: &[String]) -> JobResult<()> {
+    if let Some(unknown) = new_keys
+        .iter()
+        .find(|name| !holders.iter().any(|holder| holder.matches_name(name)))
+    {
+        let names: Vec<&str> = holders
+            .iter()
+            .map(|holder| holder.subject.name.as_str())
+            .collect();
+        return Err(usage(format!(
+            "--new-key {unknown}: there is no such certificate, only {}",
+            names.join(", ")
+        )));
+    }
+    Ok(())
+}
+
+/// Issues new certificates to these holders, with new keys for those named in `new_keys`.
+fn reissue(
+    plan: &Plan,
+    dir: &Path,
+    holders: Vec<Holder>,
+    days: u16,
+    new_keys: &[String],
+    warn: Warn<'_>,
+) -> JobResult<(Placed, String)> {
+    let mut batch = Batch::new(dir);
+    let issuers = Issuers::open(&holders, days, &batch, warn)?;
+    issuers.warn_if_distrusted(&holders, &batch, warn);
+    revoke::save_replaced(&holders, &mut batch);
+    revoke::sign_crls(plan, &mut batch)?;
+
+    let placed = certify_each(holders, warn, |holder| {
+        if new_keys.iter().any(|name| holder.matches_name(name)) {
+            return replace_key(holder, &issuers, &mut batch);
+        }
+        let key = Key::read(&batch.path(&holder.key_file))?;
+        issuers.issue(holder, &key, &mut batch)
+    });
+    batch.write()?;
+    Ok((placed, issuers.earliest_expiry()))
+}
+
+/// Copies the certificates that the operator's own CA has signed into their folders.
+pub fn collect(dir: &Path, warn: Warn<'_>) -> JobResult<Collected> {
+    let (plan, lock) = Plan::open(dir)?;
+    if plan.days.is_some() {
+        return Err(usage(format!(
+            "{} uses generated CAs, not certificate requests: use `consigner init renew`",
+            dir.display()
+        )));
+    }
+
+    let holders = Holder::all(&plan);
+    let mut batch = Batch::new(dir);
+
+    for ca in Ca::ALL {
+        let file = batch.path(&ca.cert_file());
+        let advice = format!(
+            "put the certificate of the CA that signs the {} there",
+            ca.name()
+        );
+        pem::certificates(&file)
+            .map_err(|error| usage(format!("{}; {advice}", one_line(&error))))?;
+        check_no_private_key(&batch, &ca.cert_file()).map_err(usage)?;
+    }
+
+    let is_renewal = holders
+        .iter()
+        .all(|holder| batch.path(&holder.cert_file).exists());
+    let placed = certify_each(holders, warn, |holder| {
+        let key = Key::read(&batch.path(&holder.key_file))?;
+        check_signed(holder, &key, &batch)?;
+        let chain = read_certificates(&batch, &holder.signed_file())?;
+        install_certificate(holder, &key, &chain, &mut batch)
+    });
+    batch.write()?;
+
+    drop(lock);
+    record_revision(dir, warn);
+    Ok(Collected {
+        plan,
+        placed,
+        is_renewal,
+    })
+}
+
+/// Runs `certify` for each holder, and goes on after a failure.
+fn certify_each(
+    holders: Vec<Holder>,
+    warn: Warn<'_>,
+    mut certify: impl FnMut(&Holder) -> Result<()>,
+) -> Placed {
+    let mut count = 0;
+    for holder in &holders {
+        match certify(holder) {
+            Ok(()) => count += 1,
+            Err(error) => warn(Warning::NoCertificate {
+                title: holder.title(),
+                reason: error.to_string(),
+            }),
+        }
+    }
+    Placed { holders, count }
+}
+
+/// Checks that the certificate signed by the operator's CA matches the holder's request.
+fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
+    let path = batch.path(&holder.signed_file());
+    let file = path.display();
+    let advice = format!("have your CA sign {} unchanged", holder.request_file());
+
+    if !path.exists() {
+        bail!("{file} is missing: {advice}");
+    }
+    check_no_private_key(batch, &holder.signed_file())?;
+
+    let leaf = pem::certificates(&path)?
+        .first()
+        .and_then(|der| CertificateInfo::parse(der));
+    let leaf = leaf.with_context(|| format!("{file} holds no X.509 certificate"))?;
+    if !key.fits(&leaf) {
+        bail!("the first certificate in {file} is for another key: {advice}");
+    }
+
+    if leaf.name != holder.subject.name {
+        bail!(
+            "{file} has the common name {:?}, not {}: {advice}",
+            leaf.name,
+            holder.subject.name
+        );
+    }
+    if let Some(host) = holder
+        .subject
+        .hosts
+        .iter()
+        .find(|host| !leaf.is_valid_for_host(host))
+    {
+        bail!(
+            "{file} is not valid for {host}: {advice}, with its extensions (openssl: -copy_extensions copy)"
+        );
+    }
+
+    let has_uri = |uri| {
+        PeerCertificate::parse(&leaf.der.as_slice().into()).is_ok_and(|it| it.uris.contains(uri))
+    };
+    if let Some(uri) = holder.subject.uris.iter().find(|uri| !has_uri(*uri)) {
+        bail!(
+            "{file} lacks the URI {uri}: {advice}, with its extensions (openssl: -copy_extensions copy)"
+        );
+    }
+
+    if leaf.not_after <= time::now_secs().cast_signed() {
+        bail!(
+            "{file} expired at {}: {advice}",
+            time::format_secs(leaf.not_after)
+        );
+    }
+
+    let sides: &[Side] = match holder.subject.usage {
+        Usage::Server => &[Side::Server],
+        Usage::Client => &[Side::Client],
+        Usage::Peer => &[Side::Server, Side::Client],
+    };
+    let ca = batch.path(&holder.issuer.cert_file());
+    if let Err(error) = sides
+        .iter()
+        .try_for_each(|side| verify_chain(&path, &ca, *side))
+    {
+        bail!(
+            "{}: {advice}, and append any intermediate CAs",
+            one_line(&error)
+        );
+    }
+
+    Ok(())
+}
+
+/// Fails if `file` contains a private key. The file is copied to the nodes unchanged, and a CA's
+/// key must never reach a node.
+fn check_no_private_key(batch: &Batch, file: &str) -> Result<()> {
+    if batch.read(file)?.contains("PRIVATE KEY-----") {
+        bail!(
+            "{} holds a private key: leave only certificates in it",
+            batch.path(file).display()
+        );
+    }
+    Ok(())
+}

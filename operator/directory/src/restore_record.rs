@@ -1,0 +1,235 @@
+//! What a restore has been told and has learnt. `consigner init restore` hands it on to the next one.
+
+use crate::batch;
+use consigner_base::durable::{self, PUBLIC};
+use consigner_base::error::{Context as _, Result};
+use consigner_rules::PublicKey;
+use consigner_rules::primitives::ClusterId;
+use consigner_storage::backup::OldMember;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+pub const RECORD_FILE: &str = "restore.json";
+/// Exists once the first node may have started. The script of 0.4.0 kept its flags in it.
+pub const STARTED: &str = "restored-with";
+pub const FINISHED: &str = "restore-finished";
+/// Beside the first node's configuration, for `cluster restore`. A flag would fail on a host that
+/// has an earlier release.
+pub const PREDECESSORS_FILE: &str = "predecessors.json";
+
+/// Room for 100,000 deleted keys in each of several restores.
+const RECORD_BYTES_MAX: u64 = 64 << 20;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    pub told: Told,
+    pub stage: Stage,
+    /// The checksum of the backup from which the first node was restored.
+    pub backup: Option<String>,
+    /// The hosts whose disks were read for that.
+    pub used_disks: BTreeSet<String>,
+    /// The deleted keys that were named once the first node was restored. Its backups may still have them.
+    pub deleted_later: BTreeSet<PublicKey>,
+    /// Every member of an earlier cluster that a directory or a source has named.
+    pub members: BTreeSet<OldMember>,
+    /// The directories before this one, the latest first.
+    pub earlier: Vec<Earlier>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Stage {
+    #[default]
+    Begun,
+    Resumed,
+    /// Only the machines of clients may be left.
+    Complete,
+}
+
+/// The flags that stay in force for every further attempt.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Told {
+    pub deleted: BTreeSet<PublicKey>,
+    pub policy: Option<PathBuf>,
+    pub interchanges: BTreeSet<PathBuf>,
+    pub archive: bool,
+    pub ignored_disks: BTreeSet<String>,
+    pub former_clusters: BTreeSet<ClusterId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Earlier {
+    pub cluster: ClusterId,
+    pub dir: PathBuf,
+    /// The nodes that were seen to leave it.
+    pub left: BTreeSet<u64>,
+    /// As in its own record, if it was restored too.
+    pub stage: Stage,
+    pub backup: Option<String>,
+    pub deleted: BTreeSet<PublicKey>,
+}
+
+impl Told {
+    /// The flags that the script of 0.4.0 has noted: quoted pairs, and then the ignored hosts.
+    fn of_script(line: &str) -> Self {
+        let (quoted, ignored) = line.split_once("--ignore-disk").unwrap_or((line, ""));
+        let words = quoted.trim().trim_matches('\'').split("' '");
+        let words = Vec::from_iter(words.map(|it| it.replace("'\\''", "'")));
+        let values = |flag: &'static str| {
+            words
+                .windows(2)
+                .filter(move |it| it[0] == flag)
+                .map(|it| &it[1])
+        };
+        let paths = |flag| values(flag).flat_map(std::path::absolute);
+        Self {
+            deleted: values("--deleted")
+                .flat_map(|it| it.split(','))
+                .flat_map(str::parse)
+                .collect(),
+            policy: paths("--policy").next(),
+            interchanges: paths("--interchange").collect(),
+            archive: values("--archive").next().is_some(),
+            ignored_disks: ignored.split_whitespace().map(str::to_owned).collect(),
+            former_clusters: BTreeSet::new(),
+        }
+    }
+}
+
+impl Record {
+    pub fn read(dir: &Path) -> Result<Self> {
+        let file = dir.join(RECORD_FILE);
+        if file.try_exists()? {
+            let read = || -> Result<Self> {
+                Ok(serde_json::from_str(&consigner_base::text::read(
+                    &file,
+                    RECORD_BYTES_MAX,
+                )?)?)
+            };
+            return read().with_context(|| {
+                format!(
+                    "{} cannot be read. Take it from another copy, or delete it and name the deleted keys again",
+                    file.display()
+                )
+            });
+        }
+
+        let mut record = Self::default();
+        if dir.join(STARTED).try_exists()? {
+            record.told = Told::of_script(&batch::read(&dir.join(STARTED))?);
+        }
+        Ok(record)
+    }
+
+    /// The record for a directory that takes the place of `dir`.
+    pub fn after(
+        dir: &Path,
+        cluster: ClusterId,
+        members: Vec<OldMember>,
+        left: BTreeSet<u64>,
+    ) -> Result<Self> {
+        let mut record = Self::read(dir)?;
+        let is_complete = record.is_complete(dir);
+        let mut earlier = Earlier {
+            cluster,
+            dir: dir.canonicalize()?,
+            left,
+            stage: std::mem::take(&mut record.stage),
+            backup: record.backup.take(),
+            deleted: BTreeSet::new(),
+        };
+        record.used_disks.clear();
+        let deleted_later = std::mem::take(&mut record.deleted_later);
+        if is_complete {
+            // That cluster knows by itself what has become of the other keys since.
+            let told = std::mem::take(&mut record.told);
+            record.told.deleted = &told.deleted & &deleted_later;
+            earlier.deleted = told.deleted;
+            record.told.former_clusters = told.former_clusters;
+        }
+        record.earlier.insert(0, earlier);
+        record.members.extend(members);
+        Ok(record)
+    }
+
+    /// Whether its restore has dealt with all nodes, old and new.
+    pub fn is_complete(&self, dir: &Path) -> bool {
+        self.stage == Stage::Complete || dir.join(FINISHED).exists()
+    }
+
+    /// Notes deleted keys in the directory's record.
+    pub fn add_deleted(dir: &Path, keys: &[PublicKey]) -> Result<()> {
+        Self::update(dir, |record| {
+            let is_complete = record.is_complete(dir);
+            for key in keys {
+                // An attempt that is only repeated names the keys that the first node has never had.
+                let is_new = record.told.deleted.insert(*key);
+                if is_complete || (is_new && dir.join(STARTED).exists()) {
+                    record.deleted_later.insert(*key);
+                }
+            }
+        })
+    }
+
+    /// Changes the directory's record, and writes it if it differs.
+    pub fn update(dir: &Path, change: impl FnOnce(&mut Self)) -> Result<()> {
+        let before = Self::read(dir)?;
+        let mut record = before.clone();
+        change(&mut record);
+        if record == before {
+            return Ok(());
+        }
+        write_file(&dir.join(RECORD_FILE), &record.to_json()?)
+    }
+
+    pub fn to_json(&self) -> Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    /// The keys that the operator has named since this cluster was lost.
+    pub fn deleted_since(&self, source: ClusterId) -> BTreeSet<PublicKey> {
+        let later = self.earlier.iter().take_while(|it| it.cluster != source);
+        later
+            .flat_map(|it| &it.deleted)
+            .chain(&self.told.deleted)
+            .copied()
+            .collect()
+    }
+}
+
+pub fn write_file(file: &Path, text: &str) -> Result<()> {
+    durable::replace(file, text.as_bytes(), PUBLIC)
+        .with_context(|| batch::write_error_context(file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_keys_stay_out_of_every_restore_from_older_sources() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let [lost, restored] = [1, 2].map(|it| ClusterId([it; 16]));
+        let key = PublicKey([7; 48]);
+        let next = || Record::after(dir, restored, Vec::new(), [].into()).unwrap();
+
+        let flags = format!("'--policy' '/it'\\''s' '--deleted' '{key},{key}' --ignore-disk a b\n");
+        write_file(&dir.join(STARTED), &flags).unwrap();
+        assert_eq!(next().deleted_since(restored), [key].into());
+        assert_eq!(next().told.policy, Some("/it's".into()));
+        assert_eq!(Vec::from_iter(next().told.ignored_disks), ["a", "b"]);
+
+        let later = PublicKey([8; 48]);
+        Record::add_deleted(dir, &[key, later]).unwrap();
+        write_file(&dir.join(FINISHED), "").unwrap();
+        assert_eq!(next().deleted_since(lost), [key, later].into());
+        assert_eq!(next().deleted_since(restored), [later].into());
+
+        Record::add_deleted(dir, &[key]).unwrap();
+        assert_eq!(next().deleted_since(restored), [key, later].into());
+    }
+}

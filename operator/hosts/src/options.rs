@@ -1,0 +1,46 @@
+//! What the operator asks of one run.
+
+use crate::package::Package;
+use std::collections::BTreeSet;
+
+/// The flags of one run.
+#[derive(Debug, Clone, Default)]
+pub struct Orders {
+    pub scope: Scope,
+    pub package: Option<Package>,
+    /// The nodes to restart even if nothing differs.
+    pub restart: BTreeSet<u64>,
+    pub repair: Repair,
+    pub form: bool,
+    pub overwrite: bool,
+    pub allow_pause: bool,
+    pub allow_too_few_holders: bool,
+}
+
+/// Which differences a run mends. Each scope includes the files that need no restart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Scope {
+    #[default]
+    All,
+    Files,
+    Settings,
+    Joins,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Repair {
+    #[default]
+    NoKeystores,
+    IfNeeded,
+    Always,
+}
+
+impl Scope {
+    pub const fn has_restarts(self) -> bool {
+        matches!(self, Self::All | Self::Settings)
+    }
+
+    pub const fn has_joins(self) -> bool {
+        matches!(self, Self::All | Self::Joins)
+    }
+}
