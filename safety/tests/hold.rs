@@ -90,7 +90,7 @@ struct Signer {
     condition: Condition,
     timeline: Timeline,
     outage: Option<Outage>,
-    early_votes: Option<EarlyVotes>,
+    early_votes: EarlyVotes,
     key_floor: Option<ActiveFloor>,
     hold: Option<Hold>,
     last_vote: Option<Epoch>,
@@ -141,11 +141,12 @@ impl Signer {
             }
         }
 
-        if let Some(run) = self.early_votes.filter(|_| rule != Rule::NoEarlyVote) {
-            let holds;
-            (self.early_votes, holds) = run.at(clock(), now_ms);
-            if holds && self.hold.is_none() {
-                self.begin_hold(rule, HoldCause::of_outage(self.early_votes), now_ms);
+        if rule != Rule::NoEarlyVote
+            && let Some(early_votes) = self.early_votes.holding_keys(clock(), now_ms)
+        {
+            self.early_votes = early_votes;
+            if self.hold.is_none() {
+                self.begin_hold(rule, HoldCause::of_outage(early_votes), now_ms);
             }
         }
 
@@ -198,8 +199,8 @@ impl Signer {
         let by_outage = self
             .outage
             .and_then(|outage| outage.barred_through(clock(), now_ms));
-        let early_votes = self.early_votes.filter(|_| rule != Rule::NoEarlyBar);
-        let by_early_votes = early_votes.and_then(EarlyVotes::barred_through);
+        let is_barred = rule != Rule::NoEarlyBar && self.early_votes.bars(slot / SLOTS);
+        let by_early_votes = is_barred.then_some(slot / SLOTS);
         let barred_through = by_outage
             .max(by_early_votes)
             .max(floor.map(|floor| floor.marks.target));
@@ -242,8 +243,9 @@ impl Signer {
             (&vote, &Root([0; 32])),
             None,
         );
-        self.early_votes =
-            EarlyVotes::after_ruling(self.early_votes, (&vote, &ruling), clock(), slot * SLOT_MS);
+        self.early_votes = self
+            .early_votes
+            .after_ruling((&vote, &ruling), clock(), slot * SLOT_MS);
         ruling == Ruling::Safe && self.condition == Condition::Healthy
     }
 }

@@ -39,7 +39,7 @@ impl State {
     /// Whether keys stay held because every vote is refused as ahead of the clock.
     #[must_use]
     pub const fn has_only_early_votes(&self) -> bool {
-        matches!(self.early_votes, Some(EarlyVotes::Lasting { .. }))
+        self.early_votes.have_held_keys()
     }
 
     fn kind_of(&self, public_key: &PublicKey) -> KeyKind {
@@ -85,7 +85,8 @@ impl State {
         let by_outage = self
             .outage(self.kind_of(public_key))
             .and_then(|outage| outage.barred_through(clock, now_ms));
-        let by_early_votes = self.early_votes.and_then(EarlyVotes::barred_through);
+        let current = clock.epoch_at(now_ms);
+        let by_early_votes = self.early_votes.bars(current).then_some(current);
         by_outage
             .max(by_early_votes)
             .max(floor.map(|floor| floor.marks.target))
@@ -135,15 +136,16 @@ impl State {
         }
     }
 
-    fn set_early_votes(&mut self, early_votes: Option<EarlyVotes>) {
-        if self.early_votes == early_votes {
+    fn set_early_votes(&mut self, early_votes: EarlyVotes) {
+        let before = std::mem::replace(&mut self.early_votes, early_votes);
+        if before == early_votes {
             return;
         }
-        if let Some(before) = std::mem::replace(&mut self.early_votes, early_votes) {
-            self.digest.remove(&records::early_votes_record(before));
+        if let Some(record) = records::early_votes_record(before) {
+            self.digest.remove(&record);
         }
-        if let Some(early_votes) = early_votes {
-            self.digest.add(&records::early_votes_record(early_votes));
+        if let Some(record) = records::early_votes_record(early_votes) {
+            self.digest.add(&record);
         }
     }
 
@@ -228,20 +230,18 @@ impl BatchApplier<'_> {
 
     pub(super) fn record_ruling(&mut self, duty: &AgreedDuty, ruling: &Ruling) {
         if let Some((clock, newest_ms)) = self.protected_time() {
-            let run = self.state.early_votes;
-            let run = EarlyVotes::after_ruling(run, (duty, ruling), clock, newest_ms);
-            self.state.set_early_votes(run);
+            let before = self.state.early_votes;
+            self.state
+                .set_early_votes(before.after_ruling((duty, ruling), clock, newest_ms));
         }
     }
 
     pub(super) fn hold_after_early_votes(&mut self) {
-        let Some((run, (clock, newest_ms))) = self.state.early_votes.zip(self.protected_time())
-        else {
+        let Some((clock, newest_ms)) = self.protected_time() else {
             return;
         };
-        let (run, holds) = run.at(clock, newest_ms);
-        self.state.set_early_votes(run);
-        if holds {
+        if let Some(early_votes) = self.state.early_votes.holding_keys(clock, newest_ms) {
+            self.state.set_early_votes(early_votes);
             for kind in KeyKind::ALL {
                 self.hold_running_keys(kind);
             }
@@ -316,7 +316,7 @@ impl BatchApplier<'_> {
                     });
             }
             HoldChange::Override => {
-                self.state.set_early_votes(None);
+                self.state.set_early_votes(EarlyVotes::default());
                 self.state
                     .replace_holds(|hold| !hold.is_blocked(), |_, _, _| None);
             }

@@ -63,7 +63,7 @@ pub struct State {
     is_protected: bool,
     has_met_predecessor: bool,
     outages: BTreeMap<KeyKind, Outage>,
-    early_votes: Option<EarlyVotes>,
+    early_votes: EarlyVotes,
     /// Derived from the validators, like `key_counts`.
     held_keys: HeldKeys,
     policy: Option<StoredPolicy>,

@@ -104,11 +104,11 @@ pub(super) fn cluster_record(cluster: &Cluster) -> Record {
     }
 }
 
-pub(super) fn early_votes_record(early_votes: EarlyVotes) -> Record {
-    Record {
+pub(super) fn early_votes_record(early_votes: EarlyVotes) -> Option<Record> {
+    (early_votes != EarlyVotes::default()).then(|| Record {
         key: vec![EARLY_VOTES],
         value: codec::encode(&early_votes),
-    }
+    })
 }
 
 pub(super) fn outages_record(outages: &BTreeMap<KeyKind, Outage>) -> Option<Record> {
@@ -321,7 +321,7 @@ impl State {
             .chain(mark_record(MET_PREDECESSOR, self.has_met_predecessor))
             .chain(mark_record(PROTECTION, self.is_protected))
             .chain(outages_record(&self.outages))
-            .chain(self.early_votes.map(early_votes_record))
+            .chain(early_votes_record(self.early_votes))
     }
 
     /// Builds a state from records in any order. One unreadable record fails the whole load.
@@ -411,7 +411,7 @@ impl State {
             }
             (MET_PREDECESSOR, 0) => self.has_met_predecessor = true,
             (PROTECTION, 0) => self.is_protected = true,
-            (EARLY_VOTES, 0) => self.early_votes = Some(decode_value(*kind, value)?),
+            (EARLY_VOTES, 0) => self.early_votes = decode_value(*kind, value)?,
             (OUTAGES, 0) => self.outages = decode_value(*kind, value)?,
             (KEY_SOURCES, PublicKey::LENGTH) => {
                 self.key_sources

@@ -32,10 +32,11 @@ pub enum HoldCause {
 
 impl HoldCause {
     /// Why an outage holds keys. During a run of early votes the clocks may be wrong, whatever has begun the hold.
-    pub const fn of_outage(early_votes: Option<outage::EarlyVotes>) -> Self {
-        match early_votes {
-            Some(_) => Self::EarlyVote,
-            None => Self::Outage,
+    pub const fn of_outage(early_votes: outage::EarlyVotes) -> Self {
+        if early_votes.are_coming() {
+            Self::EarlyVote
+        } else {
+            Self::Outage
         }
     }
 

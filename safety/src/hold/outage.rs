@@ -77,89 +77,94 @@ pub fn signs_nothing(
     }
 }
 
-/// A run of votes that were refused as ahead of the clock, with none in time between them.
+/// Whether the clients' votes come in time, or are refused as ahead of the clock.
 ///
 /// Clocks that are all behind, as after a power cut, agree with each other and leave no gap in the log. Only
 /// the clients show that the chain has gone on. A client whose own clock is ahead silences its keys just as well.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct EarlyVotes {
+    run: Option<Run>,
+    last_in_time: Option<Epoch>,
+    /// The epoch in which a vote in time has ended a run that kept the keys held.
+    mended_in: Option<Epoch>,
+}
+
+/// Early votes, with none in time after them. Only such a vote or the operator ends a run: a pause of the
+/// client, or of the cluster, says nothing about their clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum EarlyVotes {
-    /// It is still too short to hold the keys.
-    Begun { at_ms: u64 },
-    /// It has held the keys. None starts while it lasts, because no other signer would see it.
-    Lasting { barred_through: Epoch },
-    /// A vote has come in time in this epoch, but others before it may have been refused.
-    Ended { barred_through: Epoch },
+enum Run {
+    /// It is still too short to hold running keys.
+    Begun {
+        at_ms: u64,
+    },
+    Lasting,
 }
 
 impl EarlyVotes {
-    /// The `run` after this ruling. Other duties than votes are too rare to show that keys run.
+    /// Takes this ruling into account. Other duties than votes are too rare to show that keys run.
     ///
     /// `newest_ms` is the log's newest time. A clock that has gone back for a moment would count its correction.
+    #[must_use]
     pub fn after_ruling(
-        run: Option<Self>,
+        self,
         (duty, ruling): (&AgreedDuty, &Ruling),
         clock: SlotClock,
         newest_ms: u64,
-    ) -> Option<Self> {
+    ) -> Self {
         if !matches!(duty, AgreedDuty::Attestation { .. }) {
-            return run;
+            return self;
         }
-        let is_early = match ruling {
-            Ruling::Refused(Violation::AboveCeiling(_)) => true,
-            Ruling::Safe | Ruling::Refused(Violation::Held(_)) => false,
+        let current = clock.epoch_at(newest_ms);
+        match ruling {
+            Ruling::Refused(Violation::AboveCeiling(_)) => Self {
+                run: self.run.or(Some(Run::Begun { at_ms: newest_ms })),
+                ..self
+            },
+            Ruling::Safe | Ruling::Refused(Violation::Held(_)) => Self {
+                run: None,
+                last_in_time: Some(current),
+                mended_in: self.bars(current).then_some(current),
+            },
             Ruling::Repeat
             | Ruling::Refused(_)
             | Ruling::Stale { .. }
             | Ruling::UnknownKey
-            | Ruling::AwaitingFloor => return run,
-        };
-
-        let current = clock.epoch_at(newest_ms);
-        match (run, is_early) {
-            (None, true) => Some(Self::Begun { at_ms: newest_ms }),
-            (Some(Self::Begun { .. }), false) => None,
-            (Some(Self::Lasting { .. }), true) => Some(Self::lasting_in(current)),
-            (Some(Self::Lasting { .. }), false) => Some(Self::Ended {
-                barred_through: current,
-            }),
-            (None, false) | (Some(Self::Begun { .. }), true) | (Some(Self::Ended { .. }), _) => run,
+            | Ruling::AwaitingFloor => self,
         }
     }
 
-    /// The run at the log's newest time, and whether to hold the keys now.
+    /// What to remember if the running keys must be held now, which is once in a run.
     ///
     /// The votes of a running key are less than two epochs apart, so a client with a wrong clock gets no
     /// other client's key held.
-    pub fn at(self, clock: SlotClock, newest_ms: u64) -> (Option<Self>, bool) {
-        let current = clock.epoch_at(newest_ms);
-        match self {
-            Self::Begun { at_ms } if newest_ms.saturating_sub(at_ms) > 2 * limit_ms(clock) => {
-                (Some(Self::lasting_in(current)), true)
-            }
-            Self::Begun { .. } => (Some(self), false),
-            Self::Lasting { barred_through } | Self::Ended { barred_through } => {
-                // A bar beyond the next epoch comes from a clock that was ahead, and has been corrected.
-                let applies = (current..=current.saturating_add(1)).contains(&barred_through);
-                (applies.then_some(self), false)
-            }
-        }
+    pub fn holding_keys(self, clock: SlotClock, newest_ms: u64) -> Option<Self> {
+        let Some(Run::Begun { at_ms }) = self.run else {
+            return None;
+        };
+        (newest_ms.saturating_sub(at_ms) > 2 * limit_ms(clock)).then_some(Self {
+            run: Some(Run::Lasting),
+            ..self
+        })
     }
 
-    /// The last epoch in which it keeps a watch from ending a hold.
-    pub const fn barred_through(self) -> Option<Epoch> {
-        match self {
-            Self::Begun { .. } => None,
-            Self::Lasting { barred_through } | Self::Ended { barred_through } => {
-                Some(barred_through)
-            }
-        }
+    /// Whether no hold may end in this epoch, because the keys might not show themselves in it.
+    ///
+    /// A vote in time in this epoch or the last shows a client that works, whatever another one sends.
+    pub fn bars(self, current: Epoch) -> bool {
+        let has_good_client = self
+            .last_in_time
+            .is_some_and(|epoch| (epoch..=epoch.saturating_add(1)).contains(&current));
+        (self.run.is_some() && !has_good_client) || self.mended_in == Some(current)
     }
 
-    /// A hold would end at the start of the next epoch, before the client has asked again.
-    const fn lasting_in(current: Epoch) -> Self {
-        Self::Lasting {
-            barred_through: current.saturating_add(1),
-        }
+    /// Whether the last vote was early.
+    pub const fn are_coming(self) -> bool {
+        self.run.is_some()
+    }
+
+    /// Whether every vote has been early for so long that the keys are held.
+    pub const fn have_held_keys(self) -> bool {
+        matches!(self.run, Some(Run::Lasting))
     }
 }
 

@@ -330,72 +330,81 @@ fn a_holder_with_a_wrong_clock_is_lost_only_around_the_votes_that_it_refuses() {
     assert_eq!((silent.len(), held[0]), (320, 33));
 }
 
-const BEGUN: EarlyVotes = EarlyVotes::Begun { at_ms: 5 };
+const VOTE: AgreedDuty = AgreedDuty::Attestation {
+    source_epoch: 1,
+    target_epoch: 2,
+};
 
-const fn lasting(barred_through: u64) -> EarlyVotes {
-    EarlyVotes::Lasting { barred_through }
+fn early() -> Ruling {
+    Ruling::Refused(Violation::AboveCeiling(Floor::default()))
 }
 
-const fn ended(barred_through: u64) -> EarlyVotes {
-    EarlyVotes::Ended { barred_through }
-}
-
-#[test]
-fn a_run_of_early_votes_lasts_until_one_comes_in_time() {
-    let vote = &AgreedDuty::Attestation {
-        source_epoch: 1,
-        target_epoch: 2,
+/// After these rulings on votes, each at the start of its epoch.
+fn after_votes(rulings: &[(u64, Ruling)]) -> EarlyVotes {
+    let take = |votes: EarlyVotes, (epoch, ruling): &(u64, Ruling)| {
+        votes.after_ruling((&VOTE, ruling), clock(), epoch * EPOCH_MS)
     };
-    let block = &AgreedDuty::Block { slot: 64 };
-    let early = &Ruling::Refused(Violation::AboveCeiling(Floor::default()));
-    let held = &Ruling::Refused(Violation::Held(Hold::waiting(IMPORTED)));
-    let at_ms = 9 * EPOCH_MS;
-
-    for (run, request, expected) in [
-        (None, (vote, early), Some(EarlyVotes::Begun { at_ms })),
-        (None, (vote, held), None),
-        (None, (block, early), None),
-        (Some(BEGUN), (vote, early), Some(BEGUN)),
-        (Some(BEGUN), (vote, &Ruling::Repeat), Some(BEGUN)),
-        (Some(BEGUN), (block, &Ruling::Safe), Some(BEGUN)),
-        (Some(BEGUN), (vote, &Ruling::Safe), None),
-        (Some(BEGUN), (vote, held), None),
-        (Some(lasting(9)), (vote, early), Some(lasting(10))),
-        (Some(lasting(10)), (vote, held), Some(ended(9))),
-        (Some(ended(9)), (vote, early), Some(ended(9))),
-    ] {
-        let after = EarlyVotes::after_ruling(run, request, clock(), at_ms);
-        assert_eq!(after, expected, "{run:?} {request:?}");
-    }
+    rulings.iter().fold(EarlyVotes::default(), take)
 }
 
 #[test]
-fn early_votes_hold_keys_only_after_the_longest_wait_for_a_duty() {
-    assert_eq!(BEGUN.at(clock(), 0), (Some(BEGUN), false));
-    assert_eq!(BEGUN.at(clock(), 5 + 2 * EPOCH_MS), (Some(BEGUN), false));
-    assert_eq!(
-        BEGUN.at(clock(), 6 + 2 * EPOCH_MS),
-        (Some(lasting(3)), true)
-    );
-    assert_eq!(BEGUN.barred_through(), None);
-}
-
-#[test]
-fn early_votes_bar_no_more_than_this_epoch_and_the_next() {
-    for run in [lasting(9), ended(9)] {
-        assert_eq!(run.barred_through(), Some(9));
-        let runs = [7, 8, 9, 10].map(|epoch| run.at(clock(), epoch * EPOCH_MS));
+fn only_a_vote_in_time_ends_a_run_of_early_ones() {
+    let held = Ruling::Refused(Violation::Held(Hold::waiting(IMPORTED)));
+    for (ruling, goes_on) in [(Ruling::Safe, false), (held, false), (Ruling::Repeat, true)] {
         assert_eq!(
-            runs,
-            [None, Some(run), Some(run), None].map(|run| (run, false))
+            after_votes(&[(5, early()), (6, ruling)]).are_coming(),
+            goes_on
         );
     }
+
+    let block = AgreedDuty::Block { slot: 64 };
+    for (votes, ruling) in [
+        (after_votes(&[]), early()),
+        (after_votes(&[(5, early())]), Ruling::Safe),
+    ] {
+        assert_eq!(votes.after_ruling((&block, &ruling), clock(), 0), votes);
+    }
+}
+
+#[test]
+fn early_votes_hold_keys_once_after_the_longest_wait_for_a_duty() {
+    let votes = after_votes(&[(5, early()), (6, early())]);
+    assert!(!votes.have_held_keys());
+    assert_eq!(votes.holding_keys(clock(), 0), None);
+    assert_eq!(votes.holding_keys(clock(), 7 * EPOCH_MS), None);
+
+    let lasting = votes.holding_keys(clock(), 7 * EPOCH_MS + 1).unwrap();
+    assert!(lasting.have_held_keys());
+    assert_eq!(lasting.holding_keys(clock(), 20 * EPOCH_MS), None);
+}
+
+#[test]
+fn early_votes_bar_each_epoch_unless_another_client_works() {
+    let barred =
+        |rulings: &[(u64, Ruling)]| [5, 6, 7].map(|epoch| after_votes(rulings).bars(epoch));
+    assert_eq!(barred(&[(5, Ruling::Safe)]), [false; 3]);
+    assert_eq!(barred(&[(5, early())]), [true; 3]);
+    assert_eq!(
+        barred(&[(5, Ruling::Safe), (5, early())]),
+        [false, false, true]
+    );
+    assert_eq!(
+        barred(&[(5, early()), (5, Ruling::Safe), (5, Ruling::Safe)]),
+        [true, false, false]
+    );
+    assert_eq!(
+        barred(&[(4, Ruling::Safe), (4, early()), (5, Ruling::Safe)]),
+        [false; 3]
+    );
 }
 
 #[test]
 fn an_outage_during_early_votes_has_their_cause() {
-    assert_eq!(HoldCause::of_outage(None), HoldCause::Outage);
-    assert_eq!(HoldCause::of_outage(Some(BEGUN)), HoldCause::EarlyVote);
+    assert_eq!(HoldCause::of_outage(after_votes(&[])), HoldCause::Outage);
+    assert_eq!(
+        HoldCause::of_outage(after_votes(&[(5, early())])),
+        HoldCause::EarlyVote
+    );
 }
 
 #[test]

@@ -551,6 +551,9 @@ async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it
         &cluster.site.ends(3, STATUS),
         &["has held 2 validators", "Check the clocks of the hosts"],
     );
+
+    let answer = patiently(&client, &cluster.vote(key, cluster.epoch(), 1)).await;
+    assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
     watched
         .until_holds("its end", |holds| holds.held() == 0)
         .await;

@@ -4,7 +4,7 @@
 
 use crate::clock::SlotClock;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent};
-use crate::hold::outage::Outage;
+use crate::hold::outage::{EarlyVotes, Outage};
 use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
 use crate::key_sources::{Finding, Source, SourceKind};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
@@ -406,10 +406,16 @@ fn an_early_vote_holds_both_kinds_of_key_once_if_none_is_signed_for_two_epochs()
     log.run_until(103);
     assert_eq!(log.state.held_key_count(), 2);
 
-    // No more votes come, so the hold ends as after any outage.
-    log.run_until(105);
-    log.watched(log.state.hold_of(&KEY).unwrap().group, 104);
-    log.run_until(108);
+    // That no more votes come says nothing about the clocks.
+    let group = log.state.hold_of(&KEY).unwrap().group;
+    log.run_until(107);
+    log.watched(group, 106);
+    assert_eq!(log.state.held_key_count(), 2);
+
+    log.vote(KEY);
+    log.run_until(109);
+    log.watched(group, 108);
+    log.run_until(112);
     assert_eq!(log.state.held_key_count(), 0);
 }
 
@@ -447,6 +453,19 @@ fn no_hold_ends_while_every_vote_is_early() {
         assert_eq!(first_start(&mut log, ask), start, "{mended_in}");
         assert_eq!(log.state.has_only_early_votes(), start.is_none());
     }
+}
+
+#[test]
+fn one_early_vote_keeps_the_hold_of_an_import_from_ending() {
+    let mut log = Log::new();
+    log.change(HoldChange::Begin(vec![KEY]));
+    let ask = |log: &mut Log, epoch| {
+        if epoch == 101 {
+            log.vote_early(KEY);
+        }
+    };
+    assert_eq!(first_start(&mut log, ask), None);
+    assert_eq!(log.state.hold_of(&KEY), Some(Hold::waiting(IMPORTED)));
 }
 
 #[test]
@@ -521,7 +540,7 @@ fn an_early_vote_leaves_no_record_without_the_protection() {
     let mut log = Log::new();
     log.apply(Command::SetProtection(false));
     log.vote_early(KEY);
-    assert_eq!(log.state.early_votes, None);
+    assert_eq!(log.state.early_votes, EarlyVotes::default());
 }
 
 /// A number of slots in the life of a cluster.
