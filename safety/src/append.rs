@@ -39,7 +39,7 @@ pub struct Append<'a, C> {
     pub leader_last: Option<LogPosition>,
     /// The entry that precedes `entries`.
     pub previous: Option<LogPosition>,
-    /// In log order.
+    /// The entries to append, in log order.
     pub entries: Vec<(LogPosition, &'a C)>,
 }
 

@@ -1,11 +1,15 @@
-//! Conversions between wall-clock time, slots and epochs.
+//! Conversions between wall-clock time, slots and epochs, and how far clocks may differ.
+//!
+//! The signer does not follow the chain. It derives the current slot from its clock and the genesis
+//! time, and bounds by that slot what may be signed.
 
 use crate::primitives::{Epoch, Slot};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-/// The one tolerance for clocks. Nodes whose clocks differ by more refuse to work together.
+/// How far the clocks of two nodes may differ. Nodes whose clocks differ by more refuse to work
+/// together, and all other margins for clocks derive from this one.
 pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
 
 /// Whether two readings could come from correct clocks at one moment.
@@ -63,17 +67,17 @@ impl SlotClock {
         self.slot_duration_ms.get().max(CLOCKS_APART_MAX_MS)
     }
 
-    /// Never 0.
+    /// The length of a slot; never 0.
     pub const fn slot_duration_ms(self) -> u64 {
         self.slot_duration_ms.get()
     }
 
-    /// Never 0.
+    /// The number of slots in an epoch; never 0.
     pub const fn slots_per_epoch(self) -> u64 {
         self.slots_per_epoch.get()
     }
 
-    /// Saturates at `u64::MAX`.
+    /// The length of an epoch. Saturates at `u64::MAX`.
     pub const fn epoch_duration_ms(self) -> u64 {
         self.slot_duration_ms()
             .saturating_mul(self.slots_per_epoch())
@@ -84,23 +88,23 @@ impl SlotClock {
         unix_ms >= self.genesis_ms
     }
 
-    /// Any time before genesis is in slot 0.
+    /// The slot at this time. Any time before genesis is in slot 0.
     pub const fn slot_at(self, unix_ms: u64) -> Slot {
         unix_ms.saturating_sub(self.genesis_ms) / self.slot_duration_ms.get()
     }
 
-    /// Any time before genesis is in epoch 0.
+    /// The epoch at this time. Any time before genesis is in epoch 0.
     pub const fn epoch_at(self, unix_ms: u64) -> Epoch {
         self.slot_at(unix_ms) / self.slots_per_epoch.get()
     }
 
-    /// Saturates at `u64::MAX`.
+    /// When this slot begins. Saturates at `u64::MAX`.
     pub const fn slot_start_ms(self, slot: Slot) -> u64 {
         self.genesis_ms
             .saturating_add(slot.saturating_mul(self.slot_duration_ms.get()))
     }
 
-    /// Saturates at `u64::MAX`.
+    /// When this epoch begins. Saturates at `u64::MAX`.
     pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
         self.slot_start_ms(epoch.saturating_mul(self.slots_per_epoch.get()))
     }

@@ -1,19 +1,23 @@
-//! Decides when a node's clock is too close to the tolerance for it to lead.
+//! Decides when a node's clock has drifted so far that the node should not lead.
 //!
-//! Every reading of another clock is a little old. So at the edge of the tolerance, followers still
-//! accept a leader's heartbeats while it finds no quorum that confirms its time. It would stay in
-//! office and write nothing, and every clock that drifts away passes that edge.
+//! A leader writes an entry only if a quorum's clocks are within [`CLOCKS_APART_MAX_MS`] of its
+//! own. Every reading of another clock is a little old. So at the edge of that tolerance, followers
+//! still accept the leader's heartbeats while it finds no quorum that confirms its time. It would
+//! stay in office and write nothing. Every clock that drifts away passes that edge, so a leader
+//! resigns shortly before it.
 
 use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The age of a reading that a leader must be able to afford: a lease renewal and a distant link.
+/// How old a leader's reading of another clock may be: the time for a lease renewal and a distant
+/// link. A leader keeps this far inside the tolerance.
 const READING_AGE_MS: u64 = 400;
 
-/// Whether `node` should leave leading to others: no quorum's clocks agree with its own with room to
-/// spare, but those of a quorum without it agree with another's. `offsets_ms` says how far each
-/// known clock is ahead of any one of them.
+/// Whether `node` should leave leading to others. That is so if no quorum's clocks agree with its
+/// own with room to spare, while a quorum without it does agree with some other clock.
+///
+/// `offsets_ms` says, by node, how far each known clock is ahead of one common reference.
 pub fn has_drifted(node: u64, voters: &[BTreeSet<u64>], offsets_ms: &BTreeMap<u64, i64>) -> bool {
     let close_to = |offset_ms: &i64| {
         let offset_ms = *offset_ms;

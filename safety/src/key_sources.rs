@@ -1,15 +1,16 @@
-//! When a key that came from key sources is withheld.
+//! Decides when a key that came from *key sources* is *withheld*, that is, stops signing. A key
+//! source is a folder or a secret store from which a node imports keys by itself.
 //!
 //! An operator moves a validator away by taking its keystore out of the sources, so the key must
 //! then stop. But one source proves nothing: it may be down, or differ from the others by mistake.
-//! So a key is withheld once every source that offered it has been read and lacks it. It may then
-//! sign elsewhere, so only an import ends that.
+//! So a key is withheld once every source that offered it has been read and lacks it. The key may
+//! then be signing elsewhere, so only an import lets it sign here again.
 
 use crate::primitives::PublicKey;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node has at most one source of each kind.
+/// The kinds of key source. A node has at most one source of each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum SourceKind {
     KeyConfig,
@@ -20,7 +21,8 @@ pub enum SourceKind {
     VaultKv,
 }
 
-/// One source of one node. Nodes cannot tell whether their folders are the same, so each counts.
+/// One source of one node. Nodes cannot tell whether they read the same folder, so each node's
+/// counts as a source of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Source {
     pub node: u64,
@@ -39,7 +41,7 @@ pub enum Finding {
 /// The sources that have offered one key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeySources {
-    /// Whether each still offers it.
+    /// For each source, whether it still offers the key.
     offers: BTreeMap<Source, bool>,
     is_withheld: bool,
 }
@@ -71,7 +73,8 @@ impl KeySources {
                 }
                 self.withhold_if_all_lack();
             }
-            // The source was not read. If it had the last offer, the key signs on without sources.
+            // A removed source was not read, so it does not show that the key has left. If it had
+            // the last offer, the key goes on signing without sources.
             Finding::SourceRemoved => {
                 self.offers.remove(&source);
                 if self.offering().next().is_none() {
@@ -81,7 +84,8 @@ impl KeySources {
         }
     }
 
-    /// The sources of a former member can never be read again, so the others decide.
+    /// Forgets the sources of a former member. They can never be read again, so the remaining
+    /// sources decide.
     pub fn node_left(&mut self, node: u64) {
         self.offers.retain(|source, _| source.node != node);
         self.withhold_if_all_lack();
@@ -93,8 +97,8 @@ impl KeySources {
         self.is_withheld = false;
     }
 
-    /// The sources of a restored cluster's first node take the place of the old ones, because the key
-    /// may have left them since the backup.
+    /// Moves the offers to `node`, the first node of a restored cluster. Its sources must confirm
+    /// them, because the key may have left the sources since the backup.
     pub fn restored_on(&mut self, node: u64) {
         let inherited = self
             .offering()
@@ -113,7 +117,8 @@ pub struct Contents {
     pub offered: BTreeSet<PublicKey>,
     /// Keys that are there, but cannot be used.
     pub unusable: BTreeSet<PublicKey>,
-    /// Whether it has no other keys: it was read, and nothing failed whose key is unknown.
+    /// Whether the source is known to have no other keys: it was read, and every item that failed
+    /// has a known key.
     pub is_complete: bool,
 }
 
@@ -129,8 +134,8 @@ pub type Findings = BTreeMap<(Finding, SourceKind), Vec<PublicKey>>;
 
 /// What a node has to report, because the records differ from the contents of its sources.
 ///
-/// If `lacks_when_removed`, a source that the node no longer has counts as empty. Web3Signer's users
-/// expect that of a stand-in.
+/// If `lacks_when_removed`, a source that the node no longer has counts as empty. Web3Signer's
+/// users expect that of the stand-in, the lone node that runs in Web3Signer's place.
 pub fn findings(
     node: u64,
     sources: &BTreeMap<SourceKind, &Contents>,

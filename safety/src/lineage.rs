@@ -1,10 +1,13 @@
-//! Forks of the log. A quorum that continues after losing records starts a branch, which Raft does
-//! not provide for.
+//! Tracks forks of the log, which Raft does not provide for.
+//!
+//! If a quorum continues although it may have lost records, its log starts a *branch*. An absent
+//! voter may still hold the lost records, on the branch that was abandoned. That voter must neither
+//! win an election nor have the others expelled when it returns.
 
 use serde::{Deserialize, Serialize};
 
-/// Branch points that are remembered. A node that was away for more outages than this cannot be
-/// checked.
+/// How many branch points are remembered. The log of a node that was away for more branches than
+/// this cannot be checked.
 const BRANCHES_MAX: usize = 16;
 
 /// The minimum jump in term at a branch. A branch follows a gap, so the term rises by about the
@@ -15,10 +18,10 @@ const BRANCH_LEAP_MIN: u64 = 8;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Lineage {
     entries: u64,
-    /// Number and time of the first entry of each branch, oldest first.
+    /// The ordinal number and the time of the first entry of each branch, oldest first.
     branches: Vec<(u64, u64)>,
-    /// How far terms have run ahead of the clock. A fast clock can be set back, but a term that was
-    /// taken from it cannot.
+    /// How far terms have run ahead of the clock, in seconds. [`Self::branch_term`] adds this,
+    /// because a fast clock can be set back, but a term that was taken from it cannot.
     term_lead: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Fixed-length byte strings of the consensus specification, with their `0x` hexadecimal text form.
+//! The basic types: fixed-length byte strings with their `0x` hexadecimal text form, positions in
+//! the Raft log, and a cluster's identity.
 //!
 //! Public keys are not checked to be on the curve: an invalid one is simply never found.
 

@@ -1,4 +1,8 @@
-//! Decides whether a leader may timestamp an entry. The ceiling and the gap rule rely on that time.
+//! Decides whether a leader may write an entry with its clock's time.
+//!
+//! The ceiling and the gap rule ([`crate::timeline`]) rely on the times of entries, so one wrong
+//! clock must not set them. A quorum has to confirm the leader's time, and the first entry after a
+//! gap needs further care, because it may start a branch ([`crate::lineage`]).
 
 use crate::clock::{SlotClock, clocks_agree};
 use crate::slashing::Floor;
@@ -12,9 +16,12 @@ use std::time::Duration;
 /// epoch.
 pub const VOTERS_WAIT: Duration = Duration::from_secs(2);
 
-/// Whether a node may compute floors from its `own` slot clock. That must be the timeline's, unless
-/// most voters were seen to share it while the timeline had the `outvoted` one. Otherwise a node that
-/// missed a correction of the genesis time could undo it.
+/// Whether a node may compute floors from its `own` slot clock, which comes from its configured
+/// genesis time.
+///
+/// It may if the timeline has the same clock or none. It may also if the timeline's clock is the
+/// `outvoted` one, against which most voters were seen to share `own`. Without this check, a node
+/// that missed a correction of the genesis time could undo it.
 pub fn may_use_slot_clock(
     own: SlotClock,
     timeline: &Timeline,
@@ -32,7 +39,7 @@ pub struct LeaderView<'a> {
     pub now_ms: u64,
     /// The term of its vote.
     pub term: u64,
-    /// Its settings.
+    /// The time rules that its settings ask for.
     pub rules: Option<TimeRules>,
     /// The timeline of the entries that it has applied.
     pub timeline: &'a Timeline,
@@ -40,7 +47,7 @@ pub struct LeaderView<'a> {
     pub has_validators: bool,
     /// See [`may_use_slot_clock`].
     pub outvoted_clock: Option<SlotClock>,
-    /// Two sets while the membership changes.
+    /// The sets of voters: one, or two while the membership changes.
     pub voters: &'a [BTreeSet<u64>],
     /// The latest report of each node, its own included.
     pub reports: &'a BTreeMap<u64, Report>,
@@ -50,9 +57,9 @@ pub struct LeaderView<'a> {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Preamble {
     pub note: Option<TimeNote>,
-    /// The floor of an entry that turns the gap rule on, or corrects its slot clock. Until then, the
-    /// log may have lost records without showing a gap, or its floors were for the wrong slots. It
-    /// is a command, so that rules version 5 applies it too.
+    /// The floor of an entry that turns the gap rule on, or corrects its slot clock. Before such an
+    /// entry, the log may have lost records without showing a gap, or its floors were for the wrong
+    /// slots. The floor is written as a command of its own, so that rules version 5 applies it too.
     pub floor: Option<Floor>,
 }
 
@@ -67,7 +74,7 @@ pub enum Delay {
     LowTerm,
 }
 
-/// Decides on each entry of a leader.
+/// Decides, for each entry that a leader wants to write, whether it may and what must precede it.
 #[derive(Debug, Default)]
 pub struct Proposer {
     /// The start of the gap for which the leader waits for absent voters, and when that wait began.
@@ -103,8 +110,9 @@ impl Proposer {
 
         let quiet_since_ms = quiet_since(voters, reports, now_ms);
         if quiet_since_ms.is_none() {
-            // An upgrade must not stop a cluster whose clocks differ. It continues without the
-            // rules, and `doctor` reports that.
+            // No quorum confirms the leader's time. If the gap rule is not on yet, as after an
+            // upgrade, the cluster continues without it instead of stopping, and `doctor` reports
+            // that.
             return if timeline.rules().is_none() {
                 Ok(Preamble::default())
             } else {

@@ -1,4 +1,7 @@
 //! Quorum arithmetic, and the network distance to the nearest quorum.
+//!
+//! A quorum is a majority of the voters. While the membership changes, Raft has an old and a new
+//! set of voters, and a quorum needs a majority of both.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,10 @@
-//! When a node gives way to a cluster that was restored in the place of its own.
+//! Decides which cluster gives way when both a restored cluster (the *successor*) and the one that
+//! it replaces (its *predecessor*) run. They have the same keys, so only one may sign.
 //!
-//! Anybody with a backup and a node's certificate can make a successor, as a drill does. So a node
-//! believes none that its own cluster was lost. It looks at its log, and at its members' hosts.
+//! A successor sends the old nodes a [`Notice`] to stop. But anybody with a backup and a node's
+//! certificate can make a successor, as a restore drill does. So an old node does not take the
+//! notice's word that its cluster was lost. It stops only if its own log shows an outage at that
+//! time, or if the successor answers at the address of one of its members.
 
 use crate::primitives::ClusterId;
 use crate::quorum::majority;
@@ -15,7 +18,7 @@ pub struct Descent {
     pub cluster: ClusterId,
     /// All clusters that had its keys before it.
     pub predecessors: BTreeSet<ClusterId>,
-    /// When it was restored; 0 if it was formed.
+    /// When it was restored; 0 if it was formed anew.
     pub restored_ms: u64,
 }
 
@@ -37,18 +40,21 @@ impl Descent {
                 || !self.predecessors.is_disjoint(&other.predecessors))
     }
 
-    /// Time orders the clusters, so no two can stop each other.
+    /// Whether this cluster has the keys of `other`, and was restored later. Time orders the
+    /// clusters strictly, so no two can stop each other.
     pub fn succeeds(&self, other: &Self) -> bool {
         self.shares_keys_with(other) && self.restored_ms > other.restored_ms
     }
 }
 
-/// What a restored cluster tells others once it has been resumed, and never earlier.
+/// What a restored cluster tells the nodes of other clusters. It is sent only once the operator has
+/// resumed the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Notice {
     pub descent: Descent,
     pub resumed_ms: u64,
-    /// A restore that was given up lacks its quorum, or is paused when it runs again.
+    /// Whether the sender's cluster is signing. A restore that was given up is not: it lacks its
+    /// quorum, or is paused when it runs again.
     pub is_signing: bool,
 }
 
@@ -75,9 +81,10 @@ pub struct Recipient<'a> {
     pub started_ms: u64,
     /// Whether its cluster writes entries even while it is idle.
     pub has_gap_rule: bool,
-    /// The start of the outage after which its cluster still waits for the operator.
+    /// When the outage began after which its cluster is paused, if it still waits for the operator.
     pub paused_since_ms: Option<u64>,
-    /// Whether it has called one of its members, and got the notice in answer.
+    /// Whether the notice came in answer to a call to one of its own members, which shows that the
+    /// successor has taken over that host.
     pub is_from_members_host: bool,
 }
 
@@ -101,14 +108,16 @@ impl Recipient<'_> {
             return false;
         };
 
-        // Otherwise whoever knows of one past outage could stop the cluster at any time.
+        // Only a silence that ended within the last hour counts. Otherwise whoever knows of one
+        // past outage could stop the cluster at any time.
         let end_ms = after.map_or(self.now_ms, |it| it.time_ms);
         if time_ms >= end_ms || self.now_ms.saturating_sub(end_ms) > LONG_GAP_MS {
             return false;
         }
 
         let is_gap = self.has_gap_rule && end_ms.saturating_sub(before.time_ms) > GAP_MS;
-        // A shorter silence counts only if it has outlasted this node's former process and the leader.
+        // A silence shorter than a gap counts only if this node's process started during it, and no
+        // leader went on in the same term after it.
         let was_off = (time_ms..=end_ms).contains(&self.started_ms)
             && after.is_none_or(|it| it.term != before.term);
         is_gap || was_off
@@ -123,7 +132,7 @@ pub enum Answer {
     /// It is ready, and has held keys that may start by themselves.
     Waits,
     Idle,
-    /// It runs 0.5.0 or older, or its certificate is revoked.
+    /// It does not say, because it runs 0.5.0 or its certificate is revoked.
     Unsure,
 }
 
@@ -140,10 +149,12 @@ impl Answer {
     }
 }
 
-/// Whether a successor that would itself give the answer `own` meets a predecessor at work, given how
-/// many members that has and what they answer.
+/// Whether a successor must take its predecessor for one that still signs. `members` is the number
+/// of the predecessor's members, `answers` are theirs, and `own` is what the successor would
+/// answer.
 ///
-/// Held keys never stop running ones: they will see them on the chain, and stay blocked.
+/// A predecessor with only held keys does not stop a successor that signs: its watch will see the
+/// keys on the chain, and block them.
 pub fn is_at_work(members: usize, answers: &[Answer], own: Answer) -> bool {
     let unsure = answers.iter().filter(|answer| **answer == Answer::Unsure);
     answers.contains(&Answer::Signs)
@@ -170,13 +181,17 @@ impl Encounters {
         }
     }
 
-    /// Whether it may tell old nodes to stop. One that comes back to find its predecessor at work is a
-    /// restore that was given up.
+    /// Whether this node may tell old nodes to stop, which is called *fencing*.
+    ///
+    /// It may if a round has found no predecessor signing, and this node was ready in every round
+    /// since. A successor that comes back to find its predecessor at work is a restore that was
+    /// given up.
     pub const fn may_fence(self) -> bool {
         self.was_first
     }
 
-    /// Whether it must give way itself. A predecessor that yields is gone by the second round.
+    /// Whether the successor must pause itself. It waits for a second round, because a predecessor
+    /// that yields to the notice is gone by then.
     pub const fn must_pause(self) -> bool {
         self.in_a_row >= 2
     }

@@ -1,4 +1,5 @@
-//! Proof that a silence in the log hides no record.
+//! Proof that a silence in the log hides no record. Without it, the gap rule ([`crate::timeline`])
+//! would set a floor after every long silence, and validators would miss duties.
 //!
 //! Every record is stored by a quorum, and any two quorums share a node. So if a quorum has been
 //! running since the newest entry and has stored nothing later, nothing later was committed. And if
@@ -10,17 +11,19 @@ use crate::quorum::is_quorum;
 use crate::timeline::GAP_MS;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time services slew the wall clock and the monotonic clock alike, so a larger difference is a
-/// step.
+/// The smallest shift between the wall clock and the monotonic clock that counts as a jump of the
+/// wall clock. Gradual corrections cause no shift, because time services slew both clocks alike.
 const STEP_MIN_MS: u64 = 1_000;
 
-/// A process that has not read its clocks for longer was frozen, or comes from a snapshot. It
-/// cannot tell which, because the monotonic clock of a restored machine may count the time in
-/// between. Shorter than a gap.
+/// The longest that a process may go without reading its clocks, and still vouch for that time. It
+/// is shorter than a gap.
+///
+/// After a longer pause, the process was frozen or comes from a memory snapshot. It cannot tell
+/// which, because the monotonic clock of a restored machine may count the time in between.
 pub const PAUSE_MAX_MS: u64 = 8_000;
 
-/// What one process knows about its own past. It is never stored: a disk could be rolled back with
-/// it.
+/// What one process knows about its own past. It is kept only in memory, because on disk it would
+/// be rolled back together with the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Witness {
     running_since_ms: u64,
@@ -38,7 +41,8 @@ pub struct Report {
     pub clock_ms: u64,
     /// Since this time it has run without a pause or a jump of its clocks.
     pub running_since_ms: u64,
-    /// Since this time it has run like that, and it has stored no entry with a later time.
+    /// Since this time it has run without a pause or a jump, and has stored no entry with a later
+    /// time.
     pub quiet_since_ms: u64,
 }
 
@@ -63,8 +67,8 @@ impl Witness {
         }
     }
 
-    /// Must be called before an entry is acknowledged. The entry counts even if a leader truncates
-    /// it later.
+    /// Records that this node has stored an entry with this time. Must be called before the entry
+    /// is acknowledged. The entry counts even if a leader truncates it later.
     pub fn stored(&mut self, entry_ms: u64) {
         self.quiet_since_ms = self.quiet_since_ms.max(entry_ms);
     }

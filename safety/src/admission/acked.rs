@@ -1,4 +1,7 @@
-//! What a peer has acknowledged. A disk that holds less was rolled back.
+//! Detects a peer whose disk was rolled back.
+//!
+//! A Raft node stores a vote or an entry on disk before it acknowledges it. So each node remembers
+//! what its peers have acknowledged, and a peer that later shows less has lost data.
 
 use super::handshake::Answer;
 use crate::primitives::LogPosition;
@@ -37,13 +40,14 @@ impl Acked {
             self.in_term = self.in_term.max(matched);
         }
 
-        // A committed position of a later term means that this node was deposed; the matched
-        // entries may be gone.
+        // A committed position of a later term means that this node was deposed. The new leader may
+        // have truncated the matched entries, so they cannot count as committed.
         let Some(committed) = committed.filter(|committed| committed.term <= term) else {
             return;
         };
 
-        // Both are in the leader's own log, so the lower index is the earlier position.
+        // `matched` and `committed` are both in this leader's log, so the lower index is the
+        // earlier position.
         let committed_on_peer = matched.map(|matched| {
             if matched.index <= committed.index {
                 matched
@@ -54,7 +58,7 @@ impl Acked {
         self.committed = self.committed.max(committed_on_peer);
     }
 
-    /// What the peer acknowledged to this node as the leader of this term.
+    /// The newest position that the peer acknowledged to this node as the leader of `term`.
     pub fn matched(&self, term: u64) -> Option<LogPosition> {
         self.in_term.filter(|_| self.term == term)
     }
@@ -88,9 +92,11 @@ impl Behind {
         last < self.floor || term < self.term
     }
 
-    /// Evaluates the claim of `peer` that this node's disk is behind. The claim answers a hello
-    /// that was sent in `request_term`. That hello may be out of date, so the disk's current state
-    /// decides: the end of its log, and the term and candidate of its vote.
+    /// Evaluates the claim of `peer` that this node's disk is below this minimum.
+    ///
+    /// The claim answers a *hello*, a node's request to be admitted, that was sent in
+    /// `request_term`. The disk may have changed since the hello, so its current state decides:
+    /// `last` is the end of its log, and `vote` is the term and candidate of its vote.
     pub fn judge(
         &self,
         peer: u64,
@@ -101,7 +107,8 @@ impl Behind {
     ) -> Answer {
         let (term, candidate) = vote;
         if term > request_term {
-            // Another leader may have legitimately truncated what was acknowledged in that term.
+            // This node has moved on to a later term, whose leader may have legitimately truncated
+            // what this node acknowledged before.
             return Answer::HeldBack(reason);
         }
 

@@ -1,10 +1,13 @@
-//! Tracks whether this node holds every committed record.
+//! Tracks whether this node holds every committed record. Such a node is *complete*, and can vouch
+//! for the disk of a node that starts.
 //!
-//! A node with a live lease holds every committed record. After the lease ends it still does, as
-//! long as enough other voters answer that they have just started or hear no leader, because then
-//! nothing can be committed. A closed port or a long silence proves nothing, because a firewall
-//! looks the same. Those are tolerated only for the length of a gap, so that a quick restart needs
-//! no floor while another voter is down.
+//! A node with a live lease has lately heard from a working quorum, so it is complete. After the
+//! lease ends it still is, as long as enough other voters answer that they have just started or
+//! hear no leader, because then nothing can be committed.
+//!
+//! A closed port or a long silence does not prove that a voter is down, because a firewall looks
+//! the same. Such voters are assumed to be down only for the length of a gap ([`GAP_MS`]), so that
+//! a quick restart needs no floor while another voter is down.
 
 use crate::clock::Moment;
 use crate::quorum::is_quorum;

@@ -1,7 +1,9 @@
-//! Decides whether a node that has just started may vote again.
+//! Decides whether a node that has just started may vote in Raft again.
 //!
-//! A disk that was rolled back looks like one that was merely stopped at that moment. Only other
-//! nodes can tell, and only those that were neither down nor rolled back themselves.
+//! Raft is safe only if no voter forgets what it has stored, but a disk can be rolled back, as by
+//! restoring a snapshot of its volume. To the node itself, such a disk looks like one that was
+//! merely stopped at that moment. Only other nodes can tell, and only those that were neither down
+//! nor rolled back themselves.
 
 pub mod acked;
 pub mod completeness;
@@ -33,8 +35,8 @@ pub struct Responses {
     pub welcomed: BTreeSet<u64>,
     /// Whether any voter that answers refuses this node.
     pub is_refused: bool,
-    /// The holdings that each voter has reported since this node started, including voters that are
-    /// silent now.
+    /// What each voter has reported about its disk since this node started, including voters that
+    /// are silent now.
     pub holdings: BTreeMap<u64, LogStatus>,
 }
 

@@ -1,8 +1,13 @@
-//! Doppelganger protection: a silent key is *held* until a beacon node has watched a whole epoch
-//! without seeing it.
+//! Doppelganger protection: a key that has been silent here is *held* until a beacon node has
+//! watched a whole epoch without seeing it.
 //!
-//! Only an import, a resume or a long silence starts a hold. What a beacon node says can end a hold or
-//! block it, but never stops a running key: signers that stop on a stalled chain keep it stalled.
+//! A key that has not signed here lately may be running on another signer, and two signers get its
+//! validator slashed. A held key signs nothing that a beacon node counts as a sign of life, so a
+//! sighting points to another signer, and *blocks* the key until the operator acts.
+//!
+//! Only an import, a resume or a long silence starts a hold. What a beacon node says can end a hold
+//! or block it, but never stops a running key: signers that stop on a stalled chain keep it
+//! stalled.
 
 pub mod outage;
 pub mod protection;
@@ -15,13 +20,14 @@ use crate::primitives::{Epoch, PublicKey};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// With a working beacon node, a hold ends within four epochs, or five after a failover.
+/// After how many epochs a hold is reported as overdue. With a working beacon node, a hold ends
+/// within four epochs, or five after a failover.
 const OVERDUE_EPOCHS: u64 = 6;
 
 /// Why keys are held. The text is stored in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum HoldCause {
-    /// Also the repair of a key that was silent.
+    /// The key was imported, or was repaired after it had been silent.
     Import,
     Restore,
     /// A long silence of the log or of all keys of a kind, or a pause.
@@ -40,7 +46,8 @@ impl HoldCause {
         }
     }
 
-    /// Whether the keys have signed in this cluster before, and return.
+    /// Whether the keys have signed in this cluster before and are returning, as opposed to new
+    /// keys.
     const fn is_return(self) -> bool {
         matches!(self, Self::Outage | Self::EarlyVote)
     }
@@ -57,8 +64,8 @@ impl fmt::Display for HoldCause {
     }
 }
 
-/// Keys that were held in one epoch for one cause. They share their fate, because beacon nodes miss
-/// validators, and a signer that has one of them probably has the others.
+/// Keys that were held in one epoch for one cause. They start or are blocked together, because
+/// beacon nodes miss validators, and a signer that has one of the keys probably has the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Group {
     pub since: Epoch,
@@ -76,10 +83,12 @@ impl Group {
         after_watch.saturating_add(u64::from((after_watch % 2 == 1) != wants_odd))
     }
 
-    /// The first epoch in which a key may still start, if a floor or an outage reaches into `barred_through`.
+    /// The first epoch in which the group can still start, as seen at `now_ms`. `barred_through` is
+    /// the last epoch in which a floor or an outage keeps the key from voting.
     ///
-    /// A key that starts must show itself in that same epoch, because another signer may be watching
-    /// it. So a hold ends only in an epoch's first half, and only if the key could vote from its start.
+    /// A key that starts must vote in that same epoch, because another signer may be holding the
+    /// key too, and watching for it. So a hold ends only in an epoch's first half, and only if the
+    /// key could vote from the start of that epoch.
     pub fn earliest_start(
         self,
         barred_through: Option<Epoch>,
@@ -105,8 +114,10 @@ impl Group {
             && self.earliest_start(barred_through, clock, now_ms) == current
     }
 
-    /// Whether a key that was live in this epoch has another signer. An earlier sighting may be the
-    /// former signer's last vote, which Lodestar dates by the block that includes it.
+    /// Whether a sighting of a held key in the epoch `seen_in` proves that it has another signer.
+    ///
+    /// A sighting up to the epoch after the hold began does not. It may be the former signer's last
+    /// vote, which Lodestar dates by the block that includes it.
     pub const fn is_blocked_by(self, seen_in: Epoch) -> bool {
         seen_in > self.since.saturating_add(1)
     }
@@ -120,8 +131,8 @@ impl Group {
     }
 }
 
-/// What beacon nodes have shown of a held key. Only the operator undoes a sighting: otherwise the key
-/// would start during the other signer's next reboot.
+/// What beacon nodes have shown of a held key. Only the operator can unblock a key: if silence did,
+/// the key would start during the other signer's next reboot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Standing {
     Waiting,
@@ -139,10 +150,12 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// The hold of a key that has a new cause to wait in this epoch.
+    /// The hold of a key that gets a new cause to wait in the epoch `since`. `earlier` is its
+    /// present hold, if it has one.
     ///
-    /// A blocked key stays blocked. A key that has never started here stays new, so that it does not
-    /// start together with a cluster that returns.
+    /// A blocked key stays blocked. An outage restarts a hold but keeps its cause, so a key that
+    /// has never started here still counts as new, and does not start together with a cluster that
+    /// returns.
     pub fn renewed(earlier: Option<Self>, since: Epoch, cause: HoldCause) -> Self {
         match earlier {
             Some(earlier) if earlier.is_blocked() => earlier,
@@ -151,10 +164,11 @@ impl Hold {
         }
     }
 
-    /// The hold after a silence of the log that ends in this epoch.
+    /// The hold after a silence of the log that ends in the epoch `current`.
     ///
-    /// Clocks that were behind may just have been set. Then they have dated the hold too early, and the
-    /// keys' own last aggregates would block them. Any other held key has signed nothing since its date.
+    /// Such a silence may mean that clocks which were behind have just been set. A hold for early
+    /// votes was then dated too early, and the keys' own last aggregates would pass for another
+    /// signer's, so it restarts. Any other held key has signed nothing since the date of its hold.
     #[must_use]
     pub fn after_silence(self, current: Epoch) -> Self {
         if self.group.cause == HoldCause::EarlyVote && !self.is_blocked() {
@@ -163,7 +177,8 @@ impl Hold {
         self
     }
 
-    /// The hold after the operator has said that the other signer is stopped. That is checked anew.
+    /// The hold with its watch begun anew in the epoch `since`, as when the operator has said that
+    /// the other signer is stopped.
     #[must_use]
     pub const fn restarted(self, since: Epoch) -> Self {
         Self::waiting(Group {
@@ -172,7 +187,8 @@ impl Hold {
         })
     }
 
-    /// The hold in a restored cluster, whose keys must not start together with a returning predecessor's.
+    /// The hold as a restored cluster inherits it. Its keys count as new, so that they do not start
+    /// in the same epoch as those of the old cluster, if that returns.
     #[must_use]
     pub const fn restored(mut self) -> Self {
         self.group.cause = HoldCause::Restore;
@@ -218,7 +234,8 @@ impl fmt::Display for Hold {
     }
 }
 
-/// Whole keys and shared ones can fail apart, so each kind has its own outages.
+/// Whether a key is stored whole or as threshold shares. One kind can fail while the other signs,
+/// so each has its own outages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum KeyKind {
     Whole,
@@ -229,7 +246,7 @@ impl KeyKind {
     pub const ALL: [Self; 2] = [Self::Whole, Self::Shared];
 }
 
-/// What a cluster's log has learnt about held keys.
+/// A change of holds, as it is written to the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HoldChange {
     /// Holds these silent keys, because they are about to get new shares.
@@ -238,14 +255,15 @@ pub enum HoldChange {
     Watched { group: Group, epoch: Epoch },
     /// No beacon node knows these keys, so no signer can have duties for them.
     NoDeposit(Vec<PublicKey>),
-    /// Blocks the group, of which these keys were live in these epochs.
+    /// Blocks the group. `seen` has each key that was live, with the epoch of the sighting.
     Block {
         group: Group,
         seen: Vec<(PublicKey, Epoch)>,
     },
-    /// The operator has the blocked keys watched anew.
+    /// The operator says that the other signer is stopped, so the blocked keys are watched anew.
     Unblock,
-    /// The operator vouches for every key that is not blocked.
+    /// The operator says that there is no other signer, so every held key that is not blocked
+    /// starts without evidence.
     Override,
     /// No key of this kind can sign. If that has lasted for [over an epoch](outage), all of them are held.
     Outage(KeyKind),

@@ -1,8 +1,10 @@
-//! When a cluster has been unable to sign for so long that its keys are held, because the operator may have
-//! moved them.
+//! Decides when a cluster has been unable to sign for so long that its keys are held. During a long
+//! *outage*, the operator may have moved the keys to another signer.
 //!
-//! The log may have been silent, or have run on while no node could open the keys or too few holders had
-//! shares. Nodes return one by one, so an outage often has parts of both kinds. Or all clocks may be behind.
+//! An outage shows in one of three ways. The log was silent. Or the log ran on, while no node could
+//! open the keys or too few holders had shares. Or all clocks are behind, so that every vote is
+//! refused as early ([`EarlyVotes`]). Nodes return one by one, so one outage often has parts of the
+//! first two kinds.
 
 use super::{Group, KeyKind};
 use crate::clock::SlotClock;
@@ -11,10 +13,11 @@ use crate::slashing::{AgreedDuty, Floor, Ruling, Violation};
 use crate::timeline::{GAP_MS, Silence};
 use serde::{Deserialize, Serialize};
 
-/// The leader checks for an outage in every slot, and a check may have to wait for a member.
+/// The longest time between two of the leader's checks for an outage. It checks in every slot, and
+/// a check may have to wait for a member.
 const CHECKS_APART_MAX_SLOTS: u64 = 2;
 
-/// What a node that answers reports of its keys.
+/// What one node reports about its keys when the leader checks for an outage.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyReport {
     pub serves: bool,
@@ -22,7 +25,8 @@ pub struct KeyReport {
     pub now_ms: Option<u64>,
     pub whole_keys: u64,
     pub shares: u64,
-    /// For how many of the shares it has refused the last vote, for a reason that lasts.
+    /// For how many of its shares it has refused the last vote, for a reason that will not pass by
+    /// itself.
     pub refused_shares: u64,
 }
 
@@ -35,8 +39,11 @@ impl KeyReport {
         })
     }
 
-    /// Whether its clock bars the votes of the current epoch, or of one that begins before the next check.
-    /// A hold ends at the start of an epoch, so the log must know of this outage by then.
+    /// Whether this node's clock is so far behind that it refuses the votes of the current epoch,
+    /// or of one that begins before the next check.
+    ///
+    /// The look ahead is needed because a hold ends at the start of an epoch, so the log must know
+    /// of the outage by then.
     fn bars_votes(self, reports: &[Self], clock: SlotClock) -> bool {
         let (Some(cluster_ms), Some(own_ms)) = (cluster_time_ms(reports), self.now_ms) else {
             return false;
@@ -50,7 +57,8 @@ impl KeyReport {
     }
 }
 
-/// A quorum has confirmed the clocks of the nodes that serve. Reports that came late have later times.
+/// The cluster's time: the earliest among the nodes that serve, whose clocks a quorum has
+/// confirmed. The earliest is taken because a report that came late shows a later time.
 fn cluster_time_ms(reports: &[KeyReport]) -> Option<u64> {
     let serving = reports.iter().filter(|node| node.serves);
     serving.filter_map(|node| node.now_ms).min()
@@ -168,24 +176,28 @@ impl EarlyVotes {
     }
 }
 
-/// The last time in which no key of one kind could sign. It is kept in the log, so that it outlasts a change
-/// of leader.
+/// The most recent period in which no key of one kind could sign. It is part of the replicated
+/// state, so that it outlasts a change of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outage {
-    /// Its start, postponed by the times between its parts.
+    /// When it began, moved later by the pauses between its parts, so that those do not count
+    /// towards its length.
     pub since_ms: u64,
     /// When keys can vote again; `None` while the leaders report that no key can sign.
     pub until_ms: Option<u64>,
-    /// The last epoch in which a report has held the keys.
+    /// The last epoch in which a leader's report of this outage has held the keys.
     pub held_in: Option<Epoch>,
-    /// Whether its last part was a hold. The end of that keeps no other group from starting.
+    /// Whether its last part was the hold of the returning keys. The end of such a part does not
+    /// keep other groups from starting in the same epoch.
     pub ends_with_hold: bool,
 }
 
 impl Outage {
-    /// The outage to which a part belongs that begins at `since_ms`. Keys that could vote for only a few
-    /// slots after the `last` one may all have had their duties at other times, so the parts add up. Those
-    /// slots do not count, or a few restarts in a row would hold keys that have mostly voted.
+    /// Adds a part that begins at `since_ms` to the `last` outage, or begins a new outage with it.
+    ///
+    /// Parts add up if the keys could vote for at most half of [`limit_ms`] between them, because
+    /// all their duties may have fallen outside of those slots. The slots in between do not count
+    /// towards the length, or a few restarts in a row would hold keys that have mostly voted.
     fn with_part(last: Option<Self>, clock: SlotClock, since_ms: u64) -> Self {
         let until_ms = last.and_then(|last| last.until_ms);
         let voting_ms = until_ms.map_or(0, |until_ms| since_ms.saturating_sub(until_ms));
@@ -216,8 +228,10 @@ impl Outage {
         (outage, holds)
     }
 
-    /// The outage after a report that no key can sign, and whether to hold the keys now. That is due once
-    /// in every epoch, because the operator may move keys after an override.
+    /// The outage after a report that no key can sign, and whether to hold the keys now.
+    ///
+    /// A long outage holds them anew once in every epoch, because the operator may end the holds by
+    /// an override, and move keys after that.
     pub fn after_report(last: Option<Self>, clock: SlotClock, now_ms: u64) -> (Self, bool) {
         let mut outage = Self::with_part(last, clock, now_ms);
         outage.until_ms = None;
@@ -227,8 +241,10 @@ impl Outage {
         (outage, holds)
     }
 
-    /// The outage after a report that keys can sign again, or after a correction of the floor. They vote once
-    /// that has passed. Later times than these come from a clock that was ahead.
+    /// The outage after a report that keys can sign again, or after a correction of the floor.
+    ///
+    /// It ends when the keys can vote, which is once the floor's target epoch has passed. Stored
+    /// times that are later came from a clock that was ahead, and are lowered.
     #[must_use]
     pub fn ended(self, floor_target: Option<Epoch>, clock: SlotClock, now_ms: u64) -> Self {
         let first_vote_ms = first_vote_ms(floor_target, clock, now_ms);
@@ -239,8 +255,10 @@ impl Outage {
         }
     }
 
-    /// The outage after this group has started. Keys that return from an outage cannot vote while they are
-    /// held, so it has lasted until now. New keys may have waited beside running ones.
+    /// The outage as it stands once this group's hold has ended.
+    ///
+    /// Keys that return from an outage cannot vote while they are held, so their outage has lasted
+    /// until now. New keys give `None`, because other keys may have been signing while they waited.
     pub fn after_start(group: Group, clock: SlotClock, now_ms: u64) -> Option<Self> {
         group.cause.is_return().then(|| Self {
             since_ms: clock.epoch_start_ms(group.since),
@@ -250,9 +268,11 @@ impl Outage {
         })
     }
 
-    /// The last epoch in which it keeps a watch from ending a hold. A key that starts must show itself in
-    /// that same epoch, and its duty may have fallen into the outage. An end that is still to come is that
-    /// of a floor, which has the same effect.
+    /// The last epoch in which this outage keeps holds from ending.
+    ///
+    /// A key that starts must vote in that same epoch, so that another signer sees it, and its duty
+    /// may have fallen into the outage. An end that still lies in the future gives `None`: it is
+    /// the end of a floor, and the floor bars those epochs itself.
     pub fn barred_through(self, clock: SlotClock, now_ms: u64) -> Option<Epoch> {
         match self.until_ms {
             None => Some(clock.epoch_at(now_ms)),
@@ -261,7 +281,7 @@ impl Outage {
         }
     }
 
-    /// Whether the leaders have reported it, and not its end.
+    /// Whether a leader has reported this outage, and none has reported its end yet.
     pub const fn is_reported(self) -> bool {
         self.until_ms.is_none()
     }
@@ -271,7 +291,8 @@ impl Outage {
     }
 }
 
-/// An epoch, unless that is shorter than a restart of all nodes may take.
+/// How long an outage may last without a hold: one epoch, but at least the time that a restart of
+/// all nodes may take.
 fn limit_ms(clock: SlotClock) -> u64 {
     clock.epoch_duration_ms().max(GAP_MS)
 }

@@ -1,4 +1,7 @@
-//! When a cluster turns doppelganger protection on or off, and when it takes no new key.
+//! Decides when a cluster turns doppelganger protection on or off, and when it takes no new key.
+//!
+//! The protection is on or off for the whole cluster, but each node has its own settings, and they
+//! may disagree.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +16,9 @@ pub enum Wish {
 }
 
 impl Wish {
-    /// `chosen` is the operator's setting. Without a trusted clock, no epoch can be watched.
+    /// What these settings amount to. `chosen` is the operator's explicit choice; without one, the
+    /// protection is on for a public network and wherever beacon nodes are named. It is always off
+    /// without a trusted clock, because no epoch could be watched.
     pub fn of(
         chosen: Option<bool>,
         has_clock: bool,
@@ -36,8 +41,9 @@ pub fn turns_on(wish: Wish, may_be_signing: bool, has_usable_beacon_node: bool) 
     wish == Wish::On && (has_usable_beacon_node || !may_be_signing)
 }
 
-/// Whether the leader turns the protection off, given the wishes of the members that answer. That ends
-/// holds, so one node with a wrong configuration must not do it.
+/// Whether the leader turns the protection off, given the wishes of the members that answer. All
+/// must agree, because turning it off ends holds, which one node with a wrong configuration must
+/// not bring about.
 pub fn turns_off(wishes: &[Wish]) -> bool {
     !wishes.is_empty() && wishes.iter().all(|wish| *wish == Wish::Off)
 }

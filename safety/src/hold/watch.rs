@@ -1,29 +1,37 @@
 //! What the answers of beacon nodes prove about a group of held keys.
+//!
+//! A beacon node can be asked which validators were live in an epoch. That it saw none of the keys
+//! means something only if it followed the chain throughout that epoch, which a [`Streak`] tracks.
 
 use super::Group;
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
 use crate::primitives::{Epoch, Slot};
 
-/// A beacon node ignores the votes for blocks that it lacks, and may call itself synced meanwhile. So an
-/// older head interrupts its watch. On a healthy chain, so many slots in a row hardly ever lack a block.
+/// How many slots old a beacon node's head may be before its watch counts as interrupted.
+///
+/// A beacon node ignores the votes for blocks that it lacks, and may call itself synced meanwhile.
+/// On a healthy chain, more slots than this in a row hardly ever lack a block.
 const HEAD_AGE_MAX_SLOTS: u64 = 4;
 
-/// How long a beacon node has kept up with the chain without a break. Most forget at a restart whom they
-/// have seen, and do not say so.
+/// How long a beacon node has kept up with the chain without a break. This must be tracked here,
+/// because most beacon nodes forget at a restart which validators they have seen, and do not say
+/// so.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Streak(Option<Checks>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Checks {
-    /// `None` while its head is too old.
+    /// When the streak began; `None` while the beacon node's head is too old.
     first_ms: Option<u64>,
     last_ms: u64,
     head: Slot,
 }
 
 impl Streak {
-    /// Records that the beacon node is synced, with this head. It is checked in every slot, so a longer
-    /// pause, as of a frozen process, may hide a restart.
+    /// Records that the beacon node is synced, with this head.
+    ///
+    /// The caller checks it in every slot. A much longer pause between two checks, as when this
+    /// process was frozen, may hide a restart of the beacon node, and so begins a new streak.
     pub fn extend(&mut self, head: Slot, clock: SlotClock, now_ms: u64) {
         let age_max = HEAD_AGE_MAX_SLOTS.min(clock.slots_per_epoch() / 2);
         let keeps_up = clock.slot_at(now_ms).saturating_sub(head) <= age_max;
@@ -61,7 +69,8 @@ impl Streak {
     }
 }
 
-/// The last epoch whose watch comes too late now, because a hold ends only in the next one's first half.
+/// The last epoch for which it is too late to use a watch. A watch of one epoch can end a hold only
+/// in the first half of the next.
 pub fn last_due_watch(clock: SlotClock, now_ms: u64) -> Epoch {
     let half_epoch_ms = clock.epoch_duration_ms() / 2;
     clock
@@ -72,10 +81,10 @@ pub fn last_due_watch(clock: SlotClock, now_ms: u64) -> Epoch {
 /// What all beacon nodes together have said of a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Evidence {
-    /// The last epoch in which any of them saw any of its keys.
+    /// The last epoch in which any beacon node saw any key of the group.
     pub last_seen: Option<Epoch>,
-    /// An epoch that one of them [covers](Streak::covers), and for which it has since answered about
-    /// every key.
+    /// An epoch that one beacon node [covers](Streak::covers), and for which that beacon node has
+    /// since answered about every key.
     pub watched: Option<Epoch>,
 }
 
@@ -84,12 +93,13 @@ pub struct Evidence {
 pub enum Conclusion {
     Wait,
     Block,
-    /// With the epoch that was watched.
+    /// End the hold, because this epoch was watched.
     End(Epoch),
 }
 
 impl Evidence {
-    /// Floors differ from key to key, so the log checks them when it applies an end.
+    /// What this evidence means for the group now. Floors are left out: they differ from key to
+    /// key, so they are checked when the log applies the end of a hold.
     pub fn conclude(self, group: Group, clock: SlotClock, now_ms: u64) -> Conclusion {
         if self
             .last_seen
@@ -105,8 +115,9 @@ impl Evidence {
     }
 }
 
-/// Whether a key needs no watch, given for each beacon node whether it knows the key. `None` stands for
-/// one that has not answered.
+/// Whether a key has no deposit, and so needs no watch: at least one beacon node has answered, and
+/// none knows the key. Each item says whether one beacon node knows it, and is `None` if that one
+/// has not answered.
 pub fn has_no_deposit(answers: impl IntoIterator<Item = Option<bool>>) -> bool {
     answers.into_iter().flatten().max() == Some(false)
 }

@@ -1,4 +1,7 @@
-//! Attestations: no double vote, no surround, judged by the greatest source and target epochs.
+//! The slashing rule for attestations: no double vote and no surround vote.
+//!
+//! Only the greatest source and target epochs are kept. A vote whose source is at least the former
+//! and whose target is above the latter cannot conflict with any earlier vote.
 
 use super::{Allowed, HighWatermark, ImportedAttestation, Violation};
 use crate::primitives::{Epoch, Root};
@@ -11,8 +14,8 @@ pub struct AttestationMark {
     pub max_source: Epoch,
     /// Greatest target epoch ever signed or imported.
     pub max_target: Epoch,
-    /// The attestation at `max_target`, if this cluster judged it safe. Otherwise it cannot be
-    /// repeated.
+    /// The attestation at `max_target`, if this cluster judged it safe. With `None`, as after an
+    /// import, nothing with that target may be signed again.
     pub newest: Option<NewestAttestation>,
 }
 

@@ -1,4 +1,6 @@
-//! Blocks: at most one root per slot, and never below the newest slot.
+//! The slashing rule for blocks: at most one root per slot, and never below the newest slot.
+//!
+//! Only the newest slot is kept, so an earlier one is refused because it may have been signed.
 
 use super::{Allowed, HighWatermark, ImportedBlock, Violation};
 use crate::primitives::{Root, Slot};
@@ -9,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct BlockMark {
     /// Greatest slot ever signed or imported.
     pub max_slot: Slot,
-    /// The root at that slot, if this cluster judged it safe. Otherwise the block cannot be
-    /// repeated.
+    /// The root at that slot, if this cluster judged it safe. With `None`, as after an import, no
+    /// block of that slot may be signed again.
     pub signed_root: Option<Root>,
 }
 

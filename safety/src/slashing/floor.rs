@@ -1,5 +1,9 @@
-//! Floors: what a validator may have signed without a record. A floor is an assumption, so it is
-//! kept apart from the history and can be corrected.
+//! Floors: what a validator may have signed without a record.
+//!
+//! Records can be missing after an outage, a restore or an import. But nothing is signed above the
+//! *ceiling*, which follows the clock, so it is safe to treat everything up to the ceiling of that
+//! moment as signed. That bound is a *floor*. It is an assumption, so it is kept apart from the
+//! history and can be corrected.
 
 use super::{AgreedDuty, HistoryImport, ImportedAttestation, ImportedBlock, Violation};
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
@@ -23,8 +27,9 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// The duties up to this moment. Every floor and every ceiling is this formula for some moment.
-    /// An epoch cannot be justified before it ends, so the source is one lower than the target.
+    /// The highest slot and epochs that a duty can have at this moment. Every floor and every
+    /// ceiling is this formula for some moment. An epoch cannot be justified before it ends, so the
+    /// source is one lower than the target.
     const fn until(clock: SlotClock, moment_ms: u64) -> Self {
         let target = clock.epoch_at(moment_ms);
         Self {
@@ -39,8 +44,8 @@ impl Floor {
         Self::until(clock, now_ms.saturating_add(clock.margin_ms()))
     }
 
-    /// The floor that covers every ceiling up to this time. There is none before genesis, when
-    /// nothing is signed.
+    /// The floor that covers every ceiling that any leader can have used up to this time. There is
+    /// none before genesis, when nothing is signed.
     pub fn covering(clock: SlotClock, now_ms: u64) -> Option<Self> {
         let latest_ms = now_ms.saturating_add(LEADERS_APART_MAX_MS);
         clock
@@ -65,8 +70,8 @@ impl Floor {
         }
     }
 
-    /// Refuses a duty above this ceiling. No floor would cover what was signed before genesis, so
-    /// that is refused too.
+    /// Takes `self` as the ceiling, and refuses a duty above it. A slashable duty is also refused
+    /// before the chain has begun, because no floor would cover it.
     pub const fn check_below(self, duty: &AgreedDuty, has_begun: bool) -> Result<(), Violation> {
         let is_slashable = !matches!(duty, AgreedDuty::VoluntaryExit { .. });
         if !self.covers(duty) || (is_slashable && !has_begun) {

@@ -35,7 +35,7 @@ pub enum AgreedDuty {
     VoluntaryExit { epoch: Epoch, validator_index: u64 },
 }
 
-/// The decision on one intent.
+/// The decision on one intent, which is a sign request as it stands in the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ruling {
     /// Recorded now; may be signed.
@@ -44,8 +44,8 @@ pub enum Ruling {
     Repeat,
     /// Slashable; nothing was recorded.
     Refused(Violation),
-    /// Admitted under an outdated policy version. Nothing was recorded; the node repeats the
-    /// admission.
+    /// The request was checked against a policy that has changed since. Nothing was recorded, and
+    /// the node checks the request again.
     Stale {
         /// The current policy version.
         policy_version: u64,
@@ -293,8 +293,11 @@ pub struct HistoryImport {
 }
 
 impl HistoryImport {
-    /// Whether this may be from before the import that set `floor`. An export reaches the floor, and
-    /// any later message lies above it. Such a history says nothing about the time since a deletion.
+    /// Whether this history may be older than the import that set `floor`.
+    ///
+    /// An export of this cluster reaches the floor, and any later message lies above it. So a
+    /// history that ends below the floor says nothing about the time since the key was deleted
+    /// here.
     #[must_use]
     pub fn predates(&self, floor: Option<ActiveFloor>) -> bool {
         floor.is_some_and(|ActiveFloor { marks, .. }| {
@@ -337,8 +340,8 @@ pub struct HighWatermark {
     pub slot: Slot,
 }
 
-/// The decision on one intent, with the fields of the committed record. A permit for an
-/// [`AgreedDuty`] can only be made from a verdict.
+/// The decision on one intent, with the fields of the committed record. The permit that allows a
+/// signature for an [`AgreedDuty`] can only be made from a verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The request that is answered.

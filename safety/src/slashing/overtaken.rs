@@ -1,7 +1,8 @@
 //! Allows signing a message that arrives out of order, after a later message of the same validator.
 //!
-//! The watermarks alone would refuse the earlier message. Signing it is safe if the watermark rule
-//! would have allowed both messages had they arrived in order.
+//! Requests can overtake each other on their way from the log to a keyholder, the process that has
+//! the keys and its own watermarks. Those alone would refuse the earlier message. Signing it is
+//! safe if the watermark rule would have allowed both messages had they arrived in order.
 
 use super::{AgreedDuty, Allowed, History, Violation};
 use crate::primitives::{PublicKey, Root};
@@ -9,11 +10,14 @@ use std::collections::VecDeque;
 use std::mem::{discriminant, replace};
 use std::time::Duration;
 
-/// Four times the requests that a node has in flight by default; about 4 MB.
+/// How many steps are kept: four times the requests that a node has in flight by default. They take
+/// about 4 MB.
 const STEPS_MAX: usize = 16_384;
 
-/// Longer than a request waits. The first step after a rollback spans messages that the keyholder
-/// has signed and forgotten, so it must not stay open.
+/// How long a step allows late messages, which is longer than a request waits.
+///
+/// Steps must expire, because the first step after a rollback spans messages that the keyholder has
+/// signed and forgotten.
 const STEP_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The most recent steps by which a keyholder's watermarks have advanced.
@@ -91,7 +95,7 @@ impl RecentSteps {
             Some((step, between, is_new))
         })?;
 
-        // Otherwise repeats would push out the steps of other validators.
+        // A repeat adds no step, or repeats would push out the steps of other validators.
         if is_new {
             let history_before = replace(&mut step.history_before, between);
             let expires_at = step.expires_at;

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Among this many hosts, one is honest.
+/// How many hosts must say the same before it is believed. At most one host lies, so one of two is
+/// honest.
 pub const WITNESSES: usize = 2;
 
 /// The answer on which two hosts agree.
@@ -12,7 +13,7 @@ pub fn confirmed<T: Clone + PartialEq>(answers: &[T]) -> Option<T> {
     answers.iter().find(is_shared).cloned()
 }
 
-/// The highest value that this many hosts have reached.
+/// The highest value that at least `hosts` of the `values` reach.
 pub fn reached(hosts: usize, values: impl IntoIterator<Item = u64>) -> Option<u64> {
     let mut values = Vec::from_iter(values);
     values.sort_unstable();
@@ -24,7 +25,7 @@ pub fn reached(hosts: usize, values: impl IntoIterator<Item = u64>) -> Option<u6
 #[derive(Debug, PartialEq, Eq)]
 pub struct Agreement<K, V> {
     pub entries: BTreeMap<K, V>,
-    /// Those of the entries that are only one host's word.
+    /// The keys on whose entry no two hosts agree.
     pub unconfirmed: BTreeSet<K>,
 }
 

@@ -1,7 +1,10 @@
-//! Whether the cluster has a key, judging by the holders' reports and by the log. Any one holder
-//! may lie, and so may the log.
+//! Decides whether the cluster has a threshold key, judging by the holders' reports and by the log.
+//! Any one holder may lie, and so may the log.
 //!
-//! A doubt counts both ways: the key is not reported as absent, and no repair deals it.
+//! A mistake either way can give the key two signers. If it is wrongly called absent, the operator
+//! may start it elsewhere. If it is wrongly called present, a *repair*, which deals new shares of
+//! the cluster's keys, may bring it back after it has moved. So a key in doubt is neither reported
+//! as absent nor repaired.
 
 use super::agreement::WITNESSES;
 use super::command::Report;
@@ -10,7 +13,7 @@ use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::slashing::FloorCause;
 use crate::timeline::operator::is_long_ago;
 
-/// Where a key stands with the cluster.
+/// Whether the cluster has a threshold key, by the log and by the holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Standing {
     /// The log lists it, and the holders confirm that.
@@ -28,7 +31,8 @@ pub enum Standing {
 }
 
 impl Standing {
-    /// `reports` has an entry for each listed holder.
+    /// Judges one key. `reports` has an entry for each listed holder, and `is_logged` says whether
+    /// the log lists the key.
     pub fn of(reports: &[Option<Report>], is_logged: bool) -> Self {
         if is_logged {
             return if deletions(reports) > 0 {
@@ -40,7 +44,8 @@ impl Standing {
             };
         }
 
-        // (j) A holder that has missed a deletion cannot sign if enough of its set have stopped.
+        // (j) A holder that has missed a deletion still has its share. That is harmless if a
+        // threshold of its set has deleted the key, because the rest cannot sign.
         let may_sign = |set: &HolderSet| {
             let stopped = reports.iter().flatten().filter(|report| {
                 report.record.deleted_at_ms().is_some() && set.ids().contains(&report.holder.id)
@@ -72,8 +77,10 @@ impl Standing {
     }
 }
 
-/// Whether a repair may go by the log alone: the holders were dealt no key at all, and the operator
-/// says that others came before them.
+/// Whether a repair may go by the log alone, as it must after a restore, whose holders are all new.
+///
+/// That needs the holders to have been dealt no key at all, and the operator's word that the former
+/// holders are stopped (`are_others_stopped`).
 pub fn may_trust_log<'a>(
     mut reports_by_key: impl Iterator<Item = &'a [Option<Report>]>,
     are_others_stopped: bool,
@@ -81,28 +88,33 @@ pub fn may_trust_log<'a>(
     are_others_stopped && !reports_by_key.any(|reports| dealt_claims(reports) >= WITNESSES)
 }
 
-/// Whether a repair may go by the log for a key that the holders await, because a repair after
-/// their predecessors was interrupted. An import that died looks the same, so the operator has to
-/// say again that others came before them.
+/// Whether a repair may go by the log for a key whose shares the holders still await, because the
+/// repair after a restore was interrupted.
+///
+/// An import that died looks the same, so the operator has to say again that the former holders are
+/// stopped.
 pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -> bool {
     are_others_stopped && claims(reports).count() >= WITNESSES
 }
 
-/// Whether the holders confirm the key, apart from one that may say that it was deleted.
+/// Whether the holders confirm the key, even if a single one says that it was deleted.
 pub fn is_held_by_most(reports: &[Option<Report>]) -> bool {
     deletions(reports) < WITNESSES && is_confirmed(reports)
 }
 
-/// Whether an import must not rely on the log's having the key. Any member can list a deleted key
-/// again, and the holders know nothing of one that left while keys were whole.
+/// Whether an import must judge the key as new although the log lists it, because the holders do
+/// not confirm it.
+///
+/// The log is not enough: any member can list a deleted key again, and the holders know nothing of
+/// a key that was deleted while keys were whole.
 pub fn doubts_listing(reports: &[Option<Report>], is_repairable: bool) -> bool {
     Standing::of(reports, true) != Standing::Held && !is_repairable
 }
 
-/// (l) The deletion of which the holder at this position is to be told.
+/// (l) The deletion that the holder at this position has missed, and is to be told of.
 ///
-/// That takes two witnesses, because no order removes a record. A holder that has a record gets
-/// only the very order that they have followed.
+/// Two other holders must know of it, because no order can remove the record of a deletion. A
+/// holder that has a record of the key gets only the very order that those two have followed.
 pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<Stop> {
     let Some(last) = &reports[position].as_ref()?.record.last_stop else {
         return (deletions(reports) >= WITNESSES).then_some(Stop::EARLIER_DELETION);
@@ -122,8 +134,9 @@ pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<St
     missed.filter(|_| last.next.is_some()).cloned()
 }
 
-/// (l) Whether a deletion has a single witness. That one may lie, or may be the last who knows, so a
-/// repair fails until the operator has deleted the key or replaced that host.
+/// (l) Whether only one holder says that the key was deleted. That holder may lie, or may be the
+/// last one that knows, so a repair fails until the operator has deleted the key or replaced that
+/// host.
 pub fn is_unconfirmed_deletion(reports: &[Option<Report>]) -> bool {
     (1..WITNESSES).contains(&deletions(reports))
 }
@@ -153,8 +166,8 @@ pub fn best_dealing(reports: &[Option<Report>]) -> Option<(Vec<usize>, usize)> {
     dealings.max_by_key(|(positions, needed)| positions.len().cast_signed() - needed.cast_signed())
 }
 
-/// Whether a holder's floor waits for the operator: it lies in the future, or it refuses the votes
-/// that the others sign. The ordinary floor of an import passes by itself.
+/// Whether the floor in `report` needs the operator's correction: it lies in the future, or it
+/// refuses the votes that the other holders sign. The ordinary floor of an import passes by itself.
 pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     let holder = report.holder;
     let (Some(floor), Some(clock)) = (report.record.floor, holder.clock) else {
@@ -162,7 +175,8 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     };
     let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
     let lower = floors.filter(|it| !it.marks.reaches(&floor.marks));
-    // The operator has chosen that epoch, unless this holder has missed a correction.
+    // A floor from `cluster resume` may lie in the future because the operator chose that epoch.
+    // But if two other holders have a lower floor, this one has missed a correction.
     let is_wanted = floor.cause == FloorCause::Resume && lower.count() < WITNESSES;
     let floor = floor.marks;
     let latest = holder.import_floor(holder.now_ms.saturating_add(CLOCKS_APART_MAX_MS));
@@ -180,8 +194,8 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     (is_ahead && !is_wanted) || refused.count() >= WITNESSES
 }
 
-/// For each holder whose last order was an import, the holders of that import. Its share may be
-/// sealed, or still on its way.
+/// For each holder whose last order was an import, the set that the import named. Such a holder
+/// *claims* the key, although its share may be sealed, or still on its way.
 fn claims(reports: &[Option<Report>]) -> impl Iterator<Item = &HolderSet> {
     let reports = reports.iter().flatten();
     reports.filter_map(|report| report.record.imported_among())
@@ -195,8 +209,12 @@ fn dealt_claims(reports: &[Option<Report>]) -> usize {
         .count()
 }
 
-/// (k) A stop alone confirms nothing, because its import may have died. It may also have undone a
-/// deletion, so the witnesses must then outnumber a liar and those that can have missed one.
+/// (k) Whether enough holders have had a share to confirm the key.
+///
+/// A holder that has followed only an import's stop confirms nothing, because the import may have
+/// died. That stop may also have erased its record of a deletion. So if there is such a holder, it
+/// takes a threshold of witnesses: more than a liar and the holders that can have missed a
+/// deletion.
 fn is_confirmed(reports: &[Option<Report>]) -> bool {
     let dealt = dealt_claims(reports);
     dealt >= WITNESSES && (dealt == claims(reports).count() || dealt >= threshold(reports.len()))

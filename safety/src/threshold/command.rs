@@ -1,6 +1,10 @@
 //! What an import or a deletion concludes about one validator from the holders' reports, of which
 //! any one may be a lie.
 //!
+//! Both commands first order the holders to *stop*: each erases its share, and reports its
+//! watermarks. The key may get new shares or move away only if too few holders are left to sign
+//! with the old ones, and if the reports cover all that it has signed.
+//!
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
 use super::agreement::WITNESSES;
@@ -50,7 +54,8 @@ pub fn is_dealt(reports: &[Option<Report>]) -> bool {
         && reports.iter().all(|it| it.as_ref().is_some_and(has_share))
 }
 
-/// Whether these holders can sign, or can finish the import that has stopped them.
+/// Whether a threshold of one dealing is among these holders, so that they can sign, or can finish
+/// the import that has stopped them.
 pub fn has_enough_holders(reports: &[Option<Report>]) -> bool {
     let shares = || {
         reports
@@ -65,8 +70,8 @@ pub fn has_enough_holders(reports: &[Option<Report>]) -> bool {
     })
 }
 
-/// Whether the key was deleted, and `history` does not show what it has signed since. Only the
-/// operator can let such a key back in.
+/// Whether the key was deleted here, and `history` does not show what it has signed since. It may
+/// then be running on another signer, so only the operator can let it back in.
 pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryImport>) -> bool {
     let is_up_to_date = |report: &Report, history: &HistoryImport| {
         let Holder { clock, now_ms, .. } = report.holder;
@@ -75,7 +80,8 @@ pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryIm
             let block_epoch = end.slot / clock.slots_per_epoch();
             is_long_ago(clock, end.target.max(block_epoch), now_ms)
         });
-        // An import erases the roots, so a watermark without one may be this cluster's own.
+        // The history must reach all of the holder's watermarks, not only those with a root: an
+        // import erases the roots, so a watermark without one may be this cluster's own.
         let own = highest_marks(&report.watermarks.as_import(history.public_key));
         end.max(own) == end
             && report.watermarks.is_covered_by(history)
@@ -89,8 +95,9 @@ pub fn may_sign_elsewhere(reports: &[Option<Report>], history: Option<&HistoryIm
     })
 }
 
-/// Whether a history ends within an hour of the present, by the clocks of two holders. A later one
-/// may come from a node that lied, and holders never lower what they have merged.
+/// Whether a history ends at most an hour in the future, by the clocks of two holders. A later one
+/// may come from a node that lied, and would silence the key, because holders never lower a
+/// watermark.
 pub fn is_timely(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     let vouches = |report: &&Report| {
         let holder = report.holder;
@@ -110,7 +117,7 @@ pub fn check_import(
     are_others_stopped: bool,
 ) -> Result<HistoryImport, Obstacle> {
     let credible = Credible::among(reports, history);
-    // (f)
+    // (f) An import needs a credible report from every listed holder.
     if credible.reports.len() < reports.len() {
         return Err(credible.too_few());
     }
@@ -128,7 +135,8 @@ pub fn check_deletion(
     let nothing = History::default().as_import(key);
     let credible = Credible::among(reports, &nothing);
 
-    // (h) A holder that never had a share need not know of any set.
+    // (h) Unless all holders report, only those that have had a share count. One that never had a
+    // share may know of no set, and then the check of the sets would prove nothing.
     let experienced = credible
         .reports
         .iter()
@@ -138,8 +146,8 @@ pub fn check_deletion(
     }
     credible.check_sets(are_others_stopped)?;
 
-    // Floors stand for what the watermarks lack: the messages of the signer before this cluster,
-    // and those that only lost holders knew of.
+    // Add the holders' floors, which stand for what the watermarks lack: the messages of the signer
+    // before this cluster, and those that only lost holders knew of.
     let mut merged = credible.merge_into(&nothing);
     for (position, report) in &credible.reports {
         let imported = report.record.floor.map(|floor| floor.marks);
@@ -162,14 +170,18 @@ pub fn has_witnesses(reports: &[Option<Report>]) -> bool {
     records.filter(|it| it.accepted_as.is_some()).count() >= WITNESSES
 }
 
-/// Whether two holders have a floor or a watermark of the key. One could make up a history.
+/// Whether two holders have a floor or a watermark of the key. Two are needed because a single one
+/// could make up a history.
 pub fn has_confirmed_history(reports: &[Option<Report>]) -> bool {
     let has_some = |it: &&Report| it.record.floor.is_some() || it.watermarks != History::default();
     reports.iter().flatten().filter(has_some).count() >= WITNESSES
 }
 
-/// What to export instead of the holders' `history` if they are too new to check the log's, as after
-/// a restore. It reaches the present. `None` with witnesses, and for a key that nobody knows: an
+/// The history to export, in place of the holders' `history`, if fewer than two holders have had a
+/// share, as after a restore. Such holders cannot check the log's records, so the result covers
+/// everything up to the present.
+///
+/// `None` if two holders have had a share. Also `None` for a key that nobody here knows, because an
 /// invented history would pass for that of its real signer.
 pub fn history_without_witnesses(
     reports: &[Option<Report>],
@@ -200,8 +212,9 @@ pub fn merge_logged(
     (adds_nothing || is_timely(reports, logged)).then_some(merged)
 }
 
-/// Unlike a watermark, a floor can be capped, because it stands only for the past. Its source may
-/// reach its target if the operator has named the justified epoch.
+/// Lowers a holder's floor to `limit`. That is safe for a floor, unlike for a watermark, because a
+/// floor stands only for the past. The source is capped by the limit's target, which it may reach
+/// if the operator has named the justified epoch.
 pub(super) fn cap(floor: Floor, limit: Floor) -> Floor {
     Floor {
         slot: floor.slot.min(limit.slot),
@@ -210,7 +223,8 @@ pub(super) fn cap(floor: Floor, limit: Floor) -> Floor {
     }
 }
 
-/// The reports that count, by position.
+/// The holders, by position, sorted by whether their reports count: `silent` ones gave none, and
+/// those `ahead` claim watermarks that nobody else accounts for.
 #[derive(Default)]
 struct Credible<'a> {
     reports: Vec<(usize, &'a Report)>,
@@ -244,8 +258,9 @@ impl<'a> Credible<'a> {
         }
     }
 
-    /// (g) If a threshold of a set has stopped, the rest cannot sign, and an honest one among those
-    /// that stopped knows each signature of that set.
+    /// (g) Checks that a threshold has stopped of every set that any holder remembers. Then the
+    /// rest of the set cannot sign, and for each of its signatures, an honest holder that knows of
+    /// it has reported.
     fn check_sets(&self, are_others_stopped: bool) -> Result<(), Obstacle> {
         let stopped: BTreeSet<HolderId> = self.reports.iter().map(|(_, it)| it.holder.id).collect();
         let may_sign =
@@ -257,7 +272,8 @@ impl<'a> Credible<'a> {
             .filter(|(_, report)| report.record.sets.iter().any(may_sign))
             .map(|(position, _)| *position)
             .collect();
-        // The operator vouches only for holders that are not listed.
+        // The operator's word covers only holders that are no longer listed, so all listed ones
+        // must have reported.
         let is_waived = are_others_stopped && self.silent.is_empty() && self.ahead.is_empty();
         if named_by.is_empty() || is_waived {
             return Ok(());
@@ -265,8 +281,8 @@ impl<'a> Credible<'a> {
         Err(Obstacle::OtherHolders { named_by })
     }
 
-    /// The result has no roots, so nothing in it can be repeated: two holders may have recorded
-    /// different messages.
+    /// Merges the credible watermarks into `history`. The result has no roots, so nothing in it can
+    /// be repeated: two holders may have recorded different messages.
     fn merge_into(&self, history: &HistoryImport) -> History {
         let mut merged = History::default();
         merged.merge(history);
@@ -277,9 +293,11 @@ impl<'a> Credible<'a> {
     }
 }
 
-/// Whether somebody else accounts for a holder's claim: the operator's history, or another holder's
-/// clock or watermarks. Believing more would let one host silence the key for good, and capping the
-/// claim would forget a real signature.
+/// Whether somebody else accounts for the watermarks that a holder claims: the operator's history,
+/// or another holder's clock or watermarks.
+///
+/// Believing a higher claim would let one host silence the key for good. Capping it could forget a
+/// real signature. So such a report does not count at all.
 fn is_credible(
     claim: &HistoryImport,
     claimant: usize,
@@ -290,7 +308,8 @@ fn is_credible(
         .is_none_or(|limit| limit.max(highest_marks(claim)) == limit)
 }
 
-/// The highest credible claim. Without a chain's clock there is no limit.
+/// The highest watermarks that `claimant` can credibly report. `None` means no limit, because
+/// another holder has no slot clock.
 fn accounted_for(
     claimant: usize,
     reports: &[Option<Report>],

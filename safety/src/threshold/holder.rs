@@ -1,5 +1,9 @@
 //! What one holder decides for one validator: whether to sign, to stop, and to accept a share.
 //!
+//! An import reaches a holder in two steps: an order to stop, which erases its share, and then the
+//! new share with the merged watermarks. A deletion is a stop alone. Orders can come late or twice,
+//! and commands can overlap, so each order is judged against the holder's [`Record`].
+//!
 //! The caller makes each change durable before it answers.
 
 use super::{HolderSet, ShareId, Stop};
@@ -13,24 +17,30 @@ use crate::timeline::operator::NewKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// How many sets a record holds. Only an unfinished import to other holders adds one.
+/// How many sets a record holds at most. There are several only after unfinished imports to
+/// different holders.
 pub const SETS_MAX: usize = 8;
 
-/// How far ahead an order must be dated before a correction re-dates it. That suspends rule (a) for
-/// orders that arrive this late, so it is far longer than a command waits for a holder.
+/// How far in the future a holder's last order must be dated before a correction moves that date
+/// back.
+///
+/// Moving it suspends rule (a) for orders that arrive this late, so the time is far longer than a
+/// command waits for a holder.
 pub const MISDATED_MS: u64 = 300_000;
 
 /// A holder at one moment, as its own host sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holder {
     pub id: HolderId,
-    /// `None` only in a development cluster, which has neither ceiling nor floors.
+    /// The chain's clock. `None` only in a development cluster, which has neither ceiling nor
+    /// floors.
     pub clock: Option<SlotClock>,
     pub now_ms: u64,
 }
 
 impl Holder {
-    /// The floor of an import. A clock that is behind the order's must not lower it.
+    /// The floor that this holder sets for an import. It goes by the later of its own time and the
+    /// order's, so that a slow clock does not lower the floor.
     pub(super) fn import_floor(&self, ordered_at_ms: u64) -> Option<Floor> {
         NewKey::default().floor(self.clock?, self.now_ms.max(ordered_at_ms))
     }
@@ -41,10 +51,14 @@ impl Holder {
 pub struct Record {
     pub last_stop: Option<Stop>,
     pub share: Option<ShareId>,
-    /// The id under which it last accepted a share, unless an import has undone a deletion since.
-    /// The file can outlive the id, but then it may have been rolled back.
+    /// The id under which this holder last accepted a share; cleared when an import undoes a
+    /// deletion.
+    ///
+    /// The file can outlive the id, as on a reinstalled host. It may then have been rolled back, so
+    /// a share counts only under the id that accepted it.
     pub accepted_as: Option<HolderId>,
-    /// The sets that may hold shares: the one that it last accepted, and all it has heard of since.
+    /// The sets that may hold shares of the key: that of the share which this holder last accepted,
+    /// and that of every stop since.
     pub sets: BTreeSet<HolderSet>,
     pub floor: Option<ActiveFloor>,
 }
@@ -52,7 +66,7 @@ pub struct Record {
 /// What the operator asserts with a [`Stop`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Waivers {
-    /// The time of the deletion after which the key may come back.
+    /// The time of the deletion that the operator lets this import undo.
     pub deleted_at_ms: Option<u64>,
     /// The holders that are no longer listed will never run again.
     pub are_others_stopped: bool,
@@ -114,7 +128,8 @@ impl Record {
         self.floor.map_or(Ok(()), |floor| floor.check_above(duty))
     }
 
-    /// Gives up the share. The same order may be repeated until its share is accepted.
+    /// Follows an order to stop, and gives up the share. The same order may be repeated until its
+    /// share is accepted.
     pub fn stop(
         &mut self,
         holder: &Holder,
@@ -125,7 +140,8 @@ impl Record {
             return Ok(());
         }
 
-        // (a) All holders follow orders in the same sequence.
+        // (a) Orders are followed only in the sequence of their dates, so that all holders agree on
+        // which is the last. One dated in the future would block all others until then.
         if order.at_ms > holder.now_ms.saturating_add(CLOCKS_APART_MAX_MS) {
             return Err(OrderRefusal::ClocksDiffer);
         }
@@ -135,7 +151,8 @@ impl Record {
 
         if let Some(next) = &order.next {
             order.share_of(holder.id).ok_or(OrderRefusal::NotListed)?;
-            // (i) After a deletion, the key may sign elsewhere.
+            // (i) After a deletion, the key may sign elsewhere. So an import undoes only the very
+            // deletion that the operator has seen and waived.
             if self.deleted_at_ms().is_some() && self.deleted_at_ms() != waivers.deleted_at_ms {
                 return Err(OrderRefusal::DeletedMeanwhile);
             }
@@ -145,7 +162,8 @@ impl Record {
                 }
                 self.sets.clear();
             }
-            // (c) The others may accept their shares even if this holder never does.
+            // (c) Remember the set now, because its other holders may accept their shares even if
+            // this one never does.
             self.sets.insert(next.clone());
             // (k) A share from before a deletion does not show that the key is back.
             if self.deleted_at_ms().is_some() {
@@ -153,7 +171,7 @@ impl Record {
             }
         }
 
-        // (b)
+        // (b) A stop erases the share.
         self.share = None;
         self.last_stop = Some(order.clone());
         Ok(())
@@ -170,7 +188,8 @@ impl Record {
         merged: &HistoryImport,
         justified: Option<Epoch>,
     ) -> Result<(), OrderRefusal> {
-        // (d) A later command has counted this holder as stopped.
+        // (d) If another stop has come in between, its command has counted this holder as stopped,
+        // so the holder must not start again.
         if self.last_stop.as_ref() != Some(order) {
             return Err(OrderRefusal::Superseded);
         }
@@ -181,7 +200,8 @@ impl Record {
 
         merge_history(watermarks, recent, merged);
 
-        // The earlier floor belongs to an earlier moment, unless it came from a wrong clock.
+        // The new floor replaces the old one, which was for an earlier moment, unless it came from
+        // a wrong clock.
         self.floor = holder.import_floor(order.at_ms).map(|marks| {
             let floor = ActiveFloor {
                 marks,
@@ -196,9 +216,9 @@ impl Record {
         Ok(())
     }
 
-    /// Lowers a floor and the time of the last order if they came from a wrong clock, and makes
-    /// `justified` the floor's source. The order says nothing about a key that was imported after it
-    /// was given.
+    /// Follows an order, given at `at_ms`, to correct the floor. It lowers the floor and the date
+    /// of the last stop if they came from a wrong clock, and makes `justified` the floor's source.
+    /// The floor of a key that was imported after `at_ms` stays as it is.
     pub fn correct_floor(
         &mut self,
         holder: &Holder,
@@ -209,7 +229,8 @@ impl Record {
             return Err(OrderRefusal::ClocksDiffer);
         }
 
-        // No right clock has dated this, and it would supersede every order until then.
+        // A last stop that lies in the future was dated by a wrong clock. Move it back, or it would
+        // supersede every order until then.
         let present_ms = holder.now_ms.max(at_ms);
         if let Some(last) = &mut self.last_stop
             && last.at_ms > present_ms.saturating_add(CLOCKS_APART_MAX_MS)
@@ -235,8 +256,8 @@ impl Record {
     }
 }
 
-/// (e) Takes in what others have signed. They may have signed within a recent step, even if no
-/// watermark rises.
+/// (e) Merges what others have signed into a holder's watermarks, and forgets the key's recent
+/// steps. The others may have signed a message within such a step, even if no watermark rises.
 pub fn merge_history(watermarks: &mut History, recent: &mut RecentSteps, history: &HistoryImport) {
     watermarks.merge(history);
     recent.forget(&history.public_key);

@@ -1,4 +1,8 @@
-//! A holder's local limits, which refuse the signatures that would outlast an intrusion.
+//! A holder's local limits on what it signs.
+//!
+//! Some messages are not slashable, but do harm long after an intruder has lost access: an exit, a
+//! deposit, or a builder registration dated in the future. Any member can change the cluster's
+//! policy, so each holder limits these by its own host's configuration.
 
 use crate::clock::is_dated_ahead;
 use crate::primitives::PublicKey;

@@ -1,7 +1,13 @@
 //! Threshold keys: each *holder* has one share of a validator's key, and signs by its own records.
 //!
-//! Nothing here trusts the log, because any member can propose any command. The letters (a) to (m)
-//! are the rules of docs/internals/threshold.md.
+//! The aim is that one compromised host cannot get a validator slashed. So nothing here trusts a
+//! single holder, or the Raft log, to which any member can propose anything. An administrator's
+//! *command*, such as `keys import`, sends its *orders* to each holder directly, and compares their
+//! reports.
+//!
+//! To *deal* a key is to split it into new shares, and a *set* is the holders among which it is
+//! split. The *listed* holders are those that the command calls. The letters (a) to (m) are the
+//! rules of docs/internals/threshold.md.
 
 pub mod agreement;
 pub mod census;
@@ -22,8 +28,8 @@ use std::ops::RangeInclusive;
 /// How many holders a key may have.
 pub const HOLDERS: RangeInclusive<usize> = 3..=7;
 
-/// How many of these holders must sign. From four holders on, any two such groups have two holders
-/// in common, so one of those is honest.
+/// How many of this many holders must sign: two thirds. From four holders on, any two such groups
+/// have two holders in common. One of the two is honest, and does not sign conflicting messages.
 pub const fn threshold(holders: usize) -> usize {
     (2 * holders).div_ceil(3)
 }
@@ -67,17 +73,18 @@ impl HolderSet {
 /// An administrator's order to stop signing with a key. It begins every import and every deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Stop {
-    /// Also names the dealing that follows: the shares that come from one polynomial.
+    /// The order's id. It also names the *dealing* that follows: the shares that come from one
+    /// polynomial.
     pub id: OrderId,
-    /// The command's clock.
+    /// When the order was given, by the clock of the administrator's machine.
     pub at_ms: u64,
     /// The holders of that dealing; `None` for a deletion.
     pub next: Option<HolderSet>,
 }
 
 impl Stop {
-    /// Tells a new holder of a deletion. It is older than any other order, so a holder that has a
-    /// record of the key does not follow it.
+    /// The order that tells a new holder of a past deletion. It is dated before any other order, so
+    /// a holder that already has a record of the key does not follow it.
     pub const EARLIER_DELETION: Self = Self {
         id: OrderId([0; OrderId::LENGTH]),
         at_ms: 0,

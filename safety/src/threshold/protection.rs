@@ -1,5 +1,9 @@
 //! Whether the holders enforce the operator's histories and floors, and what they add to an export.
 //!
+//! Holders sign by their own records, so a history or a floor that only the log has does not bind
+//! them, and the log's history may lack what they have signed. A *raise* is an order that merges a
+//! history into their watermarks.
+//!
 //! Each function takes one entry for each listed holder, which is `None` without a report.
 
 use super::agreement::WITNESSES;
@@ -16,7 +20,7 @@ pub fn covers(watermarks: &History, history: &HistoryImport) -> bool {
     pairs.all(|(own, given)| own >= given)
 }
 
-/// Whether the holders sign no rival of this history.
+/// Whether the holders refuse every message that conflicts with this history.
 pub fn is_history_enforced(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     is_enforced(reports, |report| covers(&report.watermarks, history))
 }
@@ -26,8 +30,11 @@ pub fn is_floor_enforced(reports: &[Option<Report>], floor: Floor) -> bool {
     is_enforced(reports, |report| has_floor(report, floor))
 }
 
-/// (m) If a threshold of each set refuses, one of those may lie, and the rest still cannot sign. A
-/// holder without a share gets the floor of an import with it.
+/// (m) Whether a threshold of the listed holders, and of each set that may have shares, `refuses`.
+/// Then the rest cannot sign, even together with a liar among those that refuse.
+///
+/// A holder without a share counts as refusing, because a share would bring the floor of an import
+/// with it.
 fn is_enforced(reports: &[Option<Report>], refuses: impl Fn(&Report) -> bool) -> bool {
     let is_holding = |report: &Report| report.record.is_held_by(report.holder.id);
     let answered = reports.iter().flatten();
@@ -45,7 +52,8 @@ fn is_enforced(reports: &[Option<Report>], refuses: impl Fn(&Report) -> bool) ->
         })
 }
 
-/// Whether more than the log vouches for the end of a history, which could silence the next signer.
+/// Whether the holders' clocks or watermarks account for the end of a history. The log's word is
+/// not enough, because an end in the future would silence the key at its next signer.
 pub fn is_plausible(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     let covering = reports
         .iter()
@@ -54,9 +62,11 @@ pub fn is_plausible(reports: &[Option<Report>], history: &HistoryImport) -> bool
     is_timely(reports, history) || covering.count() >= WITNESSES
 }
 
-/// Whether the holders may be given a history without `--allow-future`: by the word of two, it is at most
-/// [`AHEAD_MAX`] epochs ahead, or nothing new. A node checks only what raises the log, which any member can
-/// raise first.
+/// Whether the holders may be given a history without `--allow-future`. Two holders must find that
+/// it ends at most [`AHEAD_MAX`] epochs ahead, or that it adds nothing to their watermarks.
+///
+/// The nodes' own check is not enough. It covers only what raises the log's records, and any member
+/// can raise those first.
 pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     let vouches = |report: &&Report| {
         let is_near = report.holder.clock.is_none_or(|clock| {
@@ -76,7 +86,7 @@ pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
     reports.iter().flatten().filter(vouches).count() >= WITNESSES
 }
 
-/// Whether a raise of all keys goes to the holders for one key.
+/// Whether one key is included when the holders' watermarks are raised for all keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Inclusion {
     Included,
@@ -85,8 +95,11 @@ pub enum Inclusion {
     LeftOut,
 }
 
-/// One holder or one member could make up any number of keys, so it takes two holders. A history counts,
-/// because its key may get shares later. `is_shared` is `None` for a key that the nodes do not list.
+/// Decides whether a raise of all keys includes this one.
+///
+/// Two holders must know the key, because one holder or one member could make up any number of
+/// keys. Watermarks count even without a share, because the key may get shares later. `is_shared`
+/// is `None` for a key that the nodes do not list.
 pub fn inclusion(reports: &[Option<Report>], is_shared: Option<bool>) -> Inclusion {
     let knows = |position: &usize| {
         reports[*position]
@@ -98,14 +111,16 @@ pub fn inclusion(reports: &[Option<Report>], is_shared: Option<bool>) -> Inclusi
         return Inclusion::Included;
     }
 
-    // A whole key has watermarks at each keyholder that has signed with it, often at only one.
+    // A key that the nodes list as whole is no cause for doubt. It has watermarks at each keyholder
+    // that has signed with it, and often that is only one.
     if is_shared.unwrap_or(!knowing.is_empty()) || may_have_been_dealt(reports) {
         return Inclusion::Doubtful(knowing.first().copied());
     }
     Inclusion::LeftOut
 }
 
-/// Whether two holders have had a share of the key, even if it was deleted since, or are silent.
+/// Whether two holders may have had a share of the key, even if it was deleted since. A silent
+/// holder counts as one that may.
 fn may_have_been_dealt(reports: &[Option<Report>]) -> bool {
     reports
         .iter()
@@ -114,12 +129,14 @@ fn may_have_been_dealt(reports: &[Option<Report>]) -> bool {
         >= WITNESSES
 }
 
-/// Only a share brings a floor. That stays when an import undoes a deletion, and then fails.
+/// Whether this holder has ever had a share of the key. A floor shows that too: only a share brings
+/// one, and it stays when an import clears `accepted_as` to undo a deletion, and then fails.
 const fn had_share(report: &Report) -> bool {
     report.record.accepted_as.is_some() || report.record.floor.is_some()
 }
 
-/// The history of a key that goes on signing: the log's, raised to what a deletion would export.
+/// The history to export for a key that goes on signing here: the log's, raised to what a deletion
+/// would export.
 pub fn export(
     reports: &[Option<Report>],
     logged: &HistoryImport,
@@ -135,7 +152,9 @@ pub fn export(
     merged.merge(logged);
     let mut merged = merged.as_import(key);
 
-    // A root lets the next signer repeat its message, so no rival of it may have been signed.
+    // An exported root lets the next signer repeat its message, which is safe only if no
+    // conflicting one was signed. So the log's root is kept only if a threshold of holders has the
+    // same.
     let own = Vec::from_iter(
         reports
             .iter()

@@ -1,4 +1,8 @@
-//! All that a command may know about a key. The holders' reports go in, and only conclusions come out.
+//! All that a command may know about a key. The holders' reports go in, and only conclusions come
+//! out.
+//!
+//! Any one report may be a lie, so [`KeyView`] keeps the reports private: a command cannot act on a
+//! single holder's word by mistake.
 
 use super::census::{
     Standing, best_dealing, is_floor_stuck, is_held_by_most, is_unconfirmed_deletion,
@@ -32,10 +36,12 @@ pub enum Dispute {
     UnconfirmedDeletion,
 }
 
+/// One key, as the log lists it and as the holders report it.
 #[derive(Debug)]
 pub struct KeyView {
     listing: Listing,
-    /// One for each listed holder; none in a cluster with whole keys.
+    /// One entry for each listed holder, `None` without a report. Empty in a cluster with whole
+    /// keys.
     reports: Vec<Option<Report>>,
 }
 
@@ -48,22 +54,22 @@ impl KeyView {
         self.listing == Listing::Whole
     }
 
-    /// Its standing as a threshold key.
+    /// Whether the cluster has the key as a threshold key.
     pub fn standing(&self) -> Standing {
         Standing::of(&self.reports, self.listing == Listing::Shared)
     }
 
-    /// Whether the log or a holder has it.
+    /// Whether the log lists the key, or the holders may sign with it.
     pub fn may_sign_here(&self) -> bool {
         self.listing != Listing::Absent || self.standing() == Standing::Stray
     }
 
-    /// Whether it signs without a further import or repair, at most after a resume.
+    /// Whether the key signs without a further import or repair, though it may need a resume.
     pub fn is_started(&self) -> bool {
         self.is_whole() || self.spare_holders(0).is_some()
     }
 
-    /// Whether the holders confirm it, whatever the log says.
+    /// Whether the holders confirm the key, whatever the log says.
     pub fn is_with_holders(&self) -> bool {
         Standing::of(&self.reports, true) == Standing::Held
     }
@@ -73,13 +79,14 @@ impl KeyView {
         is_held_by_most(&self.reports)
     }
 
-    /// Whether any holder says that it was deleted.
+    /// Whether any holder says that the key was deleted.
     pub fn may_have_left(&self) -> bool {
         may_sign_elsewhere(&self.reports, None)
     }
 
-    /// Whether shares may take the place of the whole key. It signs here already, so that adds no signer.
-    /// But they would undo a deletion that has reached only the holders.
+    /// Whether shares may take the place of the whole key. The key signs here already, so that adds
+    /// no signer. But new shares would undo a deletion that has reached only the holders, so all
+    /// holders must answer, and none may know of a deletion.
     pub fn may_split(&self) -> bool {
         self.is_whole() && !self.reports.contains(&None) && !self.may_have_left()
     }
@@ -89,7 +96,8 @@ impl KeyView {
         is_dealt(&self.reports)
     }
 
-    /// Whether all listed holders answer, and its shares are not with exactly those.
+    /// Whether the key is the cluster's and all listed holders answer, but its shares are not with
+    /// exactly those holders.
     pub fn needs_repair(&self) -> bool {
         let is_own = self.standing().is_logged() || self.is_with_holders();
         is_own && !self.reports.contains(&None) && !self.is_dealt()
@@ -105,7 +113,7 @@ impl KeyView {
         best_dealing(&self.reports)
     }
 
-    /// Whether it would lose its signer if only the holders at these positions stayed.
+    /// Whether the key could no longer sign if only the holders at these positions stayed.
     pub fn needs_others_than(&self, staying: &[usize]) -> bool {
         let remaining = Vec::from_iter(
             staying
@@ -116,7 +124,8 @@ impl KeyView {
             && !has_enough_holders(&remaining)
     }
 
-    /// Whether a repair would turn it from a safe split into 2 of 3.
+    /// Whether a repair would take the key from four or more holders down to three. With 2 of 3,
+    /// one lying holder is enough to get conflicting messages signed.
     pub fn loses_fourth_holder(&self) -> bool {
         let fewest = *HOLDERS.start();
         let mut sets = self.reports.iter().flatten().flat_map(|it| &it.record.sets);
@@ -142,7 +151,8 @@ impl KeyView {
         missed_deletion(&self.reports, position)
     }
 
-    /// With the positions of the holders on whose word it rests.
+    /// What the operator has to settle about the key, if anything, and the positions of the holders
+    /// on whose word that rests.
     pub fn dispute(&self) -> Option<(Dispute, Vec<usize>)> {
         let with_order = self.positions(|it| it.last_stop.is_some());
         if self.is_whole() && !with_order.is_empty() {

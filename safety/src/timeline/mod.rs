@@ -1,8 +1,9 @@
 //! The gap rule, which protects against records lost in time that the log does not account for.
 //!
 //! Every log entry carries its leader's time, and a running cluster writes one every few seconds. A
-//! log that has lost records therefore has a gap in its timestamps, whatever the cause. After a
-//! gap, everything up to the ceiling counts as signed.
+//! log that has lost records therefore has a gap in its timestamps, whatever the cause. Nothing is
+//! signed above the *ceiling*, which is a little ahead of the clock. So after a gap, a *floor*
+//! makes everything up to the ceiling count as signed.
 
 pub mod operator;
 pub mod outlook;
@@ -24,14 +25,15 @@ use serde::{Deserialize, Serialize};
 /// takes less.
 pub const GAP_MS: u64 = 12_000;
 
-/// After a longer gap, the keys may well have been moved to another signer.
+/// A gap longer than this is long enough for the operator to have moved the keys to another signer.
 pub const LONG_GAP_MS: u64 = 3_600_000;
 
 /// The rules version under which an entry is applied, as far as it matters here. An old entry must
 /// have the effect that it had when it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Edition {
-    /// Takes the time before genesis for slot 0, and pauses only if records may be lost.
+    /// Rules version 5, which takes the time before genesis for slot 0, and pauses only if records
+    /// may be lost.
     Rules5,
     Current,
 }
@@ -56,7 +58,7 @@ pub struct TimeRules {
     pub pauses: bool,
 }
 
-/// A time without entries that ends with the current one.
+/// A period without entries, which the current entry ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Silence {
     pub clock: SlotClock,
@@ -103,10 +105,11 @@ pub struct KeyBounds {
 pub struct Timeline {
     rules: Option<TimeRules>,
     pauses_by_default: bool,
-    /// The newest time of any entry. Under the rules, only the operator can set it back.
+    /// The newest time of any entry. While the gap rule is on, only the operator can set it back.
     newest_ms: Option<u64>,
     floor: Option<ActiveFloor>,
-    /// The source to which the floor falls back when every voter has returned.
+    /// The lower source that the floor gets once every voter has returned. It is set if the chain
+    /// was stalled before the gap, because the floor's own source would then refuse every vote.
     fallback_source: Option<Epoch>,
     /// The start of the gap, or the time of the pause, after which the cluster waits for its operator.
     paused_since_ms: Option<u64>,
@@ -116,7 +119,9 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// For a cluster that is newly formed or restored. An upgraded one starts from the default.
+    /// The timeline of a cluster that is newly formed or restored, which pauses after a long gap
+    /// unless the operator opts out. A cluster that gets its timeline by an upgrade starts from
+    /// `default()`, and does not.
     pub fn of_new_cluster() -> Self {
         Self {
             pauses_by_default: true,
@@ -136,8 +141,9 @@ impl Timeline {
     ) {
         self.lineage.count_entry();
         if let Some(note) = note {
-            // No quorum has confirmed the times from before the rules, so one leader's fast clock
-            // must not set a floor. The entry that turns the rules on brings its own.
+            // No quorum has confirmed the times of entries from before the gap rule was on, so one
+            // leader's fast clock among them must not set a floor. The entry that turns the rule on
+            // brings its own floor.
             if self.rules.is_none() && edition == Edition::Current {
                 self.newest_ms = self.newest_ms.min(Some(now_ms));
             }
@@ -172,7 +178,8 @@ impl Timeline {
             self.lineage.start_branch(now_ms);
         }
 
-        // A proof that no record was lost does not show that the keys have stayed here.
+        // A long silence pauses the cluster even if it provably lost no record, because the keys
+        // may still have been moved to another signer.
         let may_pause = rules.pauses && (is_gap || edition == Edition::Current);
         if may_pause && latest_ms - newest_ms > LONG_GAP_MS {
             self.paused_since_ms.get_or_insert(newest_ms);
@@ -189,8 +196,10 @@ impl Timeline {
         })
     }
 
-    /// The silence that an entry with this time ends, if any. A proof that no record was lost saves the
-    /// floor, but does not show that the keys have stayed here.
+    /// The silence that an entry with this time ends, if any.
+    ///
+    /// If the `note` proves that no record was lost, the silence sets no floor. It is still
+    /// returned, because the keys may have been moved to another signer meanwhile.
     pub fn silence(&self, now_ms: u64, note: Option<TimeNote>) -> Option<Silence> {
         let clock = self.rules?.clock;
         let since_ms = self.newest_ms.filter(|_| self.is_gap(now_ms, None))?;
@@ -252,10 +261,13 @@ impl Timeline {
         let result = updated_history
             .judge(duty, signing_root, limit)
             .and_then(|allowed| {
-                // Also for a held key, so that a stalled chain is reported before the hold ends.
+                // The bounds are checked even for a held key, so that a stalled chain is reported
+                // before the hold ends.
                 let bounds = self.check_bounds(entry, key.floor, duty);
                 let is_exit = matches!(duty, AgreedDuty::VoluntaryExit { .. });
-                // The log must learn of a wrong clock while keys are held, or they would start unseen.
+                // A held key's vote above the ceiling is refused as early, not as held. The log
+                // must learn of a wrong clock, or the hold would end while the key cannot vote, and
+                // no other signer would see it.
                 let is_early = matches!(bounds, Err(Violation::AboveCeiling(_)));
                 if let Some(hold) = key.hold.filter(|_| !is_exit && !is_early) {
                     if let Err(Violation::BelowFloor(floor)) = bounds {
@@ -270,8 +282,11 @@ impl Timeline {
         result.into()
     }
 
-    /// A floor can cover the whole watch, so that no vote of a held key is refused for its source alone.
-    /// Every vote under a floor may have too low a source, but only a stalled chain's skips an epoch.
+    /// Records a held key's vote that lies under the floor, if the vote shows a stalled chain.
+    ///
+    /// A floor can cover the whole watch, so that no vote of a held key is ever refused for its
+    /// source alone. A low source is not enough to go by, because any vote under a floor may have
+    /// one. But only on a stalled chain is the source more than one epoch before the target.
     const fn record_stalled_vote(&mut self, floor: ActiveFloor, duty: &AgreedDuty) {
         if let AgreedDuty::Attestation {
             source_epoch,
@@ -335,7 +350,8 @@ impl Timeline {
             None => correction.limit,
         };
 
-        // Another signer may have had the keys until now, and no voter knows what that one signed.
+        // While the cluster was paused or lost, another signer may have had the keys, and no voter
+        // knows what that one signed. So the floor is set anew, up to the limit.
         let was_waiting = self.paused_since_ms.take().is_some() || is_restored;
         if was_waiting && (limit != Floor::default() || edition == Edition::Rules5) {
             self.floor = Some(ActiveFloor {
@@ -420,8 +436,9 @@ impl Timeline {
         self.blocked_vote
     }
 
-    /// Whether this floor has refused the votes of `epoch` or a later one for their source, and the cluster
-    /// has signed no source that passes it. A key under it could not show itself, so its hold goes on.
+    /// Whether `floor` has refused a vote of `epoch` or a later one for its source, and the cluster
+    /// has signed no source that passes the floor. A key under such a floor could not vote, and so
+    /// no other signer would see it. Its hold therefore goes on.
     pub fn is_stuck(
         &self,
         floor: Option<ActiveFloor>,
@@ -456,10 +473,12 @@ pub fn stalled_at(votes: impl IntoIterator<Item = (Epoch, Epoch)>) -> Option<Epo
     (target.saturating_sub(source) > 2).then_some(source)
 }
 
-/// Whether a key that lacks shares is held when it gets new ones.
+/// Whether a key that lacks shares has been silent for over an epoch, and so is held when it gets
+/// new ones.
 ///
-/// `signed` is the target of its last vote that got a signature. A key under the floor of an import or a
-/// resume has just been held, if that was due. The floor of a gap says nothing of the time before it.
+/// `signed` is the target of its last vote that got a signature. The floor of an import or a resume
+/// counts like a vote, because the key was held then, if it had to be. The floor of a gap does not
+/// count, because it says nothing of the time before the gap.
 pub fn is_silent(signed: Option<Epoch>, floor: Option<ActiveFloor>, current: Epoch) -> bool {
     let floor = floor.filter(|floor| floor.cause != FloorCause::Gap);
     let accounted_until = signed.max(floor.map(|floor| floor.marks.target));

@@ -1,7 +1,7 @@
 //! The floors that imports and `cluster resume` ask for, and the check of a justified epoch.
 //!
-//! These floors cover another signer, which had no ceiling. They therefore last to the end of an
-//! epoch, for blocks too.
+//! Before an import or a resume, another signer may have had the keys. It had no ceiling, so the
+//! floors that cover it last to the end of an epoch, for blocks too.
 
 use super::{GAP_MS, LONG_GAP_MS};
 use crate::clock::SlotClock;
@@ -28,11 +28,14 @@ pub struct NewKey {
 }
 
 impl NewKey {
-    /// The floor with which the key is imported. A history shows what was signed before it was
-    /// written, but never what was not signed afterwards.
+    /// The floor with which the key is imported, or `None` if it needs none.
+    ///
+    /// A history alone is not enough. It shows what was signed before it was written, but the key
+    /// may have signed more since.
     pub fn floor(self, clock: SlotClock, now_ms: u64) -> Option<Floor> {
-        // A validator votes in every epoch. A signer that lacks the last one was not running, so
-        // the key may have signed elsewhere since.
+        // No floor is needed if the importer has just stopped the signer that was using the key. A
+        // validator votes in every epoch, so a signer whose history lacks the last epoch was not
+        // using it, and the key may have signed elsewhere since.
         let current_epoch = clock.epoch_at(now_ms.saturating_sub(GAP_MS));
         let was_in_use = self
             .last_signed
@@ -70,11 +73,12 @@ pub fn earliest_resumption(clock: SlotClock, now_ms: u64) -> Epoch {
 /// What `cluster resume` has learnt about the justified epoch, which becomes the source of the floors.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Justified {
-    /// The operator's word.
+    /// The epoch that the operator has named.
     pub given: Option<Epoch>,
-    /// The beacon nodes' word, if the chain has stalled.
+    /// The epoch that the beacon nodes report, if the chain has stalled.
     pub stalled_at: Option<Epoch>,
-    /// Their word, if they were asked during a pause. Any member can forge a pause.
+    /// The epoch that the beacon nodes report, if they were asked because the cluster is paused.
+    /// The holders do not go by this alone, because any member can forge a pause.
     pub in_pause: Option<Epoch>,
 }
 
@@ -86,10 +90,13 @@ impl Justified {
         given.max(self.stalled_at)
     }
 
-    /// The source for the log, where the end of a pause also needs one for its new floor.
+    /// The source for the floors in the log. Unlike the holders, the log may also use `in_pause`,
+    /// because the end of a pause sets a new floor, which needs a source.
     pub fn for_log(self, names_an_epoch: bool, has_holders: bool) -> Option<Epoch> {
-        // Today's source would let a vote surround what another signer signs before a later epoch. And
-        // one below the holders' would pass for that of a stall.
+        // `in_pause` is not used if the operator names the epoch to resume at: another signer may
+        // sign until then, and a vote with today's source could surround its votes. Nor is it used
+        // with holders: a source in the log that is below theirs would be taken for a sign of a
+        // stall.
         let implied = self.in_pause.filter(|_| !names_an_epoch && !has_holders);
         self.for_all_floors().max(implied)
     }

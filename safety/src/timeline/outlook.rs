@@ -1,5 +1,8 @@
-//! Whether a floor is in force, and what ends it. The status, the alerts, refusals and
-//! `cluster resume` all take their answer from here.
+//! Whether a floor is in force, and what ends it.
+//!
+//! Most floors end when their target epoch is over. But one that a fast clock has set, or whose
+//! source a stalled chain does not reach, silences validators until the operator corrects it. The
+//! status, the alerts, refusals and `cluster resume` all take their answer from here.
 
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
@@ -14,11 +17,13 @@ const BLOCKED_MIN_MS: u64 = 120_000;
 pub enum FloorEnd {
     /// Votes are signed again from this epoch on, which starts at this time.
     ByItself { epoch: Epoch, at_ms: u64 },
-    /// The floor was set by a clock that was ahead of this one, which shows this epoch.
+    /// The floor was set by a clock that was ahead. This node's clock is only in `current_epoch`.
     AheadOfClock { current_epoch: Epoch },
-    /// Votes with this source are refused, and no record shows that the floor's is justified.
+    /// Votes with the source `asked` are refused, and no record shows that the chain has justified
+    /// the floor's source.
     AwaitsJustification { asked: Epoch },
-    /// Votes with this source are refused, and other votes were signed with a later one.
+    /// Votes with the source `asked` are refused, while others were signed with the later source
+    /// `signed`. So the refused client's beacon node lags.
     BeaconNodeBehind { asked: Epoch, signed: Epoch },
 }
 
@@ -53,12 +58,12 @@ pub fn floor_end(
         return Some(FloorEnd::AheadOfClock { current_epoch });
     }
 
-    // A source from before the floor does not show that any vote gets past it. But none can until
-    // the floor's epoch is over.
+    // A higher signed source shows that the chain has moved on only if it passes the floor. While
+    // the floor's target epoch lasts, no vote can pass, so any higher source counts.
     let others_may_pass =
         |signed| signed >= floor.marks.source || current_epoch <= floor.marks.target;
 
-    // A validator that is still blocked asks again in every epoch.
+    // A validator that is still blocked asks again in every epoch, so an older refusal is ignored.
     let earlier_epoch = clock.epoch_at(now_ms.saturating_sub(BLOCKED_MIN_MS));
     let by_source = blocked.and_then(|blocked| {
         let (asked, target) = blocked.source_and_target;

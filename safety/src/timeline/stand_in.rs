@@ -1,5 +1,8 @@
-//! What a lone node in Web3Signer's place decides without an operator, whose users expect to need
-//! none.
+//! What the *stand-in* decides by itself: a lone node that runs in Web3Signer's place.
+//!
+//! A cluster waits for its operator after a long gap, or when a floor is stuck. Web3Signer's users
+//! expect no such step, so the stand-in pauses only after a day, and corrects two kinds of stuck
+//! floor itself.
 
 use super::operator::earliest_resumption;
 use super::{TimeRules, Timeline};
@@ -7,14 +10,17 @@ use crate::clock::SlotClock;
 use crate::primitives::Epoch;
 use crate::slashing::{ActiveFloor, FloorCause, History};
 
-/// Longer than a home's power cut, and than the error of a clock that keeps local time.
+/// How long the stand-in may have been off before it pauses. A day is longer than a power cut at
+/// home, and than the error of a clock that is set to local time.
 const IDLE_MAX_MS: u64 = 86_400_000;
 
-/// A younger chain is a devnet.
+/// A chain that is younger than this is taken for a devnet.
 const YOUNG_CHAIN_MS: u64 = 86_400_000;
 
-/// The rules for an entry with this time. Deciding for each entry, and not at the start, also covers
-/// a suspended machine, and one that starts with the time at which it was switched off.
+/// The `rules` for an entry with this time: they pause only after a day without an entry.
+///
+/// Deciding for each entry, and not when the process starts, also covers a suspended machine, and
+/// one that boots with the time at which it was switched off.
 pub fn rules_for_entry(rules: TimeRules, timeline: &Timeline, now_ms: u64) -> TimeRules {
     let pauses = timeline
         .newest_ms()
@@ -25,10 +31,10 @@ pub fn rules_for_entry(rules: TimeRules, timeline: &Timeline, now_ms: u64) -> Ti
 /// A floor that would not end by itself, and that the stand-in may correct.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StuckFloor {
-    /// A clock that was ahead has set it. It may come down to the present.
+    /// A clock that was ahead has set the floor, which may be lowered to the present.
     FastClock,
-    /// It awaits a justified epoch, which a devnet may never reach without these keys. Its source may
-    /// come down to genesis.
+    /// The floor awaits a justified epoch, which a devnet may never reach without these keys. Its
+    /// source may be lowered to genesis.
     YoungChain,
 }
 
@@ -59,7 +65,8 @@ impl Records {
     }
 }
 
-/// Judges the floors, given each validator's history and its own floor.
+/// Which kind of stuck floor the stand-in may correct now, if any. `validators` has each
+/// validator's history and its own floor.
 pub fn stuck_floor(
     timeline: &Timeline,
     validators: impl IntoIterator<Item = (History, Option<ActiveFloor>)>,
@@ -81,8 +88,9 @@ pub fn stuck_floor(
         let is_ahead = floor.cause == FloorCause::Gap
             && floor.marks.target > earliest_resumption(clock, now_ms);
 
-        // After a use in the future, it may be the present clock that is wrong. After one long ago,
-        // the floor may follow a pause, and cover another signer.
+        // The floor may be lowered only if it covers nothing but the jump of the clock. If a key
+        // was last used in the future, it may be the present clock that is wrong. If the last use
+        // was long ago, the floor may follow a pause, and cover another signer.
         let used_ms = records
             .last_use
             .map_or(now_ms, |epoch| clock.epoch_start_ms(epoch));

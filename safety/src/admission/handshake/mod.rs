@@ -1,11 +1,14 @@
-//! The handshake of a node that has started. The caller asks its peers, passes their answers to
-//! [`Handshake::step`], and does what that returns.
+//! The handshake by which a node that has just started asks its peers to vouch for its disk, which
+//! may have been rolled back. The caller asks the peers, passes their answers to
+//! [`Handshake::step`], and does what that returns. No leader is needed.
 //!
-//! The first round is read-only, so that a cloned node that one member refuses does not replace the
-//! original on any other. Members store the boot in a second round. No leader is needed.
+//! Members remember each start of a node, its *boot*, to tell it from a clone. They store the boot
+//! only in a second round. The first is read-only, so that a clone that one member refuses does not
+//! replace the original on any other.
 //!
-//! A node that nobody can vouch for sets no floor itself. It waits until a quorum has been quiet for
-//! the length of a gap, so that the next entry sets one: see [`crate::timeline`].
+//! If nobody can vouch for the node, records may be lost, and a floor must cover them. The node
+//! sets no floor itself. It waits until a quorum has stored no entry for the length of a gap, so
+//! that the gap rule sets one with the next entry: see [`crate::timeline`].
 
 #[cfg(test)]
 mod tests;
@@ -17,8 +20,8 @@ use crate::timeline::GAP_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long the last report of a silent member stays valid. After that, it may have committed
-/// entries that this node has not seen.
+/// How long the last report of a silent member stays valid. The limit is needed because the member
+/// may since have committed entries that this node has not seen.
 const REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// What one member answered.
@@ -60,13 +63,14 @@ impl Round {
     }
 }
 
-/// What the node knows without asking. Times are readings of its monotonic clock.
+/// What the starting node knows without asking its peers. Times are readings of its monotonic
+/// clock.
 #[derive(Debug, Default)]
 pub struct LocalView {
     pub now: Duration,
-    /// Two sets while the membership changes.
+    /// The sets of voters: one, or two while the membership changes.
     pub voters: Vec<BTreeSet<u64>>,
-    /// The end of its log.
+    /// The end of this node's log.
     pub last: Option<LogPosition>,
     /// See [`LogStatus::is_doubted`].
     pub is_doubted: bool,
@@ -105,16 +109,17 @@ pub enum Wait {
 /// The terms on which a node takes part.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EntryTerms {
-    /// Whether it must take a [`branch_term`](crate::lineage::Lineage::branch_term), because an
-    /// absent voter may hold more.
+    /// Whether the node must move to a [`branch_term`](crate::lineage::Lineage::branch_term),
+    /// because an absent voter may hold more records.
     pub starts_branch: bool,
     /// See [`Admission::Enter`].
     pub reach: Option<LogPosition>,
-    /// Whether no other node holds more, so that the next node to start may rely on this disk.
+    /// Whether no other node holds more records, so that the next node to start may rely on this
+    /// disk.
     pub is_complete: bool,
 }
 
-/// The state of one boot.
+/// The state of the handshake for one start of the node `me`.
 #[derive(Debug, Default)]
 pub struct Handshake {
     me: u64,
@@ -123,7 +128,7 @@ pub struct Handshake {
     reports: BTreeMap<u64, (Duration, LogStatus)>,
     /// The members that did not answer in the last round.
     silent: BTreeSet<u64>,
-    /// Where each member's log ends, this node's included, and since when that has been seen.
+    /// Where each member's log ends, this node's included, and when that end was first seen.
     log_ends: BTreeMap<u64, (Option<LogPosition>, Duration)>,
     stranded_since: Option<Duration>,
 }
@@ -167,10 +172,13 @@ impl Handshake {
     }
 
     /// The terms on which a stranded node continues without the entries that it was waiting for.
-    /// While the others store entries, the fault is this node's own, and it keeps waiting.
+    ///
+    /// If the other members still store entries, the cluster works and only this node fails to
+    /// catch up, so it keeps waiting.
     pub fn give_up_reach(&mut self, local: &LocalView, round: &Round) -> Result<EntryTerms, Wait> {
         if !is_quorum_with(&local.voters, self.me, &round.welcomed) {
-            // This node may be the one that is cut off.
+            // Too few members answer, so this node may be the one that is cut off. Its wait starts
+            // anew.
             self.stranded_since = None;
             return Err(Wait::Members);
         }
@@ -181,8 +189,9 @@ impl Handshake {
 
     fn decide_terms(&mut self, local: &LocalView, round: &Round) -> Result<EntryTerms, Wait> {
         let responses = self.merge_reports(local, round);
-        // A doubted disk may hold the start of a branch that has no floor yet. Where the gap rule is
-        // on, the next entry of that branch sets one.
+        // A doubted disk is marked as one that may lack records, and no floor may cover them yet.
+        // With the gap rule, the next entry sets that floor, so the mark matters only without the
+        // rule.
         let is_doubted = !local.has_gap_rule
             && (local.is_doubted || responses.holdings.values().any(|peer| peer.is_doubted))
             && !responses.is_nothing_lost();
@@ -200,8 +209,10 @@ impl Handshake {
         }
     }
 
-    /// Lets the node continue although records may be lost, once the next entry of a quorum with
-    /// this node is sure to follow a gap.
+    /// The terms on which the node continues although records may be lost.
+    ///
+    /// Only a floor makes that safe, and the gap rule sets one only after a gap. So the node waits
+    /// until a quorum that includes it has stored nothing for longer than a gap.
     fn terms_for_branch(
         &mut self,
         local: &LocalView,
