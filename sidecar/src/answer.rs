@@ -1,4 +1,8 @@
-//! What a node's response means for the request.
+//! What a node's response means for the request: whether it goes back to the client, or another
+//! node is asked.
+//!
+//! All nodes share one log and one policy, so most refusals would be the same everywhere. Only a
+//! failure, or a refusal by one node's own settings, is worth another attempt.
 
 use super::nodes::Server;
 use consigner_net::Response;
@@ -31,8 +35,11 @@ pub(super) enum AttemptResult {
     Foreign,
 }
 
-/// A 4xx is the cluster's verdict and final, unless the node says that it is only its own. A 412 is final
-/// whatever the node says: its keyholder may know of a signature that the log has lost.
+/// Sorts a node's response to a request for `path`.
+///
+/// A 4xx is the whole cluster's refusal, and final, unless the node marks it as caused by its own
+/// settings. A 412, the refusal of slashing protection, is final even then: that node's keyholder
+/// may know of a signature that the log has lost.
 pub(super) fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
     let is_own = response.headers.contains_key(OWN_SETTING_HEADER);

@@ -1,5 +1,8 @@
-//! Merges the votes of a burst, which differ only in their keys, into calls of the batch route. A batch
-//! takes one place, one log entry and one retry.
+//! Merges the votes of a burst into calls of the nodes' batch route.
+//!
+//! A validator client asks for all attestations of a slot at once, in requests that differ only in
+//! their keys. As a batch, they take one place in the [queue](super::queue), one log entry and one
+//! retry.
 //!
 //! Each request gets the answer that it would have got alone. If the batch does not settle it, it is sent
 //! again by itself.
@@ -26,14 +29,17 @@ use tokio::time::sleep;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
-/// This many equal requests go alone and at once. Only further ones show that there is a burst.
+/// How many equal requests may be under way singly. They leave without delay; only further ones
+/// show that there is a burst, and are gathered.
 pub(crate) const ALONE_MAX: usize = 8;
 
-/// A batch leaves after a step that has brought no further request, and at the latest after all steps.
+/// How long a batch waits for further requests at a time. It leaves after a step that has brought
+/// none, and at the latest after [`GATHER_STEPS_MAX`] steps.
 const GATHER_STEP: Duration = Duration::from_millis(1);
 const GATHER_STEPS_MAX: usize = 8;
 
-/// A small part of a node's `api.sign-requests-max`, since it takes a batch whole or not at all.
+/// The most keys in one batch. This is only a small part of a node's `api.sign-requests-max`,
+/// because a node takes a batch whole or not at all.
 const KEYS_MAX: usize = 256;
 
 /// What the requests of one burst have in common.
@@ -45,12 +51,13 @@ struct Message {
 
 type Outcome = Result<Response, Unanswered>;
 
-/// The requests of one batch. To drop a sender tells its request to go alone.
+/// The requests of one batch: each key, and where its answer goes. Dropping a sender tells its
+/// request to go alone.
 type Members = Vec<(PublicKey, oneshot::Sender<Outcome>)>;
 
 #[derive(Default)]
 struct Burst {
-    /// How many requests are alone or in a batch.
+    /// How many requests with this message are under way, alone or in a batch.
     under_way: usize,
     /// The batch that is still being gathered.
     gathering: Option<Arc<Mutex<Members>>>,
@@ -67,7 +74,7 @@ pub(crate) struct Seat<'a> {
     outcome: Option<oneshot::Receiver<Outcome>>,
 }
 
-/// A new batch, which its first request must have [sent](Self::send).
+/// A new batch. The request that has opened it must see that it is [sent](Self::send).
 pub(crate) struct Batch {
     bursts: Arc<Bursts>,
     message: Message,
@@ -90,6 +97,9 @@ struct KeyError {
 }
 
 impl Bursts {
+    /// Adds a request to the burst of its message. Returns its seat, and the batch if the request
+    /// has opened a new one.
+    ///
     /// `None` unless the request asks for one key's signature. Its body must be one JSON object.
     pub(crate) fn join(self: &Arc<Self>, request: &Request) -> Option<(Seat<'_>, Option<Batch>)> {
         let AllowedRequest { method, path, .. } = &request.allowed;
@@ -134,7 +144,7 @@ impl Bursts {
 }
 
 impl Seat<'_> {
-    /// `None` if the request has to go alone.
+    /// Waits for the batch's answer to this request. `None` if the request has to go alone.
     pub(crate) async fn outcome(&mut self) -> Option<Outcome> {
         self.outcome.take()?.await.ok()
     }
@@ -170,7 +180,8 @@ impl Batch {
         // A send fails only if its client has left.
         match outcome {
             Ok(response) if response.status == StatusCode::OK => self.hand_out(&response, members),
-            // The nodes say for each request by itself why they refuse it, or how long it has to wait.
+            // The batch was refused as a whole. Dropping the members sends each request alone, so
+            // that it learns its own reason, or how long it has to wait.
             Ok(response) if !response.status.is_server_error() => {}
             failure => {
                 for (_, reply) in members {
@@ -232,7 +243,8 @@ impl Batch {
 }
 
 impl KeyResult {
-    /// `None` for an error that another node or a later try may not give.
+    /// The response that this key's request would have got alone. `None` for an error that another
+    /// node or a later try may not give.
     fn into_response(self, format: Format) -> Option<Response> {
         let (status, content_type, body) = match self.signature {
             Some(signature) => (

@@ -1,4 +1,8 @@
-//! The HTTP/2 connections to the nodes: one to each for each [`Lane`], and spare ones on demand.
+//! The HTTP/2 connections to the nodes.
+//!
+//! Requests on one TCP connection hold each other up, so each node gets a connection for each
+//! [`Lane`]. Requests take a lane's *present* connection first. Spare ones are opened on demand, in
+//! case it is dead or leads through a balancer to a node that hangs.
 
 use super::nodes::Server;
 use bytes::Bytes;
@@ -12,14 +16,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A list of 100,000 keys takes 15 MB, and their slashing protection history twice as much.
+/// The largest response that is read. A list of 100,000 keys takes 15 MB, and their slashing
+/// protection history twice as much.
 pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Beyond this many servers, those without a connection are forgotten.
 const SERVERS_MAX: usize = 64;
 
-/// The present connection and the spare ones. They stay open until their node closes them: a balancer gives
-/// a new connection to the node with the fewest, which would otherwise be the same each time.
+/// How many connections a lane may have to one server: the present one and the spare ones.
+///
+/// They stay open until their node closes them. A balancer gives a new connection to the node with
+/// the fewest, so closing one and opening another would reach the same node each time.
 pub(crate) const CONNECTIONS_PER_LANE: usize = 5;
 
 /// A node, and one of a lane's connections to it.
@@ -39,13 +46,14 @@ impl Route {
     }
 }
 
-/// What shares a connection. A block must not wait for the bytes of a burst, or for its lost packets.
+/// A kind of traffic that has connections of its own, so that a block does not wait for the bytes
+/// of a burst, or for its lost packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// Proposals, health checks and probes.
     Express,
     Votes,
-    /// What comes in thousands, and large bodies.
+    /// Requests that come in thousands, such as registrations, and large bodies.
     Bulk,
 }
 
@@ -59,7 +67,8 @@ pub(super) struct Connections {
 #[derive(Default)]
 struct Slot {
     present: usize,
-    /// Each with the certificate that it shows.
+    /// Each connection, with the TLS configuration that it was opened with. After a reload of the
+    /// certificate, it is replaced.
     channels: [Option<(Arc<ClientConfig>, Arc<PeerChannel>)>; CONNECTIONS_PER_LANE],
 }
 

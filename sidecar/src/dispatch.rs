@@ -27,13 +27,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// A larger body is an *upload*. It would hold up whatever follows it on its connection.
+/// The size above which a body is an *upload*. Uploads take the bulk lane, because they hold up
+/// whatever follows them on their connection.
 const UPLOAD_FROM_BYTES: usize = 64 << 10;
 
-/// An upload may take this long for each byte, as at 8 Mbit/s, before its node seems to hang.
+/// The extra time that an upload gets for each byte before its node counts as hanging. It
+/// corresponds to 8 Mbit/s.
 const UPLOAD_TIME_PER_BYTE: Duration = Duration::from_micros(1);
 
-/// The dispatcher of the present endpoints. A request keeps the one with which it began.
+/// The dispatcher for the present endpoints, which a reload may replace. A request keeps the one
+/// with which it began.
 pub(super) type CurrentDispatcher = watch::Receiver<Arc<Dispatcher>>;
 
 /// Sends requests to the nodes.
@@ -54,7 +57,8 @@ pub(super) struct Request {
     pub(super) allowed: AllowedRequest,
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) body: Bytes,
-    /// For a batch that the sidecar has merged: the body with only one of its keys.
+    /// For a batch that the sidecar has merged: the body with only one of its keys. It tests
+    /// another node without the load of the whole batch.
     pub(super) sample: Option<Bytes>,
 }
 
@@ -352,7 +356,10 @@ impl Dispatch<'_> {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// A copy would slow an upload down, so that gets longer. But half of the time is left for the copy.
+    /// How long a node that answers pings has this request to itself.
+    ///
+    /// An upload gets longer, because a copy to another node would slow it down. But the extension
+    /// leaves half of the remaining time for such a copy.
     fn patience(&self) -> Duration {
         let try_timeout = self.dispatcher.try_timeout;
         let bytes = u32::try_from(self.request.body.len()).unwrap_or(u32::MAX);
@@ -413,7 +420,8 @@ impl Dispatch<'_> {
         result
     }
 
-    /// Later requests go first where this one got its answer.
+    /// Returns the answer, and lets later requests profit from the search: the connection that
+    /// answered becomes the present one, and the nodes that were passed over go last.
     fn learn_from(&self, found: Found<Response>) -> Response {
         let Route { node, connection } = found.route;
         let connections = &self.dispatcher.connections;

@@ -12,15 +12,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// It serves only one or two scrapers.
+/// The most connections to the metrics listener, which serves only one or two scrapers.
 const CONNECTIONS_MAX: usize = 16;
 
 const SCRAPE_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Serves until it is stopped or dropped.
+/// The running metrics listener. It serves until it is stopped or dropped.
 pub(super) struct Exporter {
     pub options: MetricsOptions,
-    /// With the port that was actually bound.
+    /// Its address, with the port that was actually bound.
     pub addr: SocketAddr,
     stop: CancellationToken,
     task: JoinSet<usize>,

@@ -1,26 +1,33 @@
-//! Ends a run without losing a request, if the port stays open for the next run.
+//! Stops the sidecar for a restart without losing a request.
+//!
+//! If systemd keeps the port open ([`super::supervisor`]), new connections wait there for the next
+//! process. But a request is lost if the client sends it on a connection that this process is
+//! closing. So connections are closed only while the client is quiet.
 
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// A client that has sent nothing for this long is between two bursts.
+/// How long no request must be in flight before the client is taken to be between two bursts.
 const LULL: Duration = Duration::from_millis(100);
 
-/// The longest wait for the end of a burst or a backlog.
+/// The longest that the sidecar serves on while it waits for the end of a burst or a backlog.
 const SERVE_ON_MAX: Duration = Duration::from_secs(5);
 
-/// The longest time that the open connections get afterwards. New ones wait meanwhile.
+/// The longest wait for the open connections to fall quiet once the listener accepts no more. It is
+/// short because new connections wait meanwhile.
 const CLOSING_MAX: Duration = Duration::from_millis(500);
 
 /// Watches the requests of one listener.
 #[derive(Clone, Default)]
 pub(super) struct Handover {
     in_flight: watch::Sender<usize>,
-    /// From then on the listener accepts nothing, and each response closes its connection.
+    /// Once this is cancelled, the listener accepts nothing, and each response closes its
+    /// connection.
     pub(super) closing: CancellationToken,
-    /// From then on no request leaves its queue.
+    /// Cancelled when the sidecar stops. The least urgent requests then no longer wait in their
+    /// queue.
     pub(super) stop: CancellationToken,
 }
 
@@ -40,8 +47,11 @@ impl Handover {
         InFlight(self)
     }
 
-    /// Returns when the idle connections may be closed. A client repeats no request that it has written to
-    /// one of those, or to one that was just accepted, so this waits for a lull twice.
+    /// Returns when the idle connections may be closed.
+    ///
+    /// A client does not repeat a request that it has written to a connection which is then closed.
+    /// So this waits for a lull before it stops accepting, and for another one afterwards, for the
+    /// connections that were just accepted.
     pub(super) async fn prepare(&self) {
         let _busy_client = timeout(SERVE_ON_MAX, self.lull()).await;
         self.closing.cancel();

@@ -42,7 +42,7 @@ const RATE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Asks the key manager API of the nodes.
 pub(super) struct KeyManager {
     nodes: Mutex<Arc<Nodes>>,
-    /// Holds the pinned cluster; keys are sent to no other.
+    /// The dispatcher for signing. It knows the pinned cluster, and keys are sent to no other.
     signing: CurrentDispatcher,
     has_certificate: bool,
     accept_deleted: bool,

@@ -1,5 +1,9 @@
 //! `consigner connect`: the sidecar beside a validator client that has no client certificate.
 //!
+//! A validator client knows one signer's URL, but a cluster has several nodes, any of which may
+//! fail. The sidecar is that URL. It forwards each request to the best node over mutual TLS, and to
+//! another node if the first does not answer.
+//!
 //! ```text
 //! validator client --plain HTTP, loopback--> listen | unix -> service -> dispatch --mutual TLS--> nodes
 //!                                                                |          |  ^
@@ -88,7 +92,8 @@ pub struct Sidecar {
     probes: JoinSet<()>,
     key_manager: Option<Arc<KeyManager>>,
     tls_watcher: Arc<TlsWatcher>,
-    /// That of the signing listener, if its port outlasts this process.
+    /// The handover of the signing listener, if systemd keeps its port open after this process
+    /// ends.
     handover: Option<Handover>,
     stop: CancellationToken,
     /// The listener tasks, which finish once `stop` is cancelled.
@@ -208,7 +213,8 @@ impl Sidecar {
         self.exporter.as_ref().map(|it| it.addr)
     }
 
-    /// Serves the metrics in this way from now on, or no longer.
+    /// Serves the metrics with these `options` from now on, or stops serving them if there are
+    /// none.
     pub async fn serve_metrics(&mut self, options: Option<MetricsOptions>) -> Result<(), Error> {
         let is_outdated =
             |it: &mut Exporter| options.as_ref().is_none_or(|new| !new.is_same(&it.options));
@@ -235,8 +241,8 @@ impl Sidecar {
         self.dispatcher.borrow().nodes.len()
     }
 
-    /// Switches to the endpoints of `options`, unless only the former ones reach the cluster. They are
-    /// probed first, so that no request waits for that.
+    /// Switches to the endpoints of `options`, unless only the former ones reach the cluster. The
+    /// new endpoints are probed before the switch, so that no request waits for their first probe.
     pub async fn change_endpoints(&mut self, options: &ConnectOptions) -> Result<(), ConnectError> {
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
         let former = self.dispatcher.borrow().clone();

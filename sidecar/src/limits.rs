@@ -1,14 +1,22 @@
-//! How much the sidecar takes from its client at once.
+//! How many connections and bytes the sidecar takes from its client at once.
+//!
+//! A client with many keys sends thousands of requests in a moment. The limits follow from the
+//! memory and the open files that the process may have, so that such a backlog cannot exhaust
+//! either.
 
 use consigner_net::ListenerLimits;
 use rustix::process::{Resource, getrlimit};
 use std::ops::RangeInclusive;
 
-/// Over HTTP/1.1 every waiting request has a connection of its own, so this bounds the memory of a
-/// backlog. A limit on open files that is too low for the first number causes a warning.
+/// The range within which the limit on open files sets the limit on connections. A limit on open
+/// files that is too low for the lower end causes a warning.
+///
+/// Over HTTP/1.1 every waiting request has a connection of its own, so this also bounds the memory
+/// of a backlog.
 const CONNECTIONS: RangeInclusive<usize> = 8_192..=16_384;
 
-/// A slot's votes for 10,000 validators fit, whatever the memory.
+/// The fewest connections that are allowed, however little memory there is. One slot's votes for
+/// 10,000 validators fit.
 const CONNECTIONS_MIN: usize = 512;
 
 /// Open files for the connections to the nodes.
@@ -17,11 +25,12 @@ const RESERVED_FILES: usize = 1_024;
 /// The memory of an idle sidecar.
 const RESERVED_BYTES: u64 = 48 << 20;
 
-/// A waiting request takes half of this. The rest is for its socket, and for the budget of bodies.
+/// The memory to reckon with for each connection. A waiting request takes half of it, and the rest
+/// is for its socket and for the budget of bodies.
 const BYTES_PER_CONNECTION: u64 = 64 << 10;
 
-/// The budget of all request bodies: enough for many small ones and a few blocks. A caller gets half of
-/// it, so the least has room for the largest body.
+/// The range of the budget for all request bodies: enough for many small ones and a few blocks. One
+/// caller may use half of the budget, so half of the lower end must hold the largest body.
 const BODY_BYTES: RangeInclusive<usize> = (64 << 20)..=(256 << 20);
 
 /// The limits of a listener for the client.
@@ -31,7 +40,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Within this many bytes of memory, and the process's limit on open files.
+    /// The limits that fit into `memory` bytes, and into the process's limit on open files.
     pub(crate) fn within(memory: Option<u64>) -> Self {
         let open_files = getrlimit(Resource::Nofile).current;
         let mut limits = Self::new(memory.unwrap_or(u64::MAX), open_files.unwrap_or(u64::MAX));
@@ -41,7 +50,8 @@ impl Limits {
 
     fn new(memory: u64, open_files: u64) -> Self {
         let narrow = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
-        // As many connections again may be waiting for their first byte.
+        // Only half of the files count, because as many connections again may be waiting for their
+        // first byte.
         let by_files = narrow(open_files).saturating_sub(RESERVED_FILES) / 2;
         let by_memory = narrow(memory.saturating_sub(RESERVED_BYTES) / BYTES_PER_CONNECTION);
 

@@ -24,7 +24,7 @@ struct Node {
     down: AtomicBool,
 }
 
-/// Host in lower case, and port: two spellings of one server compare equal.
+/// A host in lower case and a port, so that two spellings of one server compare equal.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Server(String, u16);
 
@@ -170,7 +170,7 @@ impl Nodes {
         !self.is_down(node) && !self.pin().is_foreign(node)
     }
 
-    /// The sidecar's readiness.
+    /// Fails if no node of the cluster answers. This is the sidecar's own readiness.
     pub(crate) fn check_any_up(&self) -> Result<(), String> {
         if (0..self.len()).any(|node| self.is_usable(node)) {
             Ok(())

@@ -29,7 +29,8 @@ pub struct ConnectOptions {
     /// The time allowed for an answer: from the arrival of an urgent request, and from the first
     /// attempt of any other. Nimbus gives up after 3 s in total.
     pub deadline: Duration,
-    /// How long a node that answers pings has a request to itself. Pings may take a quarter of it.
+    /// How long a node that answers pings has a request to itself, before another node may be asked
+    /// too. A node counts as silent if a ping takes a quarter of this longer than its round trip.
     pub try_timeout: Duration,
     /// Nodes whose round trips are within this of each other count as equally near.
     pub tie_margin: Duration,
@@ -45,8 +46,8 @@ pub struct MetricsOptions {
     pub listen: SocketAddr,
     /// Which `Host` a scraper may name.
     pub hosts: HostAllowlist,
-    /// Who may connect, if `consigner init` has set up the metrics. The sidecar then signs even if their
-    /// port is taken, because nobody has chosen it.
+    /// Who may connect, if `consigner init` has set up the metrics. The operator has not chosen
+    /// their port in that case, so the sidecar starts even if the port is taken.
     pub callers: Option<IpAllowlist>,
     /// How many lines the log of the process has dropped.
     pub log_lines_dropped: fn() -> u64,

@@ -1,5 +1,8 @@
-//! Pins the sidecar to one cluster instance: several clusters may hold the same keys by mistake,
-//! and each would sign.
+//! Pins the sidecar to one cluster. Several clusters may hold the same keys by mistake, and each
+//! would sign, so two conflicting requests must not reach different ones.
+//!
+//! Nodes name their cluster's *instance* in each response: a random id that every `cluster init`
+//! and every restore generates anew.
 //!
 //! No request is sent until every endpoint has been probed once. The instance that most endpoints
 //! name is then pinned for the life of the process, provided that at least half of all endpoints

@@ -1,7 +1,7 @@
 //! Keeps the connections to every node warm, and learns how far each node is, whether it is ready, and
 //! for which cluster.
 //!
-//! Without it, a duty would be the first to notice a frozen node.
+//! Without these probes, a duty would be the first to notice a frozen node.
 
 use super::connections::Lane;
 use super::dispatch::Dispatcher;
@@ -19,7 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// A node that takes longer to answer a probe is asked last.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// A node closes a connection that has carried no request for 100 s.
+/// How often a request is sent to keep a connection open. A node closes one that has carried no
+/// request for 100 s.
 const KEEP_OPEN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Probes every node until the returned tasks are dropped.
@@ -59,7 +60,8 @@ async fn probe_loop<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) 
     }
 }
 
-/// These connections may be full of requests, so their silence says nothing about the node.
+/// Keeps a lane's connection to a node open. The result of its requests is ignored: the connection
+/// may be full of other requests, so its silence says nothing about the node.
 async fn keep_open(dispatcher: &Dispatcher, node: usize, lane: Lane) {
     let mut used_at = Instant::now();
     loop {

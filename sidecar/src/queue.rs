@@ -1,7 +1,8 @@
 //! Keeps urgent requests from waiting for less urgent ones.
 //!
-//! Each class of request has its own places at the nodes, and its own queue for them. The classes
-//! that come in bulk have few places, so their backlog stays here, where it delays nothing else.
+//! A request needs a *place* to be sent to the nodes, and keeps it until it is answered. Each class
+//! of request has its own places, and its own queue for them. The classes that come in bulk have
+//! few places, so their backlog stays here, where it delays nothing else.
 
 use crate::connections::Lane;
 use consigner_rules::SigningType;
@@ -12,11 +13,13 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
-/// A payload is due 6 s into its slot, and may take seconds to upload.
+/// The least deadline for signing an execution payload envelope. It is due 6 s into its slot, and
+/// may take seconds to upload.
 pub(crate) const PAYLOAD_DEADLINE: Duration = Duration::from_secs(6);
 
-/// With a distant node, each request for threshold keys waits for a long round trip. The last class, which
-/// has few places, then gets this many times as many.
+/// By what factor [`Class::Rest`] gets more places if a node is distant. With threshold keys, each
+/// request then waits for a long round trip, and the few usual places would drain a backlog too
+/// slowly.
 const DISTANT_FACTOR: u32 = 4;
 
 /// The classes of request, the most urgent first.
@@ -24,9 +27,9 @@ const DISTANT_FACTOR: u32 = 4;
 pub(crate) enum Class {
     Proposals,
     Votes,
-    /// Above all selection proofs, without which some clients do not vote.
+    /// The remaining duties. Most are selection proofs, without which some clients do not vote.
     OtherDuties,
-    /// Above all builder registrations.
+    /// Requests that are no duties. Most are builder registrations.
     Rest,
 }
 
@@ -50,8 +53,8 @@ pub(crate) struct Kind {
 }
 
 impl Kind {
-    /// A request without a known type counts as a vote: it may ask for the list of keys, or for a
-    /// duty that only newer nodes know.
+    /// Classifies a request by its body. One without a known type counts as a vote: it may ask for
+    /// the list of keys, or for a duty that only newer nodes know.
     pub(crate) fn of(body: &[u8]) -> Self {
         let typed = serde_json::from_slice::<Typed>(body).ok();
         let name = typed.and_then(|typed| typed.name.or_else(|| typed.signing_request?.name));
@@ -95,7 +98,7 @@ impl Class {
         }
     }
 
-    /// How many requests may be at the nodes, if those are near.
+    /// How many requests of this class may be at the nodes at once, if no node is distant.
     pub(crate) const fn places(self) -> usize {
         match self {
             Self::Proposals | Self::Rest => 32,
@@ -104,8 +107,8 @@ impl Class {
         }
     }
 
-    /// How full the sidecar is when it refuses this class. The more urgent ones still find a
-    /// connection then.
+    /// How full the sidecar must be, in percent of its capacity, to refuse this class. Less urgent
+    /// classes are refused first, so that the more urgent ones still find a connection.
     const fn refused_from_percent(self) -> usize {
         match self {
             Self::Proposals => 100,
@@ -158,8 +161,9 @@ impl Queues {
 
     /// Waits for a place at the nodes, behind the earlier requests of the class.
     ///
-    /// `None` if the sidecar stops: no duty is signed until it is back, so that must not wait for a
-    /// backlog of registrations. Nor may votes wait at a held port for a backlog of selection proofs.
+    /// `None` if the sidecar is stopping, and drops the backlog of this class. No duty is signed
+    /// until the sidecar is back, so a stop never waits for registrations. During a handover, new
+    /// votes wait at the port for the next process, so selection proofs are dropped too.
     pub(crate) async fn place(
         &self,
         class: Class,

@@ -4,17 +4,20 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How many probes the round trip is the quickest of. The others have met a handshake or a busy machine.
+/// How many probes of a node are kept. The quickest counts as its round trip, because slower ones
+/// have met a handshake or a busy machine.
 const PROBES_KEPT: usize = 8;
 
 /// How long a node goes last after a failure. No probe shortens that, because a node may answer probes
 /// but no duty.
 const PASSED_OVER_FOR: Duration = Duration::from_secs(30);
 
-/// A node counts as near another if its round trip is at most this many margins of a tie longer.
+/// How much longer than another's a node's round trip may be for it to count as near, in multiples
+/// of the tie margin.
 const NEAR_MARGINS: u32 = 4;
 
-/// The first node takes this much bulk work alone, so that a light load stays where it is quickest.
+/// The step in which the nodes' loads of bulk requests are compared. The best node takes this many
+/// alone, so that a light load stays where it is quickest.
 const SPREAD_STEP: usize = 4;
 
 /// What is known about all nodes, by position.
@@ -24,6 +27,7 @@ pub(crate) struct Ranking {
     tie_margin: Duration,
 }
 
+/// What probes and requests have shown of one node.
 #[derive(Debug, Clone)]
 struct Standing {
     is_ready: bool,
@@ -46,13 +50,14 @@ impl Ranking {
         }
     }
 
-    /// The same rules for other nodes.
+    /// A ranking of this many other nodes, with the same tie margin and no measurements.
     pub(crate) fn for_nodes(&self, nodes: usize) -> Self {
         Self::new(nodes, self.tie_margin)
     }
 
-    /// The usable nodes first, then those without a recent failure, the ready ones, and the nearest. A tie
-    /// for the first place goes to the leader, which saves a hop, and then to the order of the list.
+    /// All nodes, the best first. They are compared by whether they are usable, have no recent
+    /// failure, and are ready, and then by their round trips. A tie for the first place goes to the
+    /// leader, which saves a hop, and then to the order of the list.
     pub(crate) fn order(&self, is_usable: impl Fn(usize) -> bool, now: Instant) -> Vec<usize> {
         let rank = |(node, standing): (usize, &Standing)| {
             let health = (
@@ -97,7 +102,8 @@ impl Ranking {
         order
     }
 
-    /// Zero for a node that is not listed, to which a redirect may lead.
+    /// The node's round trip. It is zero for a node that is not listed, to which a redirect may
+    /// lead.
     pub(crate) fn round_trip(&self, node: usize) -> Duration {
         self.nodes
             .get(node)
@@ -121,7 +127,7 @@ impl Ranking {
         standing.is_leader = is_leader;
     }
 
-    /// Another node has answered a request that this one had first.
+    /// Records that this node had a request first, and another node answered it.
     pub(crate) fn record_failure(&mut self, node: usize, now: Instant) {
         if let Some(standing) = self.nodes.get_mut(node) {
             standing.failed_at = Some(now);

@@ -1,7 +1,8 @@
 //! Keeps a slow or overloaded cluster from getting its load twice.
 //!
-//! Of the requests that would go to a node in addition, or once more, only a *scout* now and then does.
-//! The others follow to whichever node is seen to answer.
+//! If every request that waits too long were sent again, the copies would slow the cluster further.
+//! So only one such request in each interval, the *scout*, tries another node or tries once more.
+//! The others wait, and follow to whichever node is seen to answer.
 
 use super::connections::Route;
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ pub(crate) struct Scouts {
 }
 
 impl Scouts {
-    /// With one scout in each `interval`.
+    /// Scouts that leave at most once in each `interval`.
     pub(crate) fn new(interval: Duration) -> Self {
         Self {
             interval,
@@ -50,8 +51,9 @@ impl Scouts {
         *next_at = Instant::now() + self.interval;
     }
 
-    /// Returns the first route that `choose` finds. It is asked after each answer, and several times in each
-    /// interval, because it also judges how old the answers are.
+    /// Waits until `choose` finds a route among the latest answers. `choose` is called after each
+    /// answer, and also several times in each interval, because its result depends on how old the
+    /// answers are.
     pub(crate) async fn follow(&self, choose: impl Fn(&Answers) -> Option<Route>) -> Route {
         let mut answers = self.answers.subscribe();
         loop {

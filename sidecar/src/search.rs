@@ -6,9 +6,10 @@
 //! | answers no ping | to the next node that answers one |
 //! | answers pings, but not the request | as a [scout](super::scouts), or after one |
 //!
-//! Once every node has failed, it also needs a scout for each further try. A request may be repeated at
-//! will: one that was committed before gives the same signature again. So earlier attempts run on, and the
-//! first answer wins.
+//! Once every node has failed, each further try also has to be a scout or follow one. A request may
+//! be repeated at will: one that was committed before gives the same signature again. So earlier
+//! attempts run on, and the first answer wins. An attempt that begins while another still runs is a
+//! *hedge*.
 
 use super::connections::{CONNECTIONS_PER_LANE, Route};
 use super::scouts::{AnswerTiming, Answers, Scouts};
@@ -39,13 +40,14 @@ pub(crate) trait Transport {
     /// Returns `true` at the next sign of life, and `false` if the connection fails.
     async fn ping(&self, route: Route) -> bool;
 
-    /// Whether the request is a batch, whose scout is only a sample of it.
+    /// Whether the request is a batch. As a scout, a batch sends only a *sample*: the same request
+    /// for one of its keys.
     fn has_sample(&self) -> bool;
 
     /// Returns whether the node has answered the sample.
     async fn ask_sample(&self, route: Route) -> bool;
 
-    /// `is_hedge` says that another attempt still runs.
+    /// Sends the request on this route. `is_hedge` says that another attempt still runs.
     async fn ask(&self, route: Route, is_hedge: bool) -> Reply<Self::Answer>;
 }
 
@@ -53,7 +55,7 @@ pub(crate) trait Transport {
 pub(crate) enum Reply<A> {
     Answered(A),
     Redirected(Route),
-    /// By the node's own settings, so it is not asked again.
+    /// The node refuses because of its own settings, so it is not asked again.
     Refused,
     Failed,
 }
@@ -71,8 +73,9 @@ pub(crate) struct Found<A> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terms {
     pub(crate) retry: RetryPolicy,
-    /// A node is silent if a ping takes this much longer than its round trip. The request pings it in
-    /// intervals of half of this, and most are answered before the first.
+    /// A node counts as silent if a ping takes this much longer than its round trip. A waiting
+    /// request pings its node every half of this time, so most requests are answered before their
+    /// first ping.
     pub(crate) silence: Duration,
     /// How long a living node has the request to itself.
     pub(crate) patience: Duration,
@@ -102,7 +105,8 @@ struct Search<'a, T> {
     redirect_target: Option<Route>,
     hops: usize,
     repeats: u32,
-    /// A scout stays one.
+    /// Whether this request has been a scout. It then stays one, and does not wait for another
+    /// turn.
     is_scout: bool,
 }
 
@@ -217,8 +221,11 @@ impl<T: Transport> Search<'_, T> {
         Some(route)
     }
 
-    /// Waits until every node that has the request is silent, and another one answers a later ping. So a
-    /// congested uplink, or a sidecar that was starved itself, moves no request.
+    /// Waits until every node that has the request is silent, and another node answers a later
+    /// ping. Returns the route to that node.
+    ///
+    /// The second condition shows that the fault is the node's. So a congested uplink, or a sidecar
+    /// that was itself starved of CPU, moves no request.
     async fn after_silence(&self) -> Route {
         loop {
             // Most requests are answered in this time, and then cost no ping.
@@ -226,7 +233,8 @@ impl<T: Transport> Search<'_, T> {
             let pings: FuturesUnordered<_> = self.running().map(|route| self.ping(route)).collect();
             let limit = self.running().map(|route| self.silence_limit(route)).max();
             let successor = async {
-                // Until then, a living node may still answer its ping.
+                // Wait out the limit first, because a node that has the request may still answer
+                // its ping.
                 sleep(limit.unwrap_or_default()).await;
                 self.first_living().await
             };
@@ -269,7 +277,7 @@ impl<T: Transport> Search<'_, T> {
     /// Returns the next route, and whether the request takes it as a scout.
     async fn scout_or_follow(&self, last: Attempt) -> (Route, bool) {
         let scout = async {
-            // A health check adds no load.
+            // A health check asks each node only once, so it need not wait for a scout's turn.
             if !self.is_scout && self.terms.retry == RetryPolicy::UntilDeadline {
                 self.scouts.turn().await;
             }
@@ -288,7 +296,10 @@ impl<T: Transport> Search<'_, T> {
         }
     }
 
-    /// Never returns. A whole batch would double the load of a cluster that is only slow.
+    /// Sends the batch's sample to the candidates in turn, and records their answers for
+    /// [`Scouts::follow`]. Never returns.
+    ///
+    /// Sending the whole batch instead would double the load of a cluster that is only slow.
     async fn send_samples(&self) {
         let patience = self.terms.patience;
         for route in self.candidates().into_iter().cycle() {
@@ -302,8 +313,8 @@ impl<T: Transport> Search<'_, T> {
         pending().await
     }
 
-    /// A route that has brought an answer since the last attempt began, unless that attempt's node is only
-    /// slow.
+    /// The route to follow: one that has brought an answer since the `last` attempt began. `None`
+    /// while a node that has this request still answers others, because that node is only slow.
     fn route_that_answers(&self, answers: &Answers, last: Attempt) -> Option<Route> {
         let still_answers = |route: Route| {
             let answer = answers.get(&route);
@@ -313,7 +324,8 @@ impl<T: Transport> Search<'_, T> {
             return None;
         }
 
-        // Bulk work is spread, so one of several equally slow nodes is always the first to answer.
+        // While the last attempt runs, the other route must be clearly quicker. Bulk work is
+        // spread, so among equally slow nodes some other one is always the first to answer.
         let is_quicker = |answer: &AnswerTiming| {
             last.progress != Progress::Running
                 || answer.took + self.terms.silence < last.began.elapsed()
@@ -350,8 +362,8 @@ impl<T: Transport> Search<'_, T> {
         candidates
     }
 
-    /// One route for each node. A single endpoint may be a balancer, so there each connection stands for a
-    /// node.
+    /// One route to each node, without those that have the request or have refused it. A single
+    /// endpoint may be a balancer, so each connection to it then stands for a node.
     fn main_routes(&self) -> impl Iterator<Item = Route> {
         let mut routes = self.transport.routes();
         if let ([only], RetryPolicy::UntilDeadline) = (&routes[..], self.terms.retry) {

@@ -190,7 +190,10 @@ impl Shared {
         Ok(response)
     }
 
-    /// Asks the nodes, and once more if the request has to wait for the preferred client.
+    /// Asks the nodes, and asks again after a wait if they say so.
+    ///
+    /// A policy can prefer one of two validator clients for a key. The other client's request is
+    /// then told to wait, so that the preferred one can sign first.
     async fn ask_in_turn(
         self: &Arc<Self>,
         mut request: Request,
@@ -210,7 +213,7 @@ impl Shared {
             return Ok(response);
         };
 
-        // Without the header, no node can ask for a second wait.
+        // The second request no longer says that it can wait, so no node asks for a second wait.
         request.headers.pop();
         request
             .headers
@@ -234,7 +237,8 @@ impl Shared {
             return self.ask(request, kind, started).await;
         };
 
-        // On a task of its own, because this request's client may leave before the others.
+        // The batch is sent by a task of its own, because this request's client may leave before
+        // the others.
         if let Some(batch) = batch {
             let shared = self.clone();
             let ask = move |request| async move { shared.ask(&request, kind, started).await };
@@ -300,7 +304,7 @@ impl Shared {
         let permit = timeout_at(started + KEY_BODY_TIME, self.key_calls.acquire()).await;
         let _permit = permit.map_err(|_elapsed| Unanswered::Overloaded)?;
 
-        // The body holds passwords.
+        // The body holds passwords, so it is read as a secret.
         let body = self
             .body_reader(KEY_BODY_BYTES_MAX, started + KEY_BODY_TIME, true)
             .read(body)
@@ -380,7 +384,7 @@ impl Denied {
         let mut response = error_response(self.status(), &self.to_string());
         let headers = response.headers_mut();
         if matches!(self, Self::Unanswered(Unanswered::Overloaded)) {
-            // The remaining connections are for more urgent requests.
+            // Close this connection, to leave room for more urgent requests.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         match self {
@@ -399,7 +403,8 @@ impl Denied {
     }
 }
 
-/// How long the request has to wait, if the node has not decided it yet.
+/// How long the request has to wait for the preferred client, if the node has answered 425. `None`
+/// for any other response.
 fn wait_for_preferred_client(response: &Response) -> Option<Duration> {
     if response.status != StatusCode::TOO_EARLY {
         return None;

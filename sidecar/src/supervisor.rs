@@ -1,7 +1,8 @@
 //! What systemd does for the sidecar: it holds the port between two runs, and ends a run that hangs.
 //!
 //! The sidecar binds its port itself, and leaves a copy of the socket in its unit's store of file
-//! descriptors. Unlike a socket unit, that follows `--listen`, and cannot start a sidecar that was stopped.
+//! descriptors. A socket unit would hold the port too, but it would not follow `--listen`, and
+//! would start a sidecar that was stopped on purpose.
 
 use listenfd::ListenFd;
 use sd_notify::NotifyState::{FdName, FdStore, FdStoreRemove, Watchdog};
@@ -13,7 +14,8 @@ const SOCKET_NAME: &str = "listen";
 /// How often the sidecar reports within the watchdog's time.
 const REPORTS_PER_TIMEOUT: u32 = 5;
 
-/// The socket that this process was started with, if that listens on `address`. Another is closed.
+/// The socket that systemd passed to this process, if it listens on `address`. A socket on any
+/// other address is closed.
 pub(super) fn inherited_socket(address: Option<SocketAddr>) -> Option<TcpListener> {
     let socket = ListenFd::from_env().take_tcp_listener(0).ok()??;
     let other = socket.local_addr().ok()?;
@@ -28,7 +30,7 @@ pub(super) fn inherited_socket(address: Option<SocketAddr>) -> Option<TcpListene
     None
 }
 
-/// Returns whether there is a supervisor to keep the socket.
+/// Gives systemd a copy of the socket. Returns whether there is a supervisor to keep it.
 pub(super) fn store_socket(socket: &impl AsFd) -> bool {
     let stored = sd_notify::notify_with_fds(&[FdStore, FdName(SOCKET_NAME)], &[socket.as_fd()]);
     if let Err(error) = &stored {

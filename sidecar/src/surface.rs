@@ -71,7 +71,8 @@ pub(crate) enum RouteError {
     /// The path is forwarded, but not with this method.
     #[error("method not allowed; allowed: {0}")]
     Method(&'static str),
-    /// Web3Signer's users stop a key this way, and must not take it for done.
+    /// A `POST` to `/reload`, which is not forwarded. It has its own message because Web3Signer's
+    /// users stop a key this way, and must not believe that the key has stopped.
     #[error(
         "nothing was reloaded: only an administrator may ask a node for that. Nodes notice changes in \
          their key folders by themselves. A key still signs while /api/v1/eth2/publicKeys lists it; \

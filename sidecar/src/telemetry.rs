@@ -22,7 +22,7 @@ pub(super) fn describe() {
         DUTIES_FAILED,
         "Duties that got neither a signature nor the cluster's verdict"
     );
-    // Otherwise the first failures would be no increase.
+    // Start the counter at zero, or Prometheus would not see the first failures as an increase.
     counter!(DUTIES_FAILED).increment(0);
     describe_histogram!(
         DURATION,
@@ -64,7 +64,9 @@ pub(super) fn count_request(outcome: &'static str) {
     counter!(REQUESTS, "outcome" => outcome).increment(1);
 }
 
-/// Counts a duty as failed when it is dropped, also because the client has given up, unless it is settled.
+/// A guard that counts a duty as failed if it is dropped while its flag is set. The flag is cleared
+/// once the duty is signed or refused for good, so a duty whose client has given up counts as
+/// failed too.
 pub(super) struct OpenDuty(pub(super) bool);
 
 impl Drop for OpenDuty {
