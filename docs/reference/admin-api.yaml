@@ -7,8 +7,8 @@ info:
     The routes that the `consigner` commands call. They are served on the API port, or on `admin.listen`.
     `x-permission` names the operations of the policy of which a caller needs one.
 
-    Requests with an unknown field are refused. Later versions add fields to answers, and earlier versions leave out
-    some that are not required here. docs/reference/api.md has the status codes, headers and limits.
+    Requests with an unknown field are refused. Later versions add fields to answers, and an answer may leave out
+    those that are not required here. docs/reference/api.md has the status codes, headers and limits.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
   - url: https://localhost:9000
@@ -658,7 +658,7 @@ components:
       required: [node, leader, mode, applied_index, outbox]
       properties:
         node: {type: integer, description: The node that answers.}
-        cluster_id: {type: [string, "null"], description: "Its cluster; null from a node of an older version."}
+        cluster_id: {type: [string, "null"], description: "Its cluster."}
         leader: {type: boolean, description: Whether it leads.}
         mode: {type: string, description: "`postgres`, or `embedded`: the segments of each node are the archive."}
         mark:
@@ -928,11 +928,11 @@ components:
         network: {anyOf: [{$ref: "#/components/schemas/NetworkSpec"}, {type: "null"}], description: The network that it signs for.}
         sealing:
           anyOf: [{$ref: "#/components/schemas/Sealing"}, {type: "null"}]
-          description: "Its master key and data keys; earlier versions do not report them."
+          description: "Its master key and data keys."
         time:
           anyOf: [{$ref: "#/components/schemas/TimeStatus"}, {type: "null"}]
-          description: "The ceiling and the gap rule; earlier versions have neither."
-        is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease; earlier versions do not report it."}
+          description: "The ceiling and the gap rule."
+        is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease."}
         other_signers:
           description: The nodes of other clusters with the same keys that it has met within a day; absent if there are none.
           type: array
@@ -947,7 +947,7 @@ components:
         holds: {$ref: "#/components/schemas/HoldsStatus", description: The keys that doppelganger protection holds.}
         beacon:
           anyOf: [{$ref: "#/components/schemas/BeaconStatus"}, {type: "null"}]
-          description: "Its beacon nodes; 0.5.0 and earlier have none."
+          description: "Its beacon nodes; 0.5.0 has none."
         holder:
           description: Its shares; only with threshold keys.
           type: object
@@ -1365,15 +1365,15 @@ components:
       properties:
         id: {type: integer, description: Node id.}
         name: {type: string, description: Its name.}
-        host: {type: [string, "null"], description: "The name or address at which the other members reach it; older versions do not say."}
+        host: {type: [string, "null"], description: "The name or address at which the other members reach it, if the answering node knows it."}
         votes: {type: boolean, description: Whether it has a vote.}
         role: {anyOf: [{$ref: "#/components/schemas/Role"}, {type: "null"}], description: null if it does not answer.}
         trouble: {type: [string, "null"], description: "Why it does not sign; null while it does."}
         lag: {type: [integer, "null"], description: Committed entries that it has not applied.}
-        started_ms: {type: [integer, "null"], description: "When its process started; older versions do not say."}
+        started_ms: {type: [integer, "null"], description: "When its process started; null if the member does not answer."}
         hour:
           anyOf: [{$ref: "#/components/schemas/Counts"}, {type: "null"}]
-          description: "What it answered in the last hour; older versions do not say."
+          description: "What it answered in the last hour; null if the member does not answer."
 
     MemberRows:
       description: "A member's answer about a hole, with exactly one of these fields."
@@ -1683,7 +1683,7 @@ components:
           description: "The validator, if the caller was admitted."
         client: {type: [string, "null"], description: "The caller, if it was admitted."}
         reason: {type: [string, "null"], description: What the caller was told.}
-        epoch: {type: [integer, "null"], description: "The epoch of the message, if it has one; earlier versions do not report it."}
+        epoch: {type: [integer, "null"], description: "The epoch of the message, if it has one."}
 
     RemoveDataKeys:
       description: Removes data keys that no key is sealed under.

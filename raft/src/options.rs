@@ -19,7 +19,7 @@ pub struct ClusterOptions {
     /// The cluster this node belongs to.
     pub cluster_id: ClusterId,
     /// The network that this node signs for. With `None`, the node neither reports its network nor
-    /// compares it with others', as in earlier releases.
+    /// compares it with others'.
     pub network: Option<NetworkSpec>,
     /// The version of this program, as the status shows it.
     pub version: &'static str,

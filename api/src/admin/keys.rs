@@ -101,7 +101,8 @@ async fn dry_run_import(
     keys: Vec<PublicKey>,
 ) -> Result<Vec<KeyResult>, ApiError> {
     let app = &request.admin.app;
-    // This also stops the commands of earlier releases before they send a key.
+    // A caller without the threshold mark would send whole keys. Refusing its dry run stops it
+    // before it sends one.
     if app.signer.holder_admins().is_some() && !request.admin.caller.has_threshold_mark() {
         return Err(ApiError::Conflict(LACKS_MARK.to_owned()));
     }

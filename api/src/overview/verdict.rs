@@ -106,8 +106,8 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
         Some(worst) if validators.attesting == 0 => {
             (Level::Notice, format!("Signing, but {}", worst.what))
         }
-        // Without counts from nodes that run an older release or have just started, it is unknown
-        // whether anything was signed.
+        // A node's counts are missing while it is down, and for the time before it started. It is
+        // then unknown whether anything was signed.
         _ if facts.minutes_without_signature(|_| true).is_some() => (
             Level::Notice,
             "Ready to sign, but no signature was counted lately".to_owned(),
@@ -200,7 +200,8 @@ impl Facts<'_> {
             (Some(floor), Some(_)) if floor.until.is_none() => {
                 Some(finding(Level::Critical, problem, &floor.why, &floor.cure))
             }
-            // From a member that runs 0.2.0, which reports nothing else.
+            // An alert without a floor that needs the operator. The two may come from different
+            // members, of which one lags.
             (_, Some(alert)) => {
                 let advice = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
                 Some(finding(Level::Critical, problem, alert, advice))

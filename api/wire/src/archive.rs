@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct ArchiveView {
     /// The responding node.
     pub node: u64,
-    /// That node's cluster id; `None` from a node of an older version.
+    /// That node's cluster id. The API does not require the field, but nodes always send it.
     #[serde(default)]
     pub cluster_id: Option<String>,
     /// Whether that node is the leader.

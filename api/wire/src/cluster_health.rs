@@ -1,8 +1,8 @@
 //! Judges the cluster's health from the members' reports.
 //!
 //! The status page, `consigner cluster status` and `consigner doctor` present these findings, each
-//! with its own wording and severities. The only input is a [`ClusterStatus`], which every release
-//! serves, so the commands can also judge a cluster of older nodes.
+//! with its own wording and severities. The only input is a [`ClusterStatus`], so the commands
+//! judge a cluster just as its nodes do.
 
 use crate::hold_health::{beacon_findings, hold_findings};
 use crate::holder_health::HolderHealth;
@@ -222,7 +222,7 @@ impl<'a> ClusterHealth<'a> {
     /// Names the protections that wait for a higher rules version.
     #[must_use]
     pub fn pending_rules_finding(&self) -> Option<Finding> {
-        // A node without a cluster has no rules yet, and the first release reports none.
+        // A node without a cluster has no rules yet, and version 0 stands for none.
         let members = self.reports().filter(|node| !node.voters.is_empty());
         let rules = members
             .map(|node| node.rules)

@@ -84,14 +84,15 @@ pub struct ImportKeys<S> {
     pub check: Vec<PublicKey>,
 }
 
-/// The query by which the sender of [`ImportKeys`] states that it has itself just stopped the signer
-/// that wrote the history. It is not a field, because earlier versions refuse unknown fields.
+/// The query by which the sender of [`ImportKeys`] states that it has itself just stopped the
+/// signer that wrote the history. Nodes of 0.5.0 expect it as a query, and refuse unknown fields.
 pub const SIGNER_STOPPED: &str = "signer_stopped=true";
 
-/// The query that has the keys of a check judged as if the log did not list them. Unknown to 0.4.0.
+/// The query that has the keys of a check judged as if the log did not list them.
 pub const AS_ABSENT: &str = "as_absent=true";
 
-/// The query that lets threshold keys replace whole keys. Up to 0.5.0, nodes ignore it and refuse those keys.
+/// The query that lets threshold keys replace whole keys. Nodes of 0.5.0 ignore it, and refuse
+/// those keys.
 pub const SPLIT: &str = "split=true";
 
 /// One key of [`ImportKeys`].

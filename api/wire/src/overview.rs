@@ -116,7 +116,7 @@ pub struct Finding {
 pub struct MemberRow {
     pub id: u64,
     pub name: String,
-    /// The name or address at which the other members reach it; older versions do not report this.
+    /// The name or address at which the other members reach it, if the answering node knows it.
     #[serde(default)]
     pub host: Option<String>,
     /// Whether the member is a voter.
@@ -127,9 +127,9 @@ pub struct MemberRow {
     pub trouble: Option<String>,
     /// How many committed entries the member has not applied.
     pub lag: Option<u64>,
-    /// When its process started; older versions do not report this.
+    /// When its process started; `None` if the member does not answer.
     pub started_ms: Option<u64>,
-    /// Its sign requests of the last hour; older versions do not report this.
+    /// Its sign requests of the last hour; `None` if the member does not answer.
     pub hour: Option<Counts>,
 }
 

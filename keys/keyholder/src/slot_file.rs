@@ -126,8 +126,8 @@ impl SlotFile {
         self.state.lock().id
     }
 
-    /// Makes this the file of a holder, which earlier releases refuse to open. `None` without a file
-    /// or without random bytes.
+    /// Makes this the file of a holder, by giving it an id and a holder's header. `None` without a
+    /// file or without random bytes.
     pub(crate) fn ensure_id(&self) -> Option<()> {
         self.file.as_ref()?;
         if self.id().is_none() {

@@ -97,7 +97,7 @@ impl BackupPassphrase {
 
 #[cfg(test)]
 impl BackupPassphrase {
-    /// Uses exactly these bytes, as earlier versions did.
+    /// Uses exactly these bytes, as the stored backups of early releases do.
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
         let mut variants = Variants::default();
         variants.add(SecretVariant::Plain, bytes);

@@ -106,9 +106,9 @@ pub enum Order {
         at_ms: u64,
         justified: Option<Epoch>,
     },
-    /// Merge these histories into the watermarks, with or without a share. Unknown to 0.4.0.
+    /// Merge these histories into the watermarks, with or without a share.
     Raise { histories: Vec<HistoryImport> },
-    /// See [`Bounds::apply`]. Unknown to 0.4.0.
+    /// See [`Bounds::apply`].
     BoundFloor(Bounds),
 }
 

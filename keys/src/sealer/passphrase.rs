@@ -28,8 +28,8 @@ const PASSPHRASE_BYTES_MAX: usize = 1024;
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 
 /// A passphrase file. Its master key is derived from the file's raw bytes, including anything that
-/// an editor added. Nodes of earlier releases know no other variant, and must be able to unwrap
-/// what this node wraps. The other variants are used only to unwrap.
+/// an editor added, because stored data keys are wrapped under that key. The other variants are
+/// used only to unwrap.
 pub(super) struct Passphrase {
     pub(super) variants: Variants,
     /// Whether the file is exactly one line of text, or is not text at all.

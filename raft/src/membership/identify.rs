@@ -46,7 +46,7 @@ pub struct Identified {
     pub version: String,
     /// Proof that it has a join token, if it has one.
     pub join_proof: Option<[u8; 32]>,
-    /// The network that it is configured for; `None` from earlier releases.
+    /// The network that it is configured for; `None` if it was started without one.
     #[serde(default)]
     pub network: Option<NetworkSpec>,
 }
@@ -166,7 +166,7 @@ impl Identifier {
             .into());
         }
 
-        // Reuse an existing refusal variant, because an older node that forwards the change could
+        // Reuse an existing refusal variant, because a node of 0.5.0 that forwards the change could
         // not decode a new one.
         if let Err(difference) = self.network.check_newcomer(identified.network.as_ref()) {
             return Err(wrong_identity(format!(

@@ -91,7 +91,8 @@ impl MembershipChanger {
                 return Err(reason);
             }
 
-            // Members that run 0.1.0 send no report with their answers.
+            // Each answer brings a new report. Without an earlier one to compare, the status
+            // decides.
             let has_answered = answer_before.is_none() || last_answer() != answer_before;
             let is_silent = node != self.consensus.node_id && !has_answered;
             let reason = is_silent.then_some("it acknowledges no entries");

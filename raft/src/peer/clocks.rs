@@ -25,7 +25,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// `None` for a message from an earlier release.
+    /// Reads the sender's stamp; `None` if the header is missing or malformed.
     pub fn read(headers: &HeaderMap) -> Option<Self> {
         let mut numbers = headers.get(wire::HEADER_TIME)?.to_str().ok()?.split('/');
         let mut next = || numbers.next()?.parse().ok();

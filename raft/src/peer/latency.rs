@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Appends in flight to one follower after the one that openraft awaits. Earlier versions accept
-/// eight at once, including the leader's lease confirmations.
+/// Appends in flight to one follower after the one that openraft awaits. It stays well below the
+/// number that a follower accepts at once, which includes the leader's lease confirmations.
 const AHEAD_MAX: usize = 6;
 
 /// The work that a peer does before it answers; latency is measured for each kind.

@@ -386,7 +386,8 @@ impl Peer {
                     .await
                 {
                     Ok(LogStatusReply { last, .. }) => last.as_ref().map(raft_types::log_id),
-                    // Earlier versions do not know the call.
+                    // A peer that refuses the call does not say where its log ends. The append
+                    // itself meets the refusal, if that lasts.
                     Err(CallError::Refused { .. }) => None,
                     Err(error) => return Err(transport_error(&error)),
                 }

@@ -237,9 +237,9 @@ fn describe_loss(last: Option<LogPosition>, term: u64, behind: Behind) -> String
     }
 }
 
-/// Whether a member's answer tells node `me` to stop. Older releases send 410 to whichever node
-/// reveals a rewritten entry, even if another node wrote it, so the entry's author is parsed from
-/// the message.
+/// Whether a member's answer tells node `me` to stop. Members, those of 0.5.0 included, send 410 to
+/// whichever node reveals a rewritten entry, even if another node wrote it. So the entry's author
+/// is parsed from the message.
 pub fn is_expulsion(me: u64, status: StatusCode, reason: &str) -> bool {
     let author = reason
         .strip_prefix("node ")

@@ -324,7 +324,8 @@ impl PeerService {
                 encode_response(&(has_room && test_disk(&cluster.consensus, lease).await))
             }
             wire::GOODBYE => encode_response(&parts.elector.peer_said_goodbye(from.node)),
-            // An older leader does not send whether an operator chose the successor.
+            // The body says whether an operator chose the successor. An unreadable one counts as
+            // no.
             wire::ELECT => encode_response(
                 &parts
                     .elector

@@ -37,22 +37,22 @@ pub const HEADER_BOOT: &str = "x-consigner-boot";
 pub const HEADER_TO_INCARNATION: &str = "x-consigner-to-incarnation";
 /// Header, of calls and of answers: number of the sender's newest call, rising within one process.
 pub const HEADER_SEQUENCE: &str = "x-consigner-sequence";
-/// The caller's serving lease in milliseconds; older versions do not say it.
+/// The caller's serving lease in milliseconds.
 pub const HEADER_LEASE: &str = "x-consigner-lease";
 /// Header, of calls and of answers: the boot and sequence number of the newest call that the sender
 /// has received from the recipient, as `<tag>/<number>`. A recipient that remembers making fewer
 /// calls was rolled back.
 pub const HEADER_SEEN: &str = "x-consigner-seen";
 /// Header, of calls and of answers: `<clock>/<running since>/<quiet since>/<term of the last
-/// entry>`, the times in milliseconds since the Unix epoch. Every version with rules 5 sends it.
+/// entry>`, the times in milliseconds since the Unix epoch.
 pub const HEADER_TIME: &str = "x-consigner-time";
 
 /// Header of calls and refusals to another cluster: a [`consigner_safety::succession::Notice`] with
-/// named fields, hexadecimal. 0.4.0 and earlier ignore it.
+/// named fields, hexadecimal.
 pub const HEADER_SUCCESSOR: &str = "x-consigner-successor";
 
 /// Header of a refusal to another cluster: `true` if the sender's cluster is signing, `held` if it
-/// will once a hold ends, else `false`. 0.5.0 and earlier do not send it.
+/// will once a hold ends, else `false`. 0.5.0 does not send it.
 pub const HEADER_SIGNS: &str = "x-consigner-signs";
 
 /// Header of a CONNECT call: the id of the tunnel's destination node. The receiver relays the bytes
@@ -65,7 +65,7 @@ pub const HEADER_TUNNEL: &str = "x-consigner-tunnel";
 pub const HEADER_TUNNEL_FROM: &str = "x-consigner-tunnel-from";
 
 /// Header of [`AUTHORIZE`]: `<position>=<traceparent>` for each intent that is traced, separated by
-/// commas. Earlier versions of 0.1 ignore it.
+/// commas.
 pub const HEADER_TRACES: &str = "x-consigner-traces";
 
 /// Header of [`PRE_VOTE`]: a duty waits at the sender. 0.5.0 ignores it.
@@ -83,7 +83,6 @@ pub const SNAPSHOT: &str = "/raft/snapshot";
 /// Asks a follower to stand for election (leader transfer), and says whether an operator chose it.
 pub const ELECT: &str = "/raft/elect";
 /// Asks for the newest vote. A node answers from memory, also while appends wait for its disk.
-/// Earlier versions of 0.1 do not know the call.
 pub const VOTED: &str = "/raft/voted";
 /// Asks whether a node, too, hears no leader.
 pub const PRE_VOTE: &str = "/raft/pre-vote";
@@ -112,7 +111,7 @@ pub const IDENTIFY: &str = "/cluster/identify";
 pub const MEMBERSHIP: &str = "/cluster/membership";
 /// A node that has started asks to be admitted.
 pub const HELLO: &str = "/cluster/hello";
-/// The sender's view of the members and their addresses. Unknown to 0.1 before members could move.
+/// The sender's view of the members and their addresses.
 pub const MEMBERS: &str = "/cluster/members";
 /// Asks which boot of a node serves at its address. The answer is in the headers; the body is
 /// empty.
@@ -143,11 +142,10 @@ pub struct Append {
     pub request: AppendRequest,
 }
 
-/// The body of a status request. Some earlier versions omit their round trips unless they receive
-/// this value.
+/// The body of a request for a plain status, without the node's activity.
 pub const STATUS_FORM: u32 = 2;
 
-/// Asks for a status with the node's activity. Earlier versions answer without it.
+/// The body of a request for a status with the node's activity.
 pub const STATUS_FORM_ACTIVITY: u32 = 3;
 
 /// Whether a path requires an admitted boot on both ends.
@@ -308,7 +306,8 @@ pub enum Settling {
 /// The leader's answer to a ping, encoded with field names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
-    /// Whether it leads with a quorum acknowledgement that is fresh enough to extend a lease.
+    /// Whether it leads with a quorum acknowledgement that is fresh enough to extend a lease. It
+    /// follows from `overdue`, but nodes of 0.5.0 require and read it.
     pub leads: bool,
     /// Its term.
     pub term: u64,

@@ -296,8 +296,8 @@ fn truncated_client_name(name: &str, intent_count: usize) -> &str {
 }
 
 /// Applies the verdicts on `intents` to the undecided requests. Returns the reason to retry if any
-/// request remains undecided. A partial answer comes only from a leader of an earlier release,
-/// which spreads the intents over several entries.
+/// request remains undecided. An answer can be partial if the leader has spread the intents over
+/// several entries, of which only some were committed.
 fn apply_verdicts(
     screened: &mut Screened,
     intents: &[SignIntent],

@@ -115,7 +115,7 @@ impl Orderer {
 ///
 /// A call does not say which intents belong together, so adjacent intents of the same duty type are
 /// kept together. Different duty types are split because the batcher queues them at different
-/// priorities. Only a follower of an earlier release sends more than fits one entry.
+/// priorities. The leader does not rely on a follower to send only what fits one entry.
 fn split_into_runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     let mut runs: Vec<Vec<SignIntent>> = Vec::new();
     let mut size = Size::default();

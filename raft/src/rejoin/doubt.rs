@@ -8,11 +8,11 @@ use consigner_storage::Note;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The file that marks a disk which may lack records. 0.2.0 gave it this name, and kept a floor in
-/// it.
+/// The file that marks a disk which may lack records. Stored data directories have it under this
+/// name, from a time when it held a floor.
 pub const DOUBTED: &str = "floor-due";
 
-/// A floor that covers nothing, in the form in which 0.2.0 kept its floor there.
+/// What the file holds: a floor that covers nothing. Only the file's presence counts.
 const BODY: &str = "slot 0\nsource 0\ntarget 0\n";
 
 const IS_COPY: &str = "this disk may lack records, so a floor is being set";

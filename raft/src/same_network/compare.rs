@@ -96,7 +96,7 @@ impl NetworkWatch {
         for (node, status) in self.reporter.status_of(self.consensus.members()).await {
             let Ok(status) = status else { continue };
 
-            // Older releases do not report their network. Assume that they agree.
+            // A node that was started without a network reports none. Assume that it agrees.
             let peer_network = status.description.network.as_ref().unwrap_or(own_network);
             let differences = own_network.differences(peer_network).join(", ");
             let compatibility = own_network.check(peer_network, now_ms());

@@ -138,8 +138,8 @@ impl SameNetwork {
         self.differing.lock()
     }
 
-    /// Checks that a joining node's network is compatible with this node's. Older releases do not
-    /// report their network, and are accepted.
+    /// Checks that a joining node's network is compatible with this node's. If either was started
+    /// without a network, there is nothing to compare, and the node is accepted.
     pub fn check_newcomer(&self, newcomer: Option<&NetworkSpec>) -> Result<(), Box<OtherNetwork>> {
         let Some((own, newcomer)) = self.own.as_ref().zip(newcomer) else {
             return Ok(());

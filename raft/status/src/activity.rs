@@ -18,7 +18,7 @@ pub struct Counts {
     pub signed: u64,
     /// With 4xx: slashable, forbidden, malformed, or for an unknown key.
     pub refused: u64,
-    /// Those of the refused whose duty was signed for another request; 0.2.0 does not count them.
+    /// Those of the refused whose duty was signed for another request.
     #[serde(default)]
     pub rivals: u64,
     /// With 5xx, or not at all because the client gave up first.
@@ -59,7 +59,7 @@ pub struct Refusal {
     pub client: Option<String>,
     /// What the caller was told.
     pub reason: Option<String>,
-    /// The epoch of the message, if it has one; earlier versions do not report it.
+    /// The epoch of the message, if it has one.
     #[serde(default)]
     pub epoch: Option<u64>,
 }

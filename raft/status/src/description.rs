@@ -59,13 +59,13 @@ pub struct Description {
     /// The network that it signs for.
     #[serde(default)]
     pub network: Option<NetworkSpec>,
-    /// Its master key and data keys; earlier versions do not report them.
+    /// Its master key and data keys. The signer fills this in, so a bare Raft node has none.
     #[serde(default)]
     pub sealing: Option<Sealing>,
-    /// The ceiling and the gap rule; earlier versions have neither.
+    /// The state of the ceiling and the gap rule.
     #[serde(default)]
     pub time: Option<TimeStatus>,
-    /// Whether it has kept up with a leader within its lease; earlier versions do not report it.
+    /// Whether it has kept up with a leader within its lease.
     #[serde(default)]
     pub is_in_contact: Option<bool>,
     /// Set if it holds shares of threshold keys.
@@ -131,7 +131,7 @@ pub struct HolderStatus {
     pub dealings: u32,
     /// The members that have lately given it wrong partial signatures.
     pub wrong_holders: Vec<u64>,
-    /// For how many keys it has a share, but keeps refusing the votes. Unknown to 0.3.0.
+    /// For how many keys it has a share, but keeps refusing the votes.
     #[serde(default)]
     pub refused: u64,
     /// Whether its node passes on no question, because the others have not yet vouched for its disk.
@@ -167,13 +167,13 @@ pub struct TimeStatus {
     pub pauses: bool,
     /// Why a floor needs the operator, and the command to run.
     pub floor_alert: Option<String>,
-    /// The floor in force, whether or not it needs the operator; 0.2.0 does not report it.
+    /// The floor in force, whether or not it needs the operator.
     #[serde(default)]
     pub floor: Option<FloorStatus>,
-    /// Whether the cluster signs nothing until it is resumed; 0.2.0 does not report it.
+    /// Whether the cluster signs nothing until it is resumed.
     #[serde(default)]
     pub awaits_resume: bool,
-    /// The cluster's last floor, even if it has passed; 0.4.0 does not report it.
+    /// The cluster's last floor, even if it has passed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_floor: Option<Floor>,
     /// The node's clock, in Unix milliseconds; 0.5.0 does not report it.

@@ -93,7 +93,7 @@ pub struct NodeStatus {
     /// The surrounding process's description.
     #[serde(default)]
     pub description: Description,
-    /// Only in the answers of a call for the status page, and not from earlier versions.
+    /// Only in the answers of a call for the status page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub activity: Option<Box<Activity>>,
 }

@@ -41,8 +41,7 @@ pub struct Responses {
 }
 
 impl Responses {
-    /// Whether a voter that answers reports that it holds every committed record. Older versions do
-    /// not report this.
+    /// Whether a voter that answers reports that it holds every committed record.
     pub fn is_nothing_lost(&self) -> bool {
         let holds_all = |(id, status): (&u64, &LogStatus)| {
             status.is_complete && status.last.is_some() && self.welcomed.contains(id)

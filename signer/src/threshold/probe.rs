@@ -36,7 +36,8 @@ pub(super) async fn keep_probing(holders: Weak<Holders>) {
     }
 }
 
-/// A node that misses the news hears again with the key's next vote. One that runs 0.3.0 refuses it.
+/// Tells the other members the news of this node's votes. One that misses it hears again with the
+/// key's next vote.
 fn tell_of_votes(holders: &Holders) {
     let news = holders.keys.votes.take_news();
     if news.is_empty() {

@@ -120,8 +120,8 @@ pub(super) fn read_since(db: &sled::Db) -> Result<Option<u64>, StateError> {
         .map(u64::from_be_bytes))
 }
 
-/// Stores the coverage. An older release reads only the open-ended range, which is safe because it
-/// then claims less coverage.
+/// Stores the coverage. The open-ended range has a record of its own, which is the only one that
+/// the state of early releases has.
 pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
     let (open, islands): (Vec<_>, Vec<_>) = coverage
         .as_slice()

@@ -1,5 +1,5 @@
-//! A leader without its keys transfers leadership to a member that has them, because older sidecars
-//! and some balancers ask the leader first.
+//! A leader without its keys transfers leadership to a member that has them, because some balancers
+//! ask the leader first, and sidecars prefer it among equally near nodes.
 
 use consigner_raft::{Leadership, Maintenance};
 use consigner_signer::KeyView;

@@ -4,8 +4,8 @@ use crate::config::keys::{Key, TABLE};
 use crate::config::values;
 use crate::config::{Config, Diagnostics, Settings};
 
-/// One warning covers `raft.election` and its timers. It passes `config check --strict`, which may
-/// guard the start of a node whose configuration an earlier release accepted.
+/// One warning covers `raft.election` and its timers. It passes `config check --strict`, because
+/// stored configurations still have these settings, and that check may guard a node's start.
 pub(super) fn check(settings: &Settings, config: &Config, diagnostics: &mut Diagnostics<'_>) {
     let raft = &TABLE.raft;
     let keys: [&Key; 3] = [&raft.election, &raft.election_min, &raft.election_max];
