@@ -1,7 +1,7 @@
 //! The router of each listener.
 
 use crate::admission::authorize::Requirement;
-use crate::admission::middleware::{self, Admission};
+use crate::admission::middleware::{self, PreRoutingChecks};
 use crate::app::{App, ListenerState, NodeReadiness};
 use crate::endpoints::{self, Endpoint};
 use crate::error::ApiError;
@@ -140,7 +140,7 @@ fn build_router(
         routes = routes.route(path, any(page::redirect_to_status_page));
     }
 
-    let admission = Admission::new(
+    let admission = PreRoutingChecks::new(
         shared.listener,
         hosts,
         shared.app.audit.clone(),
@@ -151,7 +151,7 @@ fn build_router(
 
 /// Adds the answers to unknown paths and methods, and puts the admission steps in front. They run
 /// outside the router, since the path must be normalised before a route is chosen.
-fn with_admission(admission: Admission, routes: Router) -> MethodRouter {
+fn with_admission(admission: PreRoutingChecks, routes: Router) -> MethodRouter {
     let routes = routes
         .fallback(async || ApiError::NoSuchPath)
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed);

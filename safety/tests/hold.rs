@@ -7,7 +7,7 @@
 use consigner_safety::clock::SlotClock;
 use consigner_safety::hold::outage::{EarlyVotes, KeyReport, Outage, signs_nothing};
 use consigner_safety::hold::watch::{Conclusion, Evidence, Streak};
-use consigner_safety::hold::{Hold, HoldCause, KeyKind, Standing};
+use consigner_safety::hold::{Hold, HoldCause, HoldState, KeyKind};
 use consigner_safety::primitives::{Epoch, Root, Slot};
 use consigner_safety::slashing::{ActiveFloor, AgreedDuty, FloorCause, History, Ruling};
 use consigner_safety::timeline::operator::NewKey;
@@ -207,7 +207,7 @@ impl Signer {
         match evidence.conclude(hold.group, clock(), now_ms) {
             Conclusion::Wait => {}
             Conclusion::Block => {
-                let standing = Standing::Blocked;
+                let standing = HoldState::Blocked;
                 self.hold = Some(Hold { standing, ..hold });
             }
             Conclusion::End(epoch) => {

@@ -23,13 +23,13 @@ const SPREAD_STEP: usize = 4;
 /// What is known about all nodes, by position.
 #[derive(Debug)]
 pub(crate) struct Ranking {
-    nodes: Vec<Standing>,
+    nodes: Vec<NodeStats>,
     tie_margin: Duration,
 }
 
 /// What probes and requests have shown of one node.
 #[derive(Debug, Clone)]
-struct Standing {
+struct NodeStats {
     is_ready: bool,
     is_leader: bool,
     round_trips: VecDeque<Duration>,
@@ -38,7 +38,7 @@ struct Standing {
 
 impl Ranking {
     pub(crate) fn new(nodes: usize, tie_margin: Duration) -> Self {
-        let unknown = Standing {
+        let unknown = NodeStats {
             is_ready: true,
             is_leader: false,
             round_trips: VecDeque::new(),
@@ -59,13 +59,9 @@ impl Ranking {
     /// failure, and are ready, and then by their round trips. A tie for the first place goes to the
     /// leader, which saves a hop, and then to the order of the list.
     pub(crate) fn order(&self, is_usable: impl Fn(usize) -> bool, now: Instant) -> Vec<usize> {
-        let rank = |(node, standing): (usize, &Standing)| {
-            let health = (
-                !is_usable(node),
-                standing.recent_failure(now),
-                !standing.is_ready,
-            );
-            (health, standing.round_trip(), !standing.is_leader, node)
+        let rank = |(node, stats): (usize, &NodeStats)| {
+            let health = (!is_usable(node), stats.recent_failure(now), !stats.is_ready);
+            (health, stats.round_trip(), !stats.is_leader, node)
         };
         let mut ranks: Vec<_> = self.nodes.iter().enumerate().map(rank).collect();
 
@@ -91,11 +87,11 @@ impl Ranking {
         let mut order = self.order(&is_usable, now);
         let round_trip_max = self.round_trip(order[0]) + self.tie_margin * NEAR_MARGINS;
         let shares_work = |node: &usize| {
-            let standing = &self.nodes[*node];
+            let stats = &self.nodes[*node];
             is_usable(*node)
-                && standing.is_ready
-                && standing.recent_failure(now).is_none()
-                && standing.round_trip() <= round_trip_max
+                && stats.is_ready
+                && stats.recent_failure(now).is_none()
+                && stats.round_trip() <= round_trip_max
         };
         let sharing = order.partition_point(shares_work);
         order[..sharing].sort_by_cached_key(|node| load(*node) / SPREAD_STEP);
@@ -107,7 +103,7 @@ impl Ranking {
     pub(crate) fn round_trip(&self, node: usize) -> Duration {
         self.nodes
             .get(node)
-            .map_or(Duration::ZERO, Standing::round_trip)
+            .map_or(Duration::ZERO, NodeStats::round_trip)
     }
 
     pub(crate) fn has_distant_node(&self) -> bool {
@@ -122,20 +118,20 @@ impl Ranking {
     }
 
     pub(crate) fn record_role(&mut self, node: usize, is_ready: bool, is_leader: bool) {
-        let standing = &mut self.nodes[node];
-        standing.is_ready = is_ready;
-        standing.is_leader = is_leader;
+        let stats = &mut self.nodes[node];
+        stats.is_ready = is_ready;
+        stats.is_leader = is_leader;
     }
 
     /// Records that this node had a request first, and another node answered it.
     pub(crate) fn record_failure(&mut self, node: usize, now: Instant) {
-        if let Some(standing) = self.nodes.get_mut(node) {
-            standing.failed_at = Some(now);
+        if let Some(stats) = self.nodes.get_mut(node) {
+            stats.failed_at = Some(now);
         }
     }
 }
 
-impl Standing {
+impl NodeStats {
     fn round_trip(&self) -> Duration {
         self.round_trips.iter().copied().min().unwrap_or_default()
     }

@@ -6,7 +6,7 @@ use crate::error::ApiError;
 use crate::offload::run_blocking;
 use axum::response::Response;
 use consigner_rules::command::RULES_WITH_KEY_SOURCES;
-use consigner_rules::hold::Standing;
+use consigner_rules::hold::HoldState;
 use consigner_rules::{PublicKey, State};
 use consigner_wire::{Data, Held, InSources, KeyEntry};
 use std::collections::BTreeMap;
@@ -92,8 +92,8 @@ fn in_sources(state: &State, key: &PublicKey) -> Option<InSources> {
 
 fn held(state: &State, key: &PublicKey) -> Option<Held> {
     Some(match state.hold_of(key)?.standing {
-        Standing::Waiting => Held::Waiting,
-        Standing::Blocked => Held::Blocked,
-        Standing::Seen(_) => Held::Seen,
+        HoldState::Waiting => Held::Waiting,
+        HoldState::Blocked => Held::Blocked,
+        HoldState::Seen(_) => Held::Seen,
     })
 }

@@ -37,7 +37,7 @@ use tower::layer::layer_fn;
 use tower::{Service as _, service_fn};
 
 /// The state of the checks that run before routing.
-pub(crate) struct Admission {
+pub(crate) struct PreRoutingChecks {
     listener: ListenerKind,
     /// The hosts allowed by this node's configuration. The policy's host list can only restrict
     /// them further.
@@ -49,7 +49,7 @@ pub(crate) struct Admission {
     shared: Option<Arc<ListenerState>>,
 }
 
-impl Admission {
+impl PreRoutingChecks {
     pub(crate) fn new(
         listener: ListenerKind,
         hosts: HostAllowlist,
@@ -133,7 +133,7 @@ impl Admission {
 
 /// The outermost step: passes a request on to the router, or answers in its place.
 pub(crate) async fn admit(
-    State((admission, routes)): State<(Arc<Admission>, Router)>,
+    State((admission, routes)): State<(Arc<PreRoutingChecks>, Router)>,
     request: Request,
 ) -> Response {
     let is_admin = request.uri().path().starts_with("/admin/");
@@ -163,7 +163,11 @@ pub(crate) async fn admit(
     response
 }
 
-async fn check_and_route(admission: &Admission, request: Request, mut routes: Router) -> Response {
+async fn check_and_route(
+    admission: &PreRoutingChecks,
+    request: Request,
+    mut routes: Router,
+) -> Response {
     let started = Instant::now();
     let (mut parts, body) = request.into_parts();
     let body = drain_on_drop(&parts, body, &admission.drains);

@@ -3,11 +3,11 @@
 mod attempt;
 pub(crate) mod batch;
 pub(crate) mod commit_boost;
+mod duty_progress;
 mod identifier;
 pub(crate) mod list;
 pub(crate) mod preference;
 pub(crate) mod sign;
-mod standing;
 mod steps;
 pub(crate) mod trace;
 mod turn;

@@ -9,7 +9,7 @@
 //! payload vote is always signed too, but the first to spread counts. So it waits for the turn, unless it
 //! equals the preferred client's.
 
-use super::standing::Standing;
+use super::duty_progress::DutyProgress;
 use super::turn::{Turn, corrected_ms};
 use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
@@ -176,7 +176,7 @@ impl PreferredClient {
         let SignPath::Agreed(duty) = request.path else {
             return false;
         };
-        Standing::of(state, &request.public_key, duty) == Some(Standing::Open)
+        DutyProgress::of(state, &request.public_key, duty) == Some(DutyProgress::Open)
             && self.may_sign(state, request)
     }
 

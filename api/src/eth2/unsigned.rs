@@ -4,7 +4,7 @@
 //! The replicated history says so within moments. It does not say whether a node then made the
 //! signature, so a duty that fails only after it is recorded is not found here.
 
-use super::standing::{Standing, is_same_duty};
+use super::duty_progress::{DutyProgress, is_same_duty};
 use crate::metrics;
 use consigner_base::time::now_ms;
 use consigner_net::LogThrottle;
@@ -124,16 +124,19 @@ impl UnsignedDuties {
             is_refused,
         } = entry.request;
 
-        match self.cluster.read(|state| Standing::of(state, &key, duty)) {
+        match self
+            .cluster
+            .read(|state| DutyProgress::of(state, &key, duty))
+        {
             None => {}
-            Some(Standing::Signed) if is_refused => {
+            Some(DutyProgress::Signed) if is_refused => {
                 self.cluster.activity().rival(entry.answered_at_ms);
             }
-            Some(Standing::Signed) => {}
+            Some(DutyProgress::Signed) => {}
             // The validator went on signing while this node was cut off.
-            Some(Standing::Past) if !is_refused => {}
-            Some(Standing::Open) if !is_grace_over => return false,
-            Some(Standing::Open | Standing::Past) => {
+            Some(DutyProgress::Past) if !is_refused => {}
+            Some(DutyProgress::Open) if !is_grace_over => return false,
+            Some(DutyProgress::Open | DutyProgress::Past) => {
                 metrics::count_lost_duty(reason);
                 if self.log.may_write() {
                     tracing::warn!(%key, ?duty, reason, "a duty is lost");

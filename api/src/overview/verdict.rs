@@ -7,7 +7,7 @@ use consigner_wire::cluster_health::{
 };
 use consigner_wire::hold_health::group_problem;
 use consigner_wire::words::{count, format_relative, number, singular_or_plural};
-use consigner_wire::{Finding, Level, Minute, Overview, Refusal, Verdict};
+use consigner_wire::{Finding, Level, Minute, OverallHealth, Overview, Refusal};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -47,7 +47,10 @@ fn finding(
 }
 
 /// The verdict, and the findings behind it.
-pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict, Vec<Finding>) {
+pub(super) fn judge(
+    health: &ClusterHealth<'_>,
+    overview: &Overview,
+) -> (OverallHealth, Vec<Finding>) {
     let facts = Facts { health, overview };
     let outage = facts.outage_finding();
     // Nodes stay ready when other holders lack their shares.
@@ -124,7 +127,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
     };
 
     (
-        Verdict {
+        OverallHealth {
             level,
             headline,
             summary: facts.summary(),

@@ -41,7 +41,7 @@ fn routes() -> MethodRouter {
 
     let hosts = HostAllowlist::parse(&["localhost"]).unwrap();
     with_admission(
-        Admission::new(ListenerKind::Api, hosts, Auditor::to_log_only(), None),
+        PreRoutingChecks::new(ListenerKind::Api, hosts, Auditor::to_log_only(), None),
         routes,
     )
 }

@@ -16,7 +16,7 @@ pub struct Overview {
     /// The name of the chain.
     pub network: String,
     /// Whether everything is signing.
-    pub verdict: Verdict,
+    pub verdict: OverallHealth,
     /// What needs attention, the worst first.
     pub findings: Vec<Finding>,
     /// Sorted by id.
@@ -91,7 +91,7 @@ impl Level {
 
 /// The answer to "is everything signing?".
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
+pub struct OverallHealth {
     pub level: Level,
     /// The answer in one line, such as "Everything is signing".
     pub headline: String,

@@ -100,7 +100,7 @@ async fn deal_missing(
     view.pass_on_deletions().await?;
 
     let missing = view.select(|key| {
-        let is_complete = key.is_dealt() && key.standing().is_logged();
+        let is_complete = key.is_dealt() && key.custody().is_logged();
         !is_complete && !key.may_have_left()
     });
     let missing = Vec::from_iter(missing.iter().filter_map(|key| secrets.get(key)));

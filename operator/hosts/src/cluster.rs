@@ -163,7 +163,7 @@ impl Cluster {
         let vouched_for = signers - &hosts.iter().filter_map(|it| it.node).collect();
         for key in view.keys().values() {
             self.needs_repair |= key.needs_repair();
-            if key.standing().is_logged() {
+            if key.custody().is_logged() {
                 let (positions, needed) = key
                     .best_dealing()
                     .unwrap_or((vec![], threshold(hosts.len())));

@@ -3,7 +3,7 @@
 use consigner_base::time::format_clock_time;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::protection::Wish;
-use consigner_rules::hold::{Group, Standing};
+use consigner_rules::hold::{Group, HoldState};
 use consigner_rules::{Epoch, PublicKey, State};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -121,7 +121,7 @@ impl HoldsStatus {
             members.barred_through = keys
                 .first()
                 .and_then(|key| state.barred_through(key, clock, now_ms));
-            if let Standing::Seen(epoch) = hold.standing {
+            if let HoldState::Seen(epoch) = hold.standing {
                 members.seen_count += keys.len() as u64;
                 let room = SEEN_KEYS_MAX - members.seen.len();
                 members

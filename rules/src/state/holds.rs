@@ -8,7 +8,7 @@ use super::{State, records};
 use crate::clock::SlotClock;
 use crate::command::{Floor, Outcome};
 use crate::hold::outage::{EarlyVotes, Outage};
-use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
+use crate::hold::{Group, Hold, HoldCause, HoldChange, HoldState, KeyKind};
 use crate::primitives::{Epoch, PublicKey};
 use crate::slashing::{AgreedDuty, Ruling};
 use crate::timeline::Silence;
@@ -390,11 +390,11 @@ impl BatchApplier<'_> {
         let with = |standing| Some(Hold { group, standing });
         self.state.replace_holds(
             |hold| hold == Hold::waiting(group),
-            |_, _, _| with(Standing::Blocked),
+            |_, _, _| with(HoldState::Blocked),
         );
         for (key, epoch) in seen {
-            if self.state.hold_of(key) == with(Standing::Blocked) {
-                self.state.set_hold(key, with(Standing::Seen(*epoch)));
+            if self.state.hold_of(key) == with(HoldState::Blocked) {
+                self.state.set_hold(key, with(HoldState::Seen(*epoch)));
             }
         }
     }

@@ -1035,7 +1035,7 @@ fn the_command_and_the_record_of_key_sources_are_pinned() {
 #[test]
 fn the_commands_and_the_records_of_holds_are_pinned() {
     use consigner_rules::hold::outage::Outage;
-    use consigner_rules::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
+    use consigner_rules::hold::{Group, Hold, HoldCause, HoldChange, HoldState, KeyKind};
 
     let group = Group {
         since: 3,
@@ -1097,20 +1097,20 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
 
     for (standing, standing_bytes, reason) in [
         (
-            Standing::Waiting,
+            HoldState::Waiting,
             text("Waiting"),
             "is held since epoch 3, after an import, until a beacon node has watched a whole epoch \
              without seeing it; that is not before epoch 6",
         ),
         (
-            Standing::Blocked,
+            HoldState::Blocked,
             text("Blocked"),
             "is blocked, because another signer was seen with a key that is held with it since epoch 3, \
              after an import. Stop that signer, or delete the keys that have moved, and then run \
              `consigner cluster resume`",
         ),
         (
-            Standing::Seen(5),
+            HoldState::Seen(5),
             variant("Seen", "05"),
             "is blocked, because another signer was seen with it in epoch 5. Stop that signer, or \
              delete the keys that have moved, and then run `consigner cluster resume`",

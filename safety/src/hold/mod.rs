@@ -134,7 +134,7 @@ impl Group {
 /// What beacon nodes have shown of a held key. Only the operator can unblock a key: if silence did,
 /// the key would start during the other signer's next reboot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Standing {
+pub enum HoldState {
     Waiting,
     /// Another key of its group was seen.
     Blocked,
@@ -146,7 +146,7 @@ pub enum Standing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Hold {
     pub group: Group,
-    pub standing: Standing,
+    pub standing: HoldState,
 }
 
 impl Hold {
@@ -198,12 +198,12 @@ impl Hold {
     pub const fn waiting(group: Group) -> Self {
         Self {
             group,
-            standing: Standing::Waiting,
+            standing: HoldState::Waiting,
         }
     }
 
     pub const fn is_blocked(self) -> bool {
-        !matches!(self.standing, Standing::Waiting)
+        !matches!(self.standing, HoldState::Waiting)
     }
 }
 
@@ -214,18 +214,18 @@ impl fmt::Display for Hold {
              `consigner cluster resume`";
         let Group { since, cause } = self.group;
         match self.standing {
-            Standing::Waiting => write!(
+            HoldState::Waiting => write!(
                 formatter,
                 "this key is held since epoch {since}, {cause}, until a beacon node has watched a \
                  whole epoch without seeing it; that is not before epoch {}",
                 self.group.next_start(since)
             ),
-            Standing::Blocked => write!(
+            HoldState::Blocked => write!(
                 formatter,
                 "this key is blocked, because another signer was seen with a key that is held with \
                  it since epoch {since}, {cause}. {WAY_OUT}"
             ),
-            Standing::Seen(epoch) => write!(
+            HoldState::Seen(epoch) => write!(
                 formatter,
                 "this key is blocked, because another signer was seen with it in epoch {epoch}. \
                  {WAY_OUT}"

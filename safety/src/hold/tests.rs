@@ -139,7 +139,7 @@ fn no_new_cause_unblocks_a_key_or_makes_a_new_key_a_returning_one() {
     let renewed = |earlier, cause| Hold::renewed(earlier, 105, cause);
     let waiting = |cause| Hold::waiting(Group { since: 105, cause });
 
-    for standing in [Standing::Blocked, Standing::Seen(103)] {
+    for standing in [HoldState::Blocked, HoldState::Seen(103)] {
         let blocked = Hold {
             group: IMPORTED,
             standing,
@@ -410,9 +410,9 @@ fn an_outage_during_early_votes_has_their_cause() {
 #[test]
 fn a_silence_gives_a_new_date_only_to_keys_that_wait_after_an_early_vote() {
     for (cause, standing, since) in [
-        (HoldCause::EarlyVote, Standing::Waiting, 103),
-        (HoldCause::EarlyVote, Standing::Blocked, 100),
-        (HoldCause::Outage, Standing::Waiting, 100),
+        (HoldCause::EarlyVote, HoldState::Waiting, 103),
+        (HoldCause::EarlyVote, HoldState::Blocked, 100),
+        (HoldCause::Outage, HoldState::Waiting, 100),
     ] {
         let hold = |since| Hold {
             group: Group { since, cause },

@@ -15,7 +15,7 @@ use crate::timeline::operator::is_long_ago;
 
 /// Whether the cluster has a threshold key, by the log and by the holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Standing {
+pub enum Custody {
     /// The log lists it, and the holders confirm that.
     Held,
     /// The log lists it, but too few holders have had a share, as after a restore.
@@ -30,7 +30,7 @@ pub enum Standing {
     Absent,
 }
 
-impl Standing {
+impl Custody {
     /// Judges one key. `reports` has an entry for each listed holder, and `is_logged` says whether
     /// the log lists the key.
     pub fn of(reports: &[Option<Report>], is_logged: bool) -> Self {
@@ -108,7 +108,7 @@ pub fn is_held_by_most(reports: &[Option<Report>]) -> bool {
 /// The log is not enough: any member can list a deleted key again, and the holders know nothing of
 /// a key that was deleted while keys were whole.
 pub fn doubts_listing(reports: &[Option<Report>], is_repairable: bool) -> bool {
-    Standing::of(reports, true) != Standing::Held && !is_repairable
+    Custody::of(reports, true) != Custody::Held && !is_repairable
 }
 
 /// (l) The deletion that the holder at this position has missed, and is to be told of.

@@ -5,7 +5,7 @@
 //! single holder's word by mistake.
 
 use super::census::{
-    Standing, best_dealing, is_floor_stuck, is_held_by_most, is_unconfirmed_deletion,
+    Custody, best_dealing, is_floor_stuck, is_held_by_most, is_unconfirmed_deletion,
     may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
@@ -55,13 +55,13 @@ impl KeyView {
     }
 
     /// Whether the cluster has the key as a threshold key.
-    pub fn standing(&self) -> Standing {
-        Standing::of(&self.reports, self.listing == Listing::Shared)
+    pub fn custody(&self) -> Custody {
+        Custody::of(&self.reports, self.listing == Listing::Shared)
     }
 
     /// Whether the log lists the key, or the holders may sign with it.
     pub fn may_sign_here(&self) -> bool {
-        self.listing != Listing::Absent || self.standing() == Standing::Stray
+        self.listing != Listing::Absent || self.custody() == Custody::Stray
     }
 
     /// Whether the key signs without a further import or repair, though it may need a resume.
@@ -71,7 +71,7 @@ impl KeyView {
 
     /// Whether the holders confirm the key, whatever the log says.
     pub fn is_with_holders(&self) -> bool {
-        Standing::of(&self.reports, true) == Standing::Held
+        Custody::of(&self.reports, true) == Custody::Held
     }
 
     /// See [`is_held_by_most`].
@@ -99,7 +99,7 @@ impl KeyView {
     /// Whether the key is the cluster's and all listed holders answer, but its shares are not with
     /// exactly those holders.
     pub fn needs_repair(&self) -> bool {
-        let is_own = self.standing().is_logged() || self.is_with_holders();
+        let is_own = self.custody().is_logged() || self.is_with_holders();
         is_own && !self.reports.contains(&None) && !self.is_dealt()
     }
 
@@ -120,7 +120,7 @@ impl KeyView {
                 .iter()
                 .filter_map(|it| self.reports.get(*it).cloned()),
         );
-        (self.standing().is_logged() || has_enough_holders(&self.reports))
+        (self.custody().is_logged() || has_enough_holders(&self.reports))
             && !has_enough_holders(&remaining)
     }
 
@@ -129,7 +129,7 @@ impl KeyView {
     pub fn loses_fourth_holder(&self) -> bool {
         let fewest = *HOLDERS.start();
         let mut sets = self.reports.iter().flatten().flat_map(|it| &it.record.sets);
-        self.standing().is_logged()
+        self.custody().is_logged()
             && self.reports.len() == fewest
             && sets.any(|it| it.ids().len() > fewest)
     }
@@ -160,17 +160,17 @@ impl KeyView {
         }
 
         let with_deletion = self.positions(|it| it.deleted_at_ms().is_some());
-        match self.standing() {
-            Standing::Stray => Some((
+        match self.custody() {
+            Custody::Stray => Some((
                 Dispute::Stray,
                 self.positions(|it| it.imported_among().is_some()),
             )),
-            Standing::PartlyDeleted => Some((Dispute::PartlyDeleted, with_deletion)),
-            Standing::Unconfirmed => Some((Dispute::Unconfirmed, Vec::new())),
-            Standing::Absent if is_unconfirmed_deletion(&self.reports) => {
+            Custody::PartlyDeleted => Some((Dispute::PartlyDeleted, with_deletion)),
+            Custody::Unconfirmed => Some((Dispute::Unconfirmed, Vec::new())),
+            Custody::Absent if is_unconfirmed_deletion(&self.reports) => {
                 Some((Dispute::UnconfirmedDeletion, with_deletion))
             }
-            Standing::Held | Standing::Unknown | Standing::Absent => None,
+            Custody::Held | Custody::Unknown | Custody::Absent => None,
         }
     }
 
@@ -194,7 +194,7 @@ pub fn repairable(
         are_others_stopped,
     );
     let may_repair = |view: &KeyView| {
-        view.standing()
+        view.custody()
             .may_repair(trusts_log || may_finish_repair(&view.reports, are_others_stopped))
     };
     keys.iter()

@@ -3,7 +3,7 @@
 use consigner_base::error::one_line;
 use consigner_client::together::{self, ListedHost, View};
 use consigner_client::{CallError, ClusterClient};
-use consigner_rules::threshold::census::Standing;
+use consigner_rules::threshold::census::Custody;
 use consigner_status::{HoldsStatus, NodeStatus};
 use consigner_wire::cluster_health::ClusterHealth;
 use consigner_wire::holder_health::{CORRECT_FLOORS, REPAIR, STRAYS};
@@ -126,7 +126,7 @@ fn is_host_of(host: &ListedHost<'_>, node: &NodeStatus) -> bool {
 }
 
 fn find_dispute(view: &View) -> Option<Finding> {
-    let strays = view.select(|key| key.standing() == Standing::Stray);
+    let strays = view.select(|key| key.custody() == Custody::Stray);
     let (what, keys) = if strays.is_empty() {
         (
             "the hosts disagree about some keys",
@@ -149,7 +149,7 @@ fn find_dispute(view: &View) -> Option<Finding> {
 
 fn find_key_without_spare(view: &View, vouched_for: usize) -> Option<Finding> {
     let at_risk = view.select(|key| {
-        key.standing().is_logged() && key.spare_holders(vouched_for).unwrap_or(0) == 0
+        key.custody().is_logged() && key.spare_holders(vouched_for).unwrap_or(0) == 0
     });
     let key = at_risk.first()?;
     Some(Finding {

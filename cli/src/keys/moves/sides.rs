@@ -80,7 +80,7 @@ impl SidesArgs {
             .context("nothing was changed")?;
         let cluster_keys = view.select(|key| {
             // A key that the log lacks has not arrived, but its holders can still hand it back.
-            let has_arrived = key.standing().is_logged() || matches!(way, Way::Back);
+            let has_arrived = key.custody().is_logged() || matches!(way, Way::Back);
             key.is_whole() || (key.is_with_holders() && has_arrived)
         });
         let cluster = view.instance().unwrap_or_default().to_owned();

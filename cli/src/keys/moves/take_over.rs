@@ -280,7 +280,7 @@ fn check_can_sign(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
         .pubkey
         .and_then(|key| sides.view.keys().get_key_value(&key))
     {
-        Some((key, entry)) if entry.standing().is_logged() && entry.spare_holders(0).is_none() => {
+        Some((key, entry)) if entry.custody().is_logged() && entry.spare_holders(0).is_none() => {
             let reason = "it is in the cluster, but too few holders can sign with it: see `consigner cluster status`, and \
                  run `consigner keys repair`";
             MoveOutcome::new(*key, ERROR, Some(reason.to_owned()))

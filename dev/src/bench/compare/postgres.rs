@@ -7,7 +7,7 @@ use crate::bench::scratch::Scratch;
 use crate::bench::slot::{Measurements, SLOTS_PER_ROUND, positions_on_duty};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_postgres::web3signer::protection::{self, Attestation, Protection, Verdict};
+use consigner_postgres::web3signer::protection::{self, Attestation, CheckOutcome, Protection};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,7 +125,7 @@ impl Database {
         };
         for Timed { took, answer, .. } in answers {
             let verdict = answer.context("Postgres")?;
-            if verdict != Verdict::Allowed {
+            if verdict != CheckOutcome::Allowed {
                 bail!("Postgres refused an attestation that is not slashable: {verdict:?}");
             }
             tally.count(took, Ok(()));
@@ -141,12 +141,12 @@ impl Database {
 async fn check_refusals(protection: &mut Protection, validator: i32) -> Result<()> {
     let Range { start, end } = HISTORY;
     for (source, target, head, expected) in [
-        (end, end + 4, 1, Verdict::Allowed),
-        (end, end + 4, 1, Verdict::Allowed),
-        (end, end + 4, 2, Verdict::DoubleVote),
-        (end + 1, end + 2, 1, Verdict::Surrounded),
-        (start, end, 1, Verdict::Surrounds),
-        (start - 2, start - 1, 1, Verdict::OutOfRange),
+        (end, end + 4, 1, CheckOutcome::Allowed),
+        (end, end + 4, 1, CheckOutcome::Allowed),
+        (end, end + 4, 2, CheckOutcome::DoubleVote),
+        (end + 1, end + 2, 1, CheckOutcome::Surrounded),
+        (start, end, 1, CheckOutcome::Surrounds),
+        (start - 2, start - 1, 1, CheckOutcome::OutOfRange),
     ] {
         let verdict = protection
             .attest(&Attestation {

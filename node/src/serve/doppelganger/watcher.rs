@@ -5,7 +5,7 @@ use consigner_base::time::now_ms;
 use consigner_raft::Leadership;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::hold::watch::{Conclusion, Evidence, has_no_deposit};
-use consigner_rules::hold::{Group, Hold, Standing};
+use consigner_rules::hold::{Group, Hold, HoldState};
 use consigner_rules::{Epoch, PublicKey, State};
 use consigner_signer::{Signer, SignerError};
 use futures::future::join_all;
@@ -149,7 +149,7 @@ impl<'a> Watcher<'a> {
         let groups: BTreeMap<Hold, Vec<PublicKey>> = self.signer.cluster().read(|state| {
             let groups = state.held_keys().iter();
             groups
-                .filter(|(hold, _)| !matches!(hold.standing, Standing::Seen(_)))
+                .filter(|(hold, _)| !matches!(hold.standing, HoldState::Seen(_)))
                 .map(|(hold, keys)| (*hold, keys.iter().copied().collect()))
                 .collect()
         });

@@ -8,7 +8,7 @@ use crate::{CallError, ClusterClient, keys, retry};
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::ORDER_KEYS_MAX;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::threshold::census::Standing;
+use consigner_rules::threshold::census::Custody;
 use consigner_rules::threshold::command::{
     Report, check_deletion, has_confirmed_history, has_witnesses, history_without_witnesses,
     is_timely, merge_logged,
@@ -167,7 +167,7 @@ impl Holders<'_> {
                         history,
                         missed: answers.failures(Some(index)),
                         reports,
-                        was_held: Standing::of(&before.reports(index), true) == Standing::Held,
+                        was_held: Custody::of(&before.reports(index), true) == Custody::Held,
                         is_after_loss: self.cluster.are_old_holders_stopped,
                         untimely: None,
                     }),

@@ -5,7 +5,7 @@
 use crate::clock::SlotClock;
 use crate::command::{Command, CommandBatch, Rejection, SignIntent};
 use crate::hold::outage::{EarlyVotes, Outage};
-use crate::hold::{Group, Hold, HoldCause, HoldChange, KeyKind, Standing};
+use crate::hold::{Group, Hold, HoldCause, HoldChange, HoldState, KeyKind};
 use crate::key_sources::{Finding, Source, SourceKind};
 use crate::slashing::{AgreedDuty, Ruling, Violation};
 use crate::state::tests::*;
@@ -124,7 +124,7 @@ impl Log {
         self.sign(key, vote)
     }
 
-    fn standing(&self, key: PublicKey) -> Option<Standing> {
+    fn standing(&self, key: PublicKey) -> Option<HoldState> {
         Some(self.state.hold_of(&key)?.standing)
     }
 }
@@ -169,7 +169,7 @@ fn a_take_over_a_duplicate_a_split_and_a_repair_neither_begin_a_hold_nor_end_one
     assert_eq!(*log.state.held_keys(), expected);
 
     log.change(HoldChange::Begin(vec![KEY, PublicKey([9; 48])]));
-    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.standing(KEY), Some(HoldState::Waiting));
     assert_eq!(log.state.validators().len(), 3);
 }
 
@@ -206,7 +206,7 @@ fn a_blocked_group_outlasts_everything_but_the_operators_resume() {
     log.resume(126);
     assert_eq!(
         [log.standing(OTHER), log.standing(third)],
-        [Some(Standing::Seen(102)), Some(Standing::Blocked)]
+        [Some(HoldState::Seen(102)), Some(HoldState::Blocked)]
     );
     assert_eq!(log.state.blocked_key_count(), 2);
 
@@ -256,7 +256,7 @@ fn no_hold_ends_in_an_epoch_whose_first_duties_fell_into_an_outage() {
     log.live_through(Part::WithoutKeys(3 * 32 + 1));
     log.live_through(Part::Signing(1));
     log.watched(RETURNING, 102);
-    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.standing(KEY), Some(HoldState::Waiting));
 
     log.run_until(105);
     log.watched(RETURNING, 104);
@@ -292,7 +292,7 @@ fn a_hold_that_ends_late_counts_as_an_outage_until_then() {
 
     log.live_through(Part::Signing(3));
     log.live_through(Part::WithoutKeys(1));
-    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.standing(KEY), Some(HoldState::Waiting));
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn an_outage_of_one_kind_of_key_neither_holds_nor_bars_the_other() {
         log.change(HoldChange::Outage(kind));
         log.run_until(102);
         log.change(HoldChange::Outage(kind));
-        assert_eq!(log.standing(silent), Some(Standing::Waiting));
+        assert_eq!(log.standing(silent), Some(HoldState::Waiting));
         assert_eq!(log.vote(signing), Ruling::Safe);
 
         // As a silence of the log would, this puts the other key into the same group.
@@ -375,7 +375,7 @@ fn an_outage_of_one_kind_of_key_neither_holds_nor_bars_the_other() {
         log.run_until(105);
         log.watched(group, 104);
         log.change(HoldChange::OutageEnded(kind));
-        assert_eq!(log.standing(silent), Some(Standing::Waiting));
+        assert_eq!(log.standing(silent), Some(HoldState::Waiting));
         assert_eq!(log.standing(signing), None);
     }
 }
@@ -632,7 +632,7 @@ fn restarts_without_a_spare_holder_count_only_while_no_key_can_sign() {
     assert_eq!(log.vote(KEY), Ruling::Safe);
 
     log.live_through(Part::WithoutKeys(3));
-    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.standing(KEY), Some(HoldState::Waiting));
 }
 
 #[test]
@@ -647,7 +647,7 @@ fn the_outage_of_a_clock_that_was_ahead_ends_with_the_correction_of_its_floor() 
     log.live_through(Part::WithoutKeys(32));
     assert_eq!(log.standing(KEY), None);
     log.live_through(Part::WithoutKeys(1));
-    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.standing(KEY), Some(HoldState::Waiting));
 }
 
 #[test]
@@ -706,7 +706,7 @@ fn short_outages_hold_the_keys_once_they_have_kept_them_from_voting_for_another_
     assert_eq!(crash_for(&mut log, 13_000), None, "after a whole epoch");
     assert_eq!(crash_for(&mut log, 300_000), None, "still in that epoch");
     log.run_until(103);
-    assert_eq!(crash_for(&mut log, 13_000), Some(Standing::Waiting));
+    assert_eq!(crash_for(&mut log, 13_000), Some(HoldState::Waiting));
 }
 
 #[test]
@@ -720,7 +720,7 @@ fn a_block_outlasts_a_restore_and_the_return_of_a_key_to_its_source() {
     log.withhold(OTHER);
     log.import(sealed(OTHER, 2));
     assert!(log.state.signs_with(&OTHER));
-    assert_eq!(log.standing(OTHER), Some(Standing::Seen(102)));
+    assert_eq!(log.standing(OTHER), Some(HoldState::Seen(102)));
 
     let restored = |keys| {
         log.state.clone().into_restored(RestoreInput {
@@ -748,7 +748,7 @@ fn a_pause_ends_no_hold_and_its_resume_begins_a_new_one_above_its_floor() {
     assert_eq!(log.vote(KEY), Ruling::AwaitingFloor);
     log.run_until(102);
     log.watched(IMPORTED, 101);
-    assert_eq!(log.standing(OTHER), Some(Standing::Waiting));
+    assert_eq!(log.standing(OTHER), Some(HoldState::Waiting));
 
     log.resume(106);
     let returning = Group {
@@ -804,7 +804,7 @@ fn a_key_that_is_deleted_or_withheld_has_no_hold() {
     assert!(log.state.held_keys().is_empty());
 
     log.import(sealed(KEY, 2));
-    assert_eq!(log.standing(KEY), Some(Standing::Waiting));
+    assert_eq!(log.standing(KEY), Some(HoldState::Waiting));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::threshold::agreement::confirmed;
-use crate::threshold::census::Standing::{
+use crate::threshold::census::Custody::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
@@ -71,7 +71,7 @@ fn stopped(mut report: Report, order: &Stop) -> Report {
 }
 
 #[test]
-fn the_standing_of_a_key_with_and_without_the_log() {
+fn the_custody_of_a_key_with_and_without_the_log() {
     for (states, expected) in [
         ([New, New, New, New], [Unconfirmed, Absent]),
         ([New, New, New, Silent], [Unconfirmed, Unknown]),
@@ -89,9 +89,9 @@ fn the_standing_of_a_key_with_and_without_the_log() {
             [PartlyDeleted, Unknown],
         ),
     ] {
-        let standings = [true, false].map(|is_logged| Standing::of(&reports(&states), is_logged));
-        assert_eq!(standings, expected, "{states:?}");
-        assert_eq!(standings.map(Standing::is_logged), [true, false]);
+        let custodies = [true, false].map(|is_logged| Custody::of(&reports(&states), is_logged));
+        assert_eq!(custodies, expected, "{states:?}");
+        assert_eq!(custodies.map(Custody::is_logged), [true, false]);
     }
 }
 
@@ -100,10 +100,10 @@ fn a_key_is_absent_once_the_threshold_of_its_set_has_deleted_it() {
     for (holders, spare) in [(3, 1), (4, 1), (5, 1), (6, 2), (7, 2)] {
         let mut states = vec![Deleted; holders];
         states[..spare].fill(Dealt);
-        assert_eq!(Standing::of(&reports(&states), false), Absent);
+        assert_eq!(Custody::of(&reports(&states), false), Absent);
 
         states[spare] = New;
-        assert_eq!(Standing::of(&reports(&states), false), Stray);
+        assert_eq!(Custody::of(&reports(&states), false), Stray);
     }
 }
 
@@ -111,8 +111,8 @@ fn a_key_is_absent_once_the_threshold_of_its_set_has_deleted_it() {
 fn trust_in_the_log_lets_a_repair_deal_only_an_unconfirmed_key() {
     assert!(Held.may_repair(false) && Held.may_repair(true));
     assert!(!Unconfirmed.may_repair(false) && Unconfirmed.may_repair(true));
-    for standing in [PartlyDeleted, Stray, Unknown, Absent] {
-        assert!(!standing.may_repair(false) && !standing.may_repair(true));
+    for custody in [PartlyDeleted, Stray, Unknown, Absent] {
+        assert!(!custody.may_repair(false) && !custody.may_repair(true));
     }
 }
 

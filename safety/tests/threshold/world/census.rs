@@ -7,7 +7,7 @@ use super::liar::Lie;
 use super::{Action, Group, LIAR, World, members};
 use crate::scenario::{Kind, Plan, Rule, Scenario};
 use consigner_safety::threshold::census::{
-    Standing, is_unconfirmed_deletion, may_finish_repair, may_trust_log, missed_deletion,
+    Custody, is_unconfirmed_deletion, may_finish_repair, may_trust_log, missed_deletion,
 };
 use consigner_safety::threshold::command::Report;
 use consigner_safety::threshold::holder::{Record, Waivers};
@@ -145,7 +145,7 @@ impl World {
             let trusts_log = may_trust_log(once(reports.as_slice()), plan.are_others_stopped)
                 || may_finish_repair(&reports, plan.are_others_stopped)
                 || scenario.drops(Rule::RepairNeedsWitnesses);
-            standings(&reports)
+            custodies(&reports)
                 .iter()
                 .any(|it| it.may_repair(trusts_log))
         })
@@ -201,8 +201,8 @@ impl World {
 }
 
 /// If the log omits the key, and if it lists it.
-fn standings(reports: &[Option<Report>]) -> [Standing; 2] {
-    [false, true].map(|is_logged| Standing::of(reports, is_logged))
+fn custodies(reports: &[Option<Report>]) -> [Custody; 2] {
+    [false, true].map(|is_logged| Custody::of(reports, is_logged))
 }
 
 fn looks_absent(scenario: &Scenario, mut reports: Vec<Option<Report>>) -> bool {
@@ -220,5 +220,5 @@ fn looks_absent(scenario: &Scenario, mut reports: Vec<Option<Report>>) -> bool {
             report.record = Record::default();
         }
     }
-    standings(&reports).contains(&Standing::Absent)
+    custodies(&reports).contains(&Custody::Absent)
 }

@@ -42,7 +42,7 @@ pub struct Attestation {
 
 /// The result of the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CheckOutcome {
     /// It is committed, and may be signed.
     Allowed,
     /// The validator is unknown or disabled.
@@ -135,7 +135,7 @@ impl Protection {
 
     /// Checks and records an attestation in one transaction. After an error the connection is of no
     /// more use.
-    pub async fn attest(&mut self, vote: &Attestation) -> Result<Verdict, Web3SignerError> {
+    pub async fn attest(&mut self, vote: &Attestation) -> Result<CheckOutcome, Web3SignerError> {
         let client = &self.session.client;
         let transaction = async {
             // JDBC sends BEGIN along with the first statement.
@@ -150,7 +150,7 @@ impl Protection {
         transaction.await.map_err(failed("the slashing check"))
     }
 
-    async fn judge(&self, vote: &Attestation) -> Result<Verdict, Error> {
+    async fn judge(&self, vote: &Attestation) -> Result<CheckOutcome, Error> {
         let Attestation {
             validator,
             source,
@@ -162,10 +162,10 @@ impl Protection {
         let statements = &self.statements;
 
         let Some(row) = client.query_opt(&statements.enabled, &[validator]).await? else {
-            return Ok(Verdict::Disabled);
+            return Ok(CheckOutcome::Disabled);
         };
         if !row.try_get::<_, bool>(0)? {
-            return Ok(Verdict::Disabled);
+            return Ok(CheckOutcome::Disabled);
         }
 
         let high: Option<i64> = client
@@ -177,16 +177,16 @@ impl Protection {
             .await?;
         let is_low = *source < low.try_get(0)? || *target < low.try_get(1)?;
         if source > target || is_low || high.is_some_and(|high| *target >= high) {
-            return Ok(Verdict::OutOfRange);
+            return Ok(CheckOutcome::OutOfRange);
         }
 
         let by_root: [&(dyn ToSql + Sync); 3] = [validator, target, root];
         let by_epochs: [&(dyn ToSql + Sync); 3] = [validator, source, target];
         for (search, parameters, verdict) in [
-            (&statements.other_root, by_root, Verdict::DoubleVote),
-            (&statements.wider, by_epochs, Verdict::Surrounded),
-            (&statements.narrower, by_epochs, Verdict::Surrounds),
-            (&statements.same_root, by_root, Verdict::Allowed),
+            (&statements.other_root, by_root, CheckOutcome::DoubleVote),
+            (&statements.wider, by_epochs, CheckOutcome::Surrounded),
+            (&statements.narrower, by_epochs, CheckOutcome::Surrounds),
+            (&statements.same_root, by_root, CheckOutcome::Allowed),
         ] {
             if !client.query(search, &parameters).await?.is_empty() {
                 return Ok(verdict);
@@ -196,7 +196,7 @@ impl Protection {
         client
             .execute(&statements.insert, &[validator, source, target, root])
             .await?;
-        Ok(Verdict::Allowed)
+        Ok(CheckOutcome::Allowed)
     }
 }
 

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 /// Where a duty stands in its validator's history. A validator has one block for a slot and one
 /// vote for a target epoch, whatever their content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum DutyProgress {
     /// Nothing is recorded for it.
     Open,
     Signed,
@@ -15,7 +15,7 @@ pub(super) enum Standing {
     Past,
 }
 
-impl Standing {
+impl DutyProgress {
     /// `None` for an exit, and for a key that the cluster does not hold.
     pub(super) fn of(state: &State, key: &PublicKey, duty: AgreedDuty) -> Option<Self> {
         let history = state.validator(key).filter(|_| state.holds(key))?.history;
